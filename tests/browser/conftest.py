@@ -6,8 +6,17 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from lab_in_browser import chromium
+from playwright.sync_api import Browser
 
 from runbook.chapter import Chapter
+
+
+@pytest.fixture(scope="module")
+def browser() -> Iterator[Browser]:
+    """Chromium, for one module: Playwright keeps an event loop running, which would disturb later tests."""
+    with chromium() as browser:
+        yield browser
 
 
 @pytest.fixture(autouse=True)

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from console_server import Console, serving_page
 from contrast import CONTRASTS
-from lab_in_browser import chromium, run_all
+from lab_in_browser import run_all
 from lab_in_browser import running as jupyterlab
 from playwright.sync_api import Browser, Locator, Page, expect
 
@@ -56,12 +56,6 @@ def marathon(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Mar
         marathon.put(APP)
         yield marathon
         marathon.delete(APP["id"], force=True)
-
-
-@pytest.fixture(scope="module")
-def browser() -> Iterator[Browser]:
-    with chromium() as browser:
-        yield browser
 
 
 @pytest.fixture(scope="module")

@@ -11,7 +11,7 @@ import pytest
 import yaml
 from fleet import Fleet
 from fleet import running as hosts_running
-from lab_in_browser import PATIENCE, JupyterLab, chromium, run_all
+from lab_in_browser import PATIENCE, JupyterLab, run_all
 from lab_in_browser import running as lab_running
 from playwright.sync_api import Browser, Page, expect
 
@@ -64,12 +64,6 @@ CELLS = [
     "chapter.restart()",
     "chapter.finish()",
 ]
-
-
-@pytest.fixture(scope="module")
-def browser() -> Iterator[Browser]:
-    with chromium() as browser:
-        yield browser
 
 
 @pytest.fixture(scope="module")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 import pytest
-from lab_in_browser import JupyterLab, chromium, run_all, running
+from lab_in_browser import JupyterLab, run_all, running
 from playwright.sync_api import Browser, Locator, Page, expect
 
 pytestmark = pytest.mark.browser
@@ -25,12 +25,6 @@ print("approved by", answer.how)
 """
 SHOW = "print([(event['name'], event['answer'], event['how']) for event in emitted if event['event'] == 'gate'])"
 KERNELS = "@jupyterlab/apputils-extension:kernels-settings"
-
-
-@pytest.fixture(scope="module")
-def browser() -> Iterator[Browser]:
-    with chromium() as browser:
-        yield browser
 
 
 @pytest.fixture(scope="module")

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from lab_in_browser import PATIENCE, chromium, run_all
+from lab_in_browser import PATIENCE, run_all
 from open_site import OpenSite, opened
 from playwright.sync_api import Browser, Page, expect
 
@@ -24,12 +24,6 @@ NOTEBOOKS = Path(__file__).parents[2] / "notebooks"
 def digests() -> dict[str, str]:
     """The SHA-256 of each tracked notebook."""
     return {path.name: hashlib.sha256(path.read_bytes()).hexdigest() for path in NOTEBOOKS.rglob("*.ipynb")}
-
-
-@pytest.fixture(scope="module")
-def browser() -> Iterator[Browser]:
-    with chromium() as browser:
-        yield browser
 
 
 @pytest.fixture

@@ -13,7 +13,7 @@ import pytest
 import requests
 from console_server import Console, serving, site
 from contrast import CONTRASTS
-from lab_in_browser import chromium, run_all
+from lab_in_browser import run_all
 from lab_in_browser import running as jupyterlab
 from playwright.sync_api import Browser, Locator, Page, expect
 from registry_daemon import DOCKER_MANIFEST, Pusher, Running, layer, program, running
@@ -26,12 +26,6 @@ pytestmark = pytest.mark.browser
 
 BASE = layer("base", 4000)
 EVIL = "<img src=x onerror=\"document.title='injected'\">"
-
-
-@pytest.fixture(scope="module")
-def browser() -> Iterator[Browser]:
-    with chromium() as browser:
-        yield browser
 
 
 @pytest.fixture(scope="module")

@@ -6,7 +6,6 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from lab_in_browser import chromium
 from playwright.sync_api import Browser, expect
 from registry_page import LISTED, PAGE_PORT, REGISTRY_PORT, Prepared, prepared
 
@@ -35,12 +34,6 @@ def url(ready: Prepared, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> str
     web.lists()
     web.finish()
     return f"http://{ready.node.address}:{PAGE_PORT}/"
-
-
-@pytest.fixture
-def browser() -> Iterator[Browser]:
-    with chromium() as browser:
-        yield browser
 
 
 def test_the_web_ui_shows_repositories_tags_and_layers(browser: Browser, url: str, ready: Prepared) -> None:
