@@ -13,7 +13,7 @@ T = TypeVar("T")
 Ask = Callable[[Node, str], str]
 """Runs a script on a node and returns its output. See the fixture `ask`."""
 
-PATIENCE = 600.0
+PATIENCE = 240.0
 """Seconds. A wait ends as soon as its condition holds, so that only a fault takes as long."""
 
 

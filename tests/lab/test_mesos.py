@@ -120,6 +120,8 @@ def slave(site: Site, lab: Lab) -> Iterator[tuple[Node, str, Framework]]:
         framework.launch(offer, task("long", LONG), refuse_seconds=600)
         framework.status("long", "TASK_RUNNING")
         yield node, offer["agent_id"]["value"], framework
+    # Only after its teardown: the framework keeps the offers that Marathon needs to replace lost tasks.
+    wait_for(lambda: is_settled(site))
 
 
 def executors(slave_id: str) -> str:
@@ -196,4 +198,3 @@ def test_a_setting_that_costs_tasks_needs_an_approval(
         chapter = open_chapter(MesosSlaves, "apply", yes=True)
         chapter.start()
         chapter.leftovers()
-        wait_for(lambda: is_settled(site))
