@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 import signal
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, cast
 
 import nbformat
+from jupyter_core.utils import ensure_event_loop
 from nbclient.exceptions import CellExecutionError, CellTimeoutError, DeadKernelError
 from nbformat import NotebookNode
 from papermill.clientwrap import PapermillNotebookClient
@@ -108,6 +112,11 @@ class NotebookClient(PapermillNotebookClient):  # type: ignore[misc]
         """Return the manager of the given kernel, which `execute` shuts down at its end."""
         return self._kernel.manager()
 
+    def execute(self, **options: Any) -> NotebookNode:
+        """Run the notebook, and shut its kernel down."""
+        with _interruptible():
+            return cast(NotebookNode, super().execute(**options))
+
     def papermill_execute_cells(self) -> None:
         """Run the cells until one fails.
 
@@ -117,7 +126,8 @@ class NotebookClient(PapermillNotebookClient):  # type: ignore[misc]
         for index, cell in enumerate(self.nb.cells):
             try:
                 self.nb_man.cell_start(cell, index)
-                self.execute_cell(cell, index)
+                with _interruptible():
+                    self.execute_cell(cell, index)
             except CellExecutionError as error:
                 exited = error.ename == "SystemExit"
                 reason = f"sys.exit({error.evalue})" if exited else f"{error.ename}: {error.evalue}"
@@ -170,3 +180,26 @@ class NotebookClient(PapermillNotebookClient):  # type: ignore[misc]
             end = f"killed by signal {-status} ({signal.Signals(-status).name})"
         last_words = self._kernel.stderr.read_text(encoding="utf-8", errors="replace").strip().splitlines()[-3:]
         return "\n".join([f"kernel {end}", *last_words])
+
+
+@contextmanager
+def _interruptible() -> Iterator[None]:
+    """Cancel nbclient's tasks if a signal stops their event loop.
+
+    They would continue when the loop next runs, to shut the kernel down, and their errors would replace the signal as
+    the reason why the notebook stopped.
+    """
+    try:
+        yield
+    except KeyboardInterrupt:
+        loop = ensure_event_loop()
+        if not loop.is_running():  # inside another loop, as in JupyterLab, nbclient works in a thread without signals
+            loop.set_exception_handler(_log_unless_interrupted)
+            if tasks := [task for task in asyncio.all_tasks(loop) if task.cancel()]:
+                loop.run_until_complete(asyncio.gather(*tasks, return_exceptions=True))
+        raise
+
+
+def _log_unless_interrupted(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+    if not isinstance(context.get("exception"), KeyboardInterrupt):  # the caller has received it
+        loop.default_exception_handler(context)

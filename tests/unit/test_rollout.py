@@ -337,7 +337,11 @@ def test_interrupt_before_there_is_a_record_has_its_exit_status(
     assert (done.result.exit_code, done.result.stderr) == (130, "Error: interrupted\n")
 
 
-def test_second_signal_is_answered_and_does_not_interrupt_closing(capfd: pytest.CaptureFixture[str]) -> None:
+def test_second_signal_is_answered_and_does_not_interrupt_closing(
+    capfd: pytest.CaptureFixture[str], request: pytest.FixtureRequest
+) -> None:
+    handler = signal.signal(signal.SIGINT, signal.default_int_handler)  # the background jobs of a shell ignore it
+    request.addfinalizer(lambda: signal.signal(signal.SIGINT, handler))
     with run._signals():
         with pytest.raises(run.Interrupted, match="interrupted by SIGINT"):
             os.kill(os.getpid(), signal.SIGINT)

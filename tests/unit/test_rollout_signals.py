@@ -16,6 +16,7 @@ from notebook_runs import SITE, Rollout, chapters, kernel_environment, kernels_o
 from runbook.chapter import Chapter
 from runbook.cli import main
 from runbook.errors import LockHeld
+from runbook.records import record
 from runbook.records.verification import verify
 from runbook.rollout.lock_files import holder_of
 from runbook.site import Site
@@ -73,6 +74,42 @@ def test_sigterm_closes_the_record_and_releases_the_lock(tmp_path: Path) -> None
     assert verify(done.directory).verdict == "intact"
     assert done.statuses("cell_never_ends")["chapter.finish()"] == "not run"
     assert holder_of(Site.load(SITE)) is None
+    assert kernels_of(tmp_path) == []
+
+
+SIGNAL_IN = """
+import os, signal, {module}
+method = {module}.{method}
+async def signalled(*arguments, **options):
+    {module}.{method} = method
+    {sending}
+    return await method(*arguments, **options)
+{module}.{method} = signalled
+"""
+"""Sends SIGTERM to its own process at the first call of a coroutine."""
+NOW = "os.kill(os.getpid(), signal.SIGTERM)"
+SOON = "import asyncio; asyncio.get_running_loop().call_soon(os.kill, os.getpid(), signal.SIGTERM)"
+
+
+@pytest.mark.parametrize(
+    ("module", "method", "sending"),
+    [
+        ("nbclient", "NotebookClient._async_poll_for_reply", NOW),
+        ("nbclient", "NotebookClient._async_poll_output_msg", NOW),
+        ("jupyter_client", "AsyncKernelManager.shutdown_kernel", SOON),
+    ],
+    ids=["reply", "output", "shutdown"],
+)
+def test_a_signal_inside_the_event_loop_is_recorded_as_such(
+    tmp_path: Path, module: str, method: str, sending: str
+) -> None:
+    program = SIGNAL_IN.format(module=module, method=method, sending=sending) + PROGRAM
+    notebooks = chapters(Path("notebooks"), "nothing_to_do")
+    command = [sys.executable, "-c", program, "rollout", str(SITE), "--notebooks", str(notebooks)]
+    result = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert "Traceback" not in result.stderr, result.stderr
+    assert result.returncode == 143
+    assert record.history_of(Path(result.stdout.splitlines()[-1])).stopped == "interrupted by SIGTERM"
     assert kernels_of(tmp_path) == []
 
 
