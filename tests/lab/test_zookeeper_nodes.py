@@ -5,15 +5,16 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager
+from pathlib import Path
 
 import pytest
 from asking import Ask, wait_for
-from chapters import Open
+from chapters import Open, changed
 from kazoo.client import KazooClient, KazooState
 from kazoo.security import make_acl, make_digest_acl
 
 from rehearsal import Lab, Node
-from runbook.errors import ApplyFailed, ChapterFailed, CheckFailed, DriftFound
+from runbook.errors import ApplyFailed, ChapterFailed, CheckFailed, DriftFound, StepFailed
 from runbook.services.zookeeper.chapter import ZooKeeper
 from runbook.services.zookeeper.checks import Ensemble
 from runbook.site import Site
@@ -98,6 +99,14 @@ def test_a_rolling_restart_never_loses_the_quorum(open_chapter: Open, site: Site
     assert successor.stats.epoch == leader.stats.epoch + 1
     started = {node.name: float(ask(node, f"stat -c %.Y {DATA}/zookeeper_server.pid")) for node in lab.nodes}
     assert max(started, key=lambda name: started[name]) == leader.host
+
+
+@pytest.mark.parametrize("mode", ["plan", "apply"])
+def test_a_rollout_does_not_shrink_the_ensemble(open_chapter: Open, site: Site, tmp_path: Path, mode: str) -> None:
+    """Restarted as the only member, node1 would accept writes beside the quorum of the other two."""
+    hosts = {host.name: {"roles": sorted({*host.roles} - {"zookeeper"}), "myid": None} for host in site.hosts[1:]}
+    with pytest.raises(StepFailed, match="runbook operate change_members"):
+        open_chapter(ZooKeeper, mode, changed(site.file, tmp_path, hosts=hosts), yes=True)
 
 
 def test_verify_writes_znodes_only_in_active_checks(open_chapter: Open, site: Site) -> None:

@@ -17,7 +17,15 @@ from runbook.remote.diff import before_after
 from runbook.remote.step import Change
 from runbook.services.common.addresses import connection_file
 from runbook.services.zookeeper.config import ZooCfg, server_lines
-from runbook.services.zookeeper.steps import RunningMember, RunningSettings, Settings, identity, service, settings
+from runbook.services.zookeeper.steps import (
+    RunningMember,
+    RunningSettings,
+    Settings,
+    identity,
+    refuse_split,
+    service,
+    settings,
+)
 from runbook.site import Site
 
 STATIC = """\
@@ -352,3 +360,46 @@ def test_running_settings_are_unknown_without_an_answer() -> None:
     host = parameters.hosts[0].model_copy(update={"address": "127.0.0.1"})
     assert RunningMember("7", "java", ZooCfg(HADOOP)).settings(parameters, host) is None
     assert RunningMember("", "", ZooCfg(HADOOP)).settings(parameters, host) is None
+
+
+# other members than those of the running ensemble
+
+MEMBER = RunningMember("7", "java", ZooCfg(HADOOP))
+NEW = RunningMember("", "", ZooCfg("clientPort=2181\n"))
+
+
+def member_with(old: str, new: str) -> RunningMember:
+    return RunningMember("7", "java", ZooCfg(HADOOP.replace(old, new)))
+
+
+def by_host(members: list[RunningMember]) -> dict[str, RunningMember]:
+    return {f"node{number}": member for number, member in enumerate(members, start=1)}
+
+
+SPLITTING = {
+    "three become one": [MEMBER],
+    "three become five": [MEMBER] * 3 + [NEW] * 2,
+    "a successor has another id": [member_with("server.3=198.51.100.13", "server.9=198.51.100.99")] * 2 + [NEW],
+    "a successor has the same id": [member_with(".13:", ".99:")] * 2 + [NEW],
+}
+HARMLESS = {
+    "first rollout": [NEW] * 3,
+    "same members": [MEMBER] * 3,
+    "host names instead of addresses": [member_with("198.51.100.1", "node")] * 3,
+    "a reinstalled member": [MEMBER, MEMBER, NEW],
+    "drift on one member": [MEMBER, MEMBER, member_with("server.3", "server.9")],
+    "one former voter": [member_with("#\n", "server.4=old:2888:3888\n")] * 3,
+    "foreign observers": [member_with("#\n", "server.4=a:1:2:observer\nserver.5=b:1:2:observer\n")] * 3,
+    "nothing runs": [RunningMember("", "", ZooCfg(HADOOP))],
+}
+
+
+@pytest.mark.parametrize("members", SPLITTING.values(), ids=SPLITTING)
+def test_members_that_could_elect_a_second_leader_are_refused(members: list[RunningMember]) -> None:
+    with pytest.raises(StepFailed, match=r"(?s)two leaders.*on node1: server\.1=.*operate change_members \S*test\.yml"):
+        refuse_split(site(len(members)), by_host(members))
+
+
+@pytest.mark.parametrize("members", HARMLESS.values(), ids=HARMLESS)
+def test_members_whose_majorities_overlap_are_accepted(members: list[RunningMember]) -> None:
+    refuse_split(site(len(members)), by_host(members))

@@ -20,7 +20,7 @@ from runbook.services.zookeeper.checks import Ensemble, read_alike, written_and_
 from runbook.services.zookeeper.config import foreign_properties, foreign_settings, server_lines, zoo_cfg_path
 from runbook.services.zookeeper.diagnose import diagnose
 from runbook.services.zookeeper.marathon import before_restart, canary
-from runbook.services.zookeeper.steps import RunningMember, identity, service, settings
+from runbook.services.zookeeper.steps import RunningMember, identity, refuse_split, service, settings
 from runbook.site import HostParameters
 from runbook.views.tables import Table
 
@@ -38,6 +38,11 @@ class ZooKeeper(Chapter):
     @property
     def _members(self) -> Hosts:
         return self.hosts("zookeeper")
+
+    def _examine(self) -> None:
+        # In verify mode other members are drift. `change_members` includes the chapter between two of its stages.
+        if self.mode is not Mode.VERIFY and not self._is_included:
+            refuse_split(self.site, self._running_members())
 
     @section("1.1", "Address of the ensemble")
     def connection_string(self) -> ApplyResult:

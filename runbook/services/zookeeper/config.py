@@ -185,6 +185,12 @@ class ZooCfg:
         return {key: value for key, value in self.values.items() if re.fullmatch(r"server\.\d+", key)}
 
     @property
+    def voters(self) -> dict[str, ServerLine]:
+        """The valid lines `server.N` that are not observers, by name."""
+        lines = {key: ServerLine.parse(value) for key, value in self.servers.items()}
+        return {key: line for key, line in lines.items() if line is not None and not line.observer}
+
+    @property
     def groups(self) -> dict[str, str]:
         """The lines `group.N` and `weight.N` of a hierarchical quorum."""
         return {key: value for key, value in self.values.items() if re.match(r"(group|weight)\.\d+$", key)}
@@ -241,6 +247,22 @@ def member_differences(
         elif server is None or not server.means(desired[key], client_port):
             differences[key] = (servers.get(key, ""), desired[key])
     return differences
+
+
+def could_split(config: ZooCfg, site: Site, new_hosts: Collection[str]) -> bool:
+    """Return whether the voters of a zoo.cfg and those of the site can form two majorities without a common member.
+
+    While the members restart, some run with each list, so each majority could elect a leader. Voters are compared by
+    id, because a line may have another name of the same host. The exception are `new_hosts`, whose zoo.cfg lists no
+    members: with the id of a voter at another address, such a host is a further machine.
+    """
+    current, lines = config.voters, server_lines(site)
+    desired = {f"server.{host.myid}": host.name for host in site.having("zookeeper") if not host.observer}
+    common = sum(
+        desired[key] not in new_hosts or current[key].means(lines[key], site.zookeeper.client_port)
+        for key in current.keys() & desired.keys()
+    )
+    return (len(current) // 2 + 1) + (len(desired) // 2 + 1) <= len(current) + len(desired) - common
 
 
 @dataclass(frozen=True)

@@ -21,6 +21,7 @@ from runbook.services.zookeeper.config import (
     ServerLine,
     Setting,
     ZooCfg,
+    could_split,
     member_differences,
     natural_lines,
     parse_settings,
@@ -363,3 +364,22 @@ class RunningMember:
         except ServiceError:  # the step still compares the start of the process with the times of its files
             return None
         return RunningSettings(self.pid, running_differences(conf, self.config, host.myid or 0))
+
+
+def refuse_split(site: Site, members: Mapping[str, RunningMember]) -> None:
+    """Raise StepFailed if restarting the running ensemble with the site's members could split it (`could_split`).
+
+    `members` are by host name. A list that at most half of the running members have is drift, and may be repaired.
+    """
+    new_hosts = [host for host, member in members.items() if not member.config.servers]
+    running = {host: member.config for host, member in members.items() if member.pid and len(member.config.voters) > 1}
+    differing = [host for host, config in running.items() if could_split(config, site, new_hosts)]
+    if 2 * len(differing) > len(running):
+        current = ", ".join(f"{key}={value}" for key, value in running[differing[0]].servers.items())
+        desired = ", ".join(f"{key}={value}" for key, value in server_lines(site).items())
+        raise StepFailed(
+            "the parameters change the members of a running ZooKeeper ensemble, which could then elect two leaders; "
+            f"nothing was changed\nmembers on {differing[0]}: {current}\nmembers in the parameters: {desired}",
+            f"correct the parameters, or change one member at a time: runbook operate change_members {site.file} "
+            "-p previous=EARLIER_PARAMETER_FILE",
+        )
