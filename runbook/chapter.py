@@ -341,7 +341,7 @@ class Chapter:
         hosts = [host.name for host in self.site.hosts]
         differences = history.differences(hosts) if self.mode is Mode.VERIFY else []
         message = "\n".join([f"{self.number} {self.title}: {outcome}", *history.failures(hosts), *differences])
-        if outcome in (Outcome.FAILED, Outcome.DIED):
+        if outcome.is_failure:
             raise ChapterFailed(message, RERUN, result=summary)
         if outcome is Outcome.DRIFT:
             raise DriftFound(message, "review the differences, then run in mode apply to remove them", result=summary)

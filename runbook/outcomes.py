@@ -24,6 +24,11 @@ class Outcome(StrEnum):
     FAILED = "failed"
     DIED = "died"
 
+    @property
+    def is_failure(self) -> bool:
+        """Whether this is `failed` or `died`."""
+        return self in (Outcome.FAILED, Outcome.DIED)
+
 
 _OF_STEP = {
     Status.OK: Outcome.OK,

@@ -11,7 +11,6 @@ from typing import Any
 from runbook.concurrency import poll
 from runbook.errors import RecordError
 from runbook.hashing import sha256
-from runbook.outcomes import Outcome
 from runbook.records import attempts, files, index, journal, notification, record, record_json, statement, verification
 from runbook.records.history import History
 from runbook.records.process import ProcessIdentity
@@ -151,7 +150,7 @@ def resumable(directory: Path) -> History:
         hint = f"wait until it ends; if it was killed on another machine, run: runbook record close {directory}"
         raise RecordError(f"{directory}: its rollout may still be running", hint)
     history = record.history_of(directory)
-    if history.outcome not in (Outcome.FAILED, Outcome.DIED):
+    if not history.outcome.is_failure:
         raise RecordError(f"{directory}: nothing to resume: its outcome is {history.outcome}", "start a new rollout")
     if later := verification.later(directory, verification.chain_in(Path(os.path.abspath(directory)).parent)):
         raise RecordError(

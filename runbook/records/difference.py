@@ -40,13 +40,13 @@ def compare(before: History, after: History) -> dict[str, list[str]]:
     """
     first, second = dict(_states(before)), dict(_states(after))
     groups = [{subject.group for subject in states} for states in (first, second)]
-    found: dict[tuple[str, str, str, str], list[str]] = {}
+    hosts_by_change: dict[tuple[str, str, str, str], list[str]] = {}
     for subject in dict.fromkeys([*first, *second]):
         states = (first.get(subject, ABSENT), second.get(subject, ABSENT))
         if states[0] != states[1] and all(subject.group in group for group in groups):
-            found.setdefault((subject.group, subject.name, *states), []).append(subject.host)
+            hosts_by_change.setdefault((subject.group, subject.name, *states), []).append(subject.host)
     lines: dict[str, list[str]] = {}
-    for (group, name, old, new), hosts in found.items():
+    for (group, name, old, new), hosts in hosts_by_change.items():
         if ABSENT in (old, new) and (group == VERSIONS or name.startswith(CHECK)):
             continue  # not every chapter reads the versions, and some checks follow a change only
         where = ", ".join(filter(None, outcomes.in_order(hosts, after.hosts)))
@@ -88,9 +88,8 @@ def _states(history: History) -> Iterator[tuple[Subject, str]]:
     for host, versions in history.versions.items():
         for software, version in versions.items():
             yield Subject(VERSIONS, software, host), version
-    for chapter in history.chapters:
-        for section in chapter.sections:
-            yield from _states_of(section)
+    for section in history.sections:
+        yield from _states_of(section)
 
 
 def _states_of(section: SectionHistory) -> Iterator[tuple[Subject, str]]:

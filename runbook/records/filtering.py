@@ -13,18 +13,11 @@ from markupsafe import Markup
 
 from runbook import outcomes
 from runbook.outcomes import Outcome
+from runbook.records.grouping import kind_of
 from runbook.records.history import ChapterHistory, History, SectionHistory
 from runbook.records.journal import Entry
-from runbook.remote.modes import Status
 
 CLUSTER = "all"
-ENDED_BADLY = (Outcome.FAILED, Outcome.DIED)
-_OF_STEP: Mapping[str, str] = {
-    Status.CHANGED: "changed",
-    Status.WOULD_CHANGE: "changed",
-    Status.FAILED: "failed",
-    Status.UNREACHABLE: "failed",
-}
 
 Reach = Mapping[str, dict[str, None]]
 """Positions of hosts by `all`, `changed` and `failed`."""
@@ -34,14 +27,11 @@ class Filtering:
     """The attributes of one report. `hosts` are all hosts and services with steps, in order."""
 
     def __init__(self, history: History) -> None:
-        sections = (section for chapter in history.chapters for section in chapter.sections)
-        names = (step["host"] for section in sections for step in section.steps)
+        names = (step["host"] for section in history.sections for step in section.steps)
         self.hosts = outcomes.in_order(names, history.hosts)
         self._positions = {host: str(position) for position, host in enumerate(self.hosts)}
         self._mode = history.mode
-        self._sections = {
-            id(section): self._of_section(section) for chapter in history.chapters for section in chapter.sections
-        }
+        self._sections = {id(section): self._of_section(section) for section in history.sections}
 
     def position(self, host: str) -> str:
         return self._positions[host]
@@ -72,17 +62,9 @@ class Filtering:
         for event in events:
             place = self._positions[event["host"]] if event["event"] == "step" else CLUSTER
             reach["all"][place] = None
-            if kind := self._kind(event):
+            if kind := kind_of(event, self._mode):
                 reach[kind][place] = None
         return reach
-
-    def _kind(self, event: Entry) -> str | None:
-        match event["event"]:
-            case "step":
-                return _OF_STEP.get(event["status"])
-            case "gate":
-                return "changed" if event["answer"] == "approved" else "failed"
-        return "failed" if outcomes.of_event(event, self._mode) is Outcome.FAILED else None
 
 
 def _empty() -> Reach:
@@ -91,7 +73,7 @@ def _empty() -> Reach:
 
 def _complete(reach: Reach, outcome: Outcome) -> Reach:
     """Add a failure that no event explains, for instance that of a killed kernel."""
-    if outcome in ENDED_BADLY and not reach["failed"]:
+    if outcome.is_failure and not reach["failed"]:
         reach["failed"][CLUSTER] = None
     if not reach["all"]:
         reach["all"][CLUSTER] = None

@@ -5,13 +5,24 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 
 from runbook import outcomes
+from runbook.outcomes import Outcome
 from runbook.records.journal import Entry
-from runbook.remote.modes import Status
+from runbook.remote.modes import Mode, Status
 
 
 def is_notable(step: Entry) -> bool:
     """Return whether a step made or found a difference, or failed."""
     return bool(step.get("diff")) or step["status"] not in (Status.OK, Status.SKIPPED)
+
+
+def kind_of(event: Entry, mode: Mode) -> str | None:
+    """Return the filter that selects a step, check or gate: `changed`, `failed`, or None if neither does."""
+    if event["event"] == "gate":
+        return "changed" if event["answer"] == "approved" else "failed"
+    outcome = outcomes.of_event(event, mode)
+    if outcome is Outcome.OK:
+        return None
+    return "failed" if outcome.is_failure else "changed"
 
 
 def alike(steps: Iterable[Entry], order: Sequence[str]) -> Iterator[tuple[Entry, list[str]]]:

@@ -20,9 +20,7 @@ NO_END = "ended without reporting a result"
 OPENED = ("record", "site", "mode", "operator", "commit", "dirty", "parameters")
 """Fields of the first entry of a journal. Since format 2 the entry also contains `format`."""
 INPUTS = ("site_file", "options", "sources")
-"""Fields of the first entry of each attempt that state from what it runs, since format 3."""
-COMPLETED = (Outcome.OK, Outcome.CHANGED, Outcome.WOULD_CHANGE, Outcome.DRIFT)
-"""Outcomes of sections that are not run again when a rollout is resumed."""
+"""Fields of the first entry of each attempt that name its inputs, since format 3."""
 
 
 @dataclass
@@ -53,8 +51,8 @@ class SectionHistory:
 
     @property
     def completed(self) -> bool:
-        """Whether the section reached its end and did not fail."""
-        return self.seconds is not None and self.outcome in COMPLETED
+        """Whether the section reached its end and did not fail: a resumed rollout does not run it again."""
+        return self.seconds is not None and not self.outcome.is_failure
 
     @property
     def worst(self) -> Outcome:
@@ -84,10 +82,11 @@ class SectionHistory:
 
 @dataclass
 class ChapterHistory:
-    """The last run of a chapter. `reason` states why the chapter failed or died, unless its sections do.
+    """A run of a chapter. `reason` states why the chapter failed or died, unless its sections do.
 
-    `sections` also contains those of its runs in earlier attempts. A run that was `repeated` by hand does not count for
-    the outcome, the failures and the differences of the record.
+    A chapter can run again in two ways. A resumed rollout continues it: there is one ChapterHistory, whose `attempt` is
+    the last one and whose `sections` are those of all attempts. In JupyterLab it starts over: each run has its own
+    ChapterHistory, and all but the last are `superseded`.
     """
 
     number: str
@@ -98,7 +97,7 @@ class ChapterHistory:
     seconds: float | None = None
     finished: bool = False
     attempt: int = 1
-    repeated: bool = False
+    superseded: bool = False
     sections: list[SectionHistory] = field(default_factory=list)
 
     @property
@@ -115,7 +114,7 @@ class ChapterHistory:
 
     def failures(self, hosts: Sequence[str]) -> list[str]:
         """Return a line for each reason why the chapter failed or died."""
-        if self.outcome not in (Outcome.FAILED, Outcome.DIED):
+        if not self.outcome.is_failure:
             return []
         return [self.reason] if self.reason else [line for part in self.counted for line in part.failures(hosts)]
 
@@ -151,7 +150,7 @@ class Attempt:
 class History:
     """One rollout. `stopped` is the reason if its last attempt was interrupted, for instance by a signal or an error.
 
-    `inputs` has the fields that state from what the rollout runs: `site_file`, `options`, `sources`.
+    `inputs` describes how the rollout was started: `site_file`, `options`, `sources`.
     `stored` contains values that chapters need again if they are resumed, by the number of the chapter and their name.
     """
 
@@ -186,11 +185,21 @@ class History:
         return Mode(self.opened["mode"])
 
     @property
+    def last_runs(self) -> list[ChapterHistory]:
+        """The runs that count for the outcome, the failures and the differences: those that are not superseded."""
+        return [chapter for chapter in self.chapters if not chapter.superseded]
+
+    @property
+    def sections(self) -> list[SectionHistory]:
+        """Every run of every section, chapter by chapter."""
+        return [section for chapter in self.chapters for section in chapter.sections]
+
+    @property
     def outcome(self) -> Outcome:
         """The worst outcome of the chapters; `died` if the rollout was stopped or no chapter was started."""
         if self.stopped or not self.chapters:
             return Outcome.DIED
-        return outcomes.worst(chapter.outcome for chapter in self.chapters if not chapter.repeated)
+        return outcomes.worst(chapter.outcome for chapter in self.last_runs)
 
     @property
     def hosts(self) -> list[str]:
@@ -204,8 +213,8 @@ class History:
         """
         sections = [section for chapter in self.chapters for section in chapter.counted]
         steps = Counter(Status(step["status"]) for section in sections for step in section.steps)
-        repeated = (part for chapter in self.chapters for part in chapter.sections if part not in chapter.counted)
-        steps[Status.CHANGED] += sum(step["status"] == Status.CHANGED for part in repeated for step in part.steps)
+        redone = (part for chapter in self.chapters for part in chapter.sections if part not in chapter.counted)
+        steps[Status.CHANGED] += sum(step["status"] == Status.CHANGED for part in redone for step in part.steps)
         checks = Counter(outcomes.verdict(check) for section in sections for check in section.checks)
         skipped = {"not_evaluated": checks[Verdict.NOT_EVALUATED]} if checks[Verdict.NOT_EVALUATED] else {}
         return {
@@ -221,13 +230,12 @@ class History:
     @property
     def differences(self) -> list[str]:
         """Differences from the parameters that were found but not removed, one line each."""
-        return [line for chapter in self.chapters if not chapter.repeated for line in chapter.differences(self.hosts)]
+        return [line for chapter in self.last_runs for line in chapter.differences(self.hosts)]
 
     @property
     def failures(self) -> list[tuple[ChapterHistory, str]]:
         """A pair of chapter and reason for each reason why a chapter failed or died."""
-        current = [chapter for chapter in self.chapters if not chapter.repeated]
-        return [(chapter, line) for chapter in current for line in chapter.failures(self.hosts)]
+        return [(chapter, line) for chapter in self.last_runs for line in chapter.failures(self.hosts)]
 
     def validate(self) -> None:
         """Compute all derived values once, so that malformed entries raise an error here and not during display.
@@ -270,7 +278,7 @@ class History:
                 self.versions.setdefault(entry["host"], {}).update(entry["versions"])
             case "chapter_started":
                 for chapter in self.chapters:
-                    chapter.repeated |= chapter.number == entry["chapter"] and entry.get("again", False)
+                    chapter.superseded |= chapter.number == entry["chapter"] and entry.get("again", False)
                 self._begin_chapter(ChapterHistory(entry["chapter"], entry["title"], Mode(entry["mode"])))
             case "chapter_finished":
                 chapter = self._chapter(entry)

@@ -55,7 +55,7 @@ class _Cell:
     pictures: tuple[Picture, ...]
 
     def ran(self, section: SectionHistory) -> bool:
-        return bool(section.started) and self.started <= _time(section.started) <= self.ended
+        return bool(section.started) and self.started <= datetime.fromisoformat(section.started) <= self.ended
 
 
 def outputs_of(directory: Path, chapter: ChapterHistory) -> Outputs:
@@ -71,7 +71,7 @@ def outputs_of(directory: Path, chapter: ChapterHistory) -> Outputs:
     outputs = Outputs(path.name, problem)
     for cell in cells:
         position = next((index for index, section in enumerate(chapter.sections) if cell.ran(section)), None)
-        if position is None and chapter.repeated:
+        if position is None and chapter.superseded:
             continue
         outputs.pictures.setdefault(position, []).extend(cell.pictures)
     return outputs
@@ -93,9 +93,9 @@ def _run_cells(notebook: NotebookNode) -> Iterator[_Cell]:
         began = papermill.get("start_time") or jupyterlab.get("iopub.execute_input")
         ended = papermill.get("end_time") or jupyterlab.get("shell.execute_reply")
         if cell.cell_type == "code" and began and ended:
-            started = _time(began)
+            started = datetime.fromisoformat(began)
             started = started.replace(microsecond=started.microsecond // 1000 * 1000)  # as precise as the journal
-            yield _Cell(started, _time(ended), tuple(_pictures(cell)))
+            yield _Cell(started, datetime.fromisoformat(ended), tuple(_pictures(cell)))
 
 
 def _pictures(cell: NotebookNode) -> Iterator[Picture]:
@@ -109,7 +109,3 @@ def _pictures(cell: NotebookNode) -> Iterator[Picture]:
             yield Picture(title, source=f"data:image/png;base64,{''.join(data['image/png'].split())}")
         elif "text/html" in data and not any(f'class="{name}"' in data["text/html"] for name in DRAWN_HERE):
             yield Picture(title, html=data["text/html"])
-
-
-def _time(text: str) -> datetime:
-    return datetime.fromisoformat(text)

@@ -27,14 +27,13 @@ COLUMNS = 12
 
 def render(directory: Path, history: History) -> str:
     """Return the report of a record as an HTML page."""
-    sections = [section for chapter in history.chapters for section in chapter.sections]
     return templates.render(
         "report",
         history=history,
         opened=history.opened,
         seconds=(datetime.fromisoformat(history.finished) - datetime.fromisoformat(history.started)).total_seconds(),
         chapters=[(chapter, outputs_of(directory, chapter)) for chapter in history.chapters],
-        gates=list(chain.from_iterable(section.gates for section in sections)),
+        gates=list(chain.from_iterable(section.gates for section in history.sections)),
         software=sorted({name for versions in history.versions.values() for name in versions}),
         filtering=Filtering(history),
         timelines=timelines(history),

@@ -8,15 +8,13 @@ from dataclasses import dataclass
 from rich.text import Text
 
 from runbook import outcomes
-from runbook.outcomes import Outcome
-from runbook.records.grouping import alike, diff_lines
+from runbook.records.grouping import alike, diff_lines, kind_of
 from runbook.records.history import History, SectionHistory
 from runbook.records.journal import Entry
 from runbook.views.marks import MARKS
 from runbook.wording import duration, first
 
 DIFF_STYLES = {"in": "green", "out": "red", "hunk": "cyan", "head": "dim", "same": ""}
-CHANGES = (Outcome.CHANGED, Outcome.WOULD_CHANGE, Outcome.DRIFT)
 HOSTS = 12
 """Maximum number of hosts that are named in a line."""
 
@@ -35,10 +33,8 @@ class Selection:
             return False
         if not (self.changed or self.failed):
             return True
-        if event["event"] == "gate":
-            return self.changed if event["answer"] == "approved" else self.failed
-        outcome = outcomes.of_event(event, section.mode)
-        return (self.changed and outcome in CHANGES) or (self.failed and outcome is Outcome.FAILED)
+        kind = kind_of(event, section.mode)
+        return (self.changed and kind == "changed") or (self.failed and kind == "failed")
 
 
 def lines(history: History, selection: Selection = Selection()) -> Iterator[Text]:
@@ -54,7 +50,7 @@ def lines(history: History, selection: Selection = Selection()) -> Iterator[Text
     for chapter in history.chapters:
         shown = [text for section in chapter.sections for text in _section(section, selection, history.hosts)]
         whole = not (selection.changed or selection.failed)
-        if shown or whole or (selection.failed and chapter.outcome in (Outcome.FAILED, Outcome.DIED)):
+        if shown or whole or (selection.failed and chapter.outcome.is_failure):
             yield Text()
             yield _heading(f"{chapter.number} {chapter.title}", chapter.outcome, chapter.seconds)
             if chapter.reason:

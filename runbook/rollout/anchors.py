@@ -179,7 +179,7 @@ def _add(client: KazooClient, path: str, anchor: Anchor) -> None:
 
 
 def _changed_hosts(history: History) -> list[str]:
-    steps = (step for chapter in history.chapters for section in chapter.sections for step in section.steps)
+    steps = (step for section in history.sections for step in section.steps)
     return sorted({step["host"] for step in steps if step["status"] == Status.CHANGED})
 
 

@@ -8,16 +8,14 @@ from pathlib import Path
 from typing import Any, Self
 
 from runbook.errors import ParameterError, Problem, RecordError
-from runbook.outcomes import Outcome
+from runbook.outcomes import Outcome, of_event
 from runbook.records import attempts, closing, record
-from runbook.records.history import COMPLETED, ChapterHistory, History
-from runbook.remote.modes import Status
+from runbook.records.history import ChapterHistory, History
 from runbook.rollout.notebooks import hashes, notebooks_in, operations_in
 from runbook.rollout.scope import Completed, Scope
 from runbook.secrets import redact_data
 from runbook.site import Site
 
-FAILED = (Status.FAILED, Status.UNREACHABLE)
 UPTIME = "echo $(( $(cut -d . -f 1 /proc/uptime) - $(cut -d ' ' -f 22 /proc/1/stat) / $(getconf CLK_TCK) ))"
 """Prints the seconds since process 1 began. /proc/uptime alone is that of the machine around a container."""
 
@@ -70,7 +68,7 @@ class Resumption:
     def is_completed(self, number: str) -> bool:
         """Return whether the chapter with this number ended without a failure."""
         chapter = self._chapter(number)
-        return chapter is not None and not self.rebooted and chapter.finished and chapter.outcome in COMPLETED
+        return chapter is not None and not self.rebooted and chapter.finished and not chapter.outcome.is_failure
 
     def scope(self, scope: Scope, number: str) -> Scope:
         """Return `scope` for one chapter, without the sections that were completed."""
@@ -104,9 +102,9 @@ def failed_part(directory: Path, history: History) -> Scope:
 
     Raises RecordError if no host failed.
     """
-    failed = [chapter for chapter in history.chapters if chapter.outcome in (Outcome.FAILED, Outcome.DIED)]
+    failed = [chapter for chapter in history.chapters if chapter.outcome.is_failure]
     steps = (step for chapter in failed for section in chapter.counted for step in section.steps)
-    names = {step["host"] for step in steps if step["status"] in FAILED}
+    names = {step["host"] for step in steps if of_event(step, history.mode) is Outcome.FAILED}
     hosts = tuple(name for name in history.hosts if name in names)
     if not hosts:
         raise RecordError(f"{directory}: no host failed in this rollout", f"run: runbook rollout --resume {directory}")

@@ -217,7 +217,7 @@ class _Rollout:
                 kernel.wait()
                 following = next(kernels, None)  # starts while this chapter runs
                 outcome = self._run_chapter(notebook, nb, kernel)
-                if self._mode is Mode.APPLY and outcome in (Outcome.FAILED, Outcome.DIED):
+                if self._mode is Mode.APPLY and outcome.is_failure:
                     break
 
     def _kernel(self, notebook: Notebook, address: str) -> NotebookKernel:
