@@ -16,7 +16,7 @@ from runbook.board.state import MarathonState, MastersState, MemberState, Waitin
 from runbook.errors import RunbookError
 from runbook.pages.markup import badge, error, table
 from runbook.services.mesos.election import MasterView
-from runbook.views.marks import Mark, Tone
+from runbook.views.marks import MARKS, UNFINISHED
 from runbook.wording import duration
 
 _DOLLAR = re.compile(r"[$](?![^<>]*>)")  # outside of tags
@@ -49,12 +49,12 @@ def sources(readings: Iterable[tuple[str, Reading[Any]]], now: float, labels: La
 def _source(name: str, reading: Reading[Any], now: float, labels: Labels) -> Markup:
     age = reading.age(now)
     if reading.error is not None:
-        mark = Mark("✗", Tone.BAD)
+        mark = MARKS["failed"]
         note = labels("no_data") if age is None else labels("last_data", _age(age))
     elif age is None:
-        mark, note = Mark("…", Tone.QUIET), labels("reading")
+        mark, note = UNFINISHED, labels("reading")
     else:
-        mark, note = Mark("✓", Tone.GOOD), _age(age)
+        mark, note = MARKS["ok"], _age(age)
     title = reading.error.message if reading.error else name
     return Markup('<span class="bd-source" title="{}">{} <span class="rc-quiet">{}</span></span>').format(
         title, badge("", name, mark), note

@@ -11,7 +11,7 @@ from runbook.live.state import Call, LiveState, Part
 from runbook.remote.checks import CheckResult
 from runbook.remote.modes import Status
 from runbook.remote.results import BAD, Cell, grid, matrix_html
-from runbook.views.marks import LITERAL, MARKS, Mark, Tone
+from runbook.views.marks import LITERAL, MARKS, PENDING
 from runbook.views.tables import Table
 from runbook.wording import clock, duration, first, plural, size
 
@@ -19,7 +19,6 @@ ROWS = 30
 """Maximum number of hosts in the matrix while it changes."""
 MOST = 6
 """Maximum number of uploads, and of hosts that are named for a running step."""
-PENDING = Mark("·", Tone.QUIET)
 RUNNING = "◐"
 
 
@@ -33,7 +32,7 @@ def status(state: LiveState, seconds: float) -> str:
         if call.order and done < len(call.planned):
             lines.append(f"one host at a time: {_order(call)}")
     if isinstance(last := state.parts[-1] if state.parts else None, CheckResult):
-        lines.append(f"{_symbol(last)} {html.escape(f'{last.name}: {last.outcome.text}')}")
+        lines.append(_verdict(last))
     lines += [html.escape(state.waiting)] if state.waiting else []
     uploads = [event for event in state.active.values() if event.get("unit") == "bytes"]
     running: dict[str, list[str]] = {}
@@ -115,13 +114,15 @@ def _checks(checks: list[CheckResult]) -> str:
 
 
 def _check(check: CheckResult) -> str:
-    line = (
-        f"{_symbol(check)} {html.escape(f'{check.name}: {check.outcome.text}')} <small>({check.seconds:.1f} s)</small>"
-    )
+    line = f"{_verdict(check)} <small>({check.seconds:.1f} s)</small>"
     if check.outcome.table is None:
         return f'<p style="margin:.2em 1em">{line}</p>'
     table = Table(check.outcome.table).static_html()
     return f'<details style="margin:.2em 1em"><summary>{line}</summary>{table}</details>'
+
+
+def _verdict(check: CheckResult) -> str:
+    return f"{_symbol(check)} {html.escape(f'{check.name}: {check.outcome.text}')}"
 
 
 def _symbol(check: CheckResult) -> str:

@@ -10,7 +10,7 @@ from markupsafe import Markup, escape
 
 from runbook.pages.session import RUNNING
 from runbook.pages.texts import ENGLISH, PageTexts
-from runbook.views.marks import Mark, Tone, mark_of
+from runbook.views.marks import UNFINISHED, Mark, mark_of
 from runbook.wording import size
 
 if TYPE_CHECKING:
@@ -115,7 +115,7 @@ def badge(state: str, text: str = "", mark: Mark | None = None) -> Markup:
 
 
 def _status(run: ActionRun) -> Markup:
-    return badge(run.status, mark=Mark("…", Tone.QUIET) if run.status == RUNNING else None)
+    return badge(run.status, mark=UNFINISHED if run.status == RUNNING else None)
 
 
 # tables

@@ -39,6 +39,11 @@ class Mark(NamedTuple):
     tone: Tone
 
 
+PENDING = Mark("·", Tone.QUIET)
+"""The mark of work that has not begun."""
+UNFINISHED = Mark("…", Tone.QUIET)
+"""The mark of work that has begun and has no result yet."""
+
 MARKS: Mapping[str, Mark] = {
     # steps, sections, chapters
     "ok": Mark("✓", Tone.GOOD),

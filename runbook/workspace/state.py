@@ -5,7 +5,6 @@ from __future__ import annotations
 import html
 import json
 import os
-from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -13,15 +12,10 @@ from runbook.outcomes import Outcome
 from runbook.records import files, record
 from runbook.records.history import ChapterHistory, History
 from runbook.remote.modes import Mode
-from runbook.views.marks import MARKS, Mark, Tone
+from runbook.views.marks import UNFINISHED, Tone, mark_of
 from runbook.wording import duration
 
 NOT_RUN, NOT_FINISHED = "not run", "not finished"
-_MARKS: Mapping[str, Mark] = {
-    **MARKS,
-    NOT_RUN: Mark("–", Tone.QUIET),
-    NOT_FINISHED: Mark("…", Tone.QUIET),
-}
 
 
 @dataclass(frozen=True)
@@ -173,6 +167,6 @@ def _row(*cells: str, tag: str = "td") -> str:
 
 
 def _badge(status: str) -> str:
-    mark = _MARKS[status]
+    mark = UNFINISHED if status == NOT_FINISHED else mark_of(status)
     style = f"background:{mark.tone.tint};padding:.1em .5em;border-radius:3px;white-space:nowrap"
     return f'<span style="{style}">{mark.symbol} {status}</span>'
