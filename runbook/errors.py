@@ -59,6 +59,9 @@ class ResultError(RunbookError):
 
 # parameters and secrets
 
+COMMAND_LINE = Path("command line")
+"""Stands for the file in a problem with an option or argument of a command."""
+
 
 @dataclass(frozen=True, order=True)
 class Problem:

@@ -43,10 +43,15 @@ class OperatorSettings(Parameters):
     notify: str | None = None
 
 
+def directory() -> Path:
+    """Return the directory of the operator's settings. A relative XDG_CONFIG_HOME is ignored, as XDG specifies."""
+    home = os.environ.get("XDG_CONFIG_HOME", "")
+    return (Path(home) if home.startswith("/") else Path.home() / ".config") / "runbook"
+
+
 def path() -> Path:
     """Return the path of the file, which need not exist."""
-    home = os.environ.get("XDG_CONFIG_HOME") or Path.home() / ".config"
-    return Path(os.environ.get(FILE) or Path(home, "runbook", "settings.yml"))
+    return Path(os.environ.get(FILE) or directory() / "settings.yml")
 
 
 def load() -> OperatorSettings:

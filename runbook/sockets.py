@@ -1,13 +1,14 @@
-"""Directories for Unix sockets. The kernel limits the length of their paths, while TMPDIR may be long."""
+"""Where this machine can listen: TCP ports, and directories whose paths are short enough for Unix sockets."""
 
 from __future__ import annotations
 
 import os
+import socket
 import sys
 import tempfile
 from pathlib import Path
 
-from runbook.errors import RunbookError
+from runbook.errors import COMMAND_LINE, ParameterError, Problem, RunbookError
 
 LIMIT = 103 if sys.platform == "darwin" else 107
 """Maximum length of a socket's path in bytes: `sun_path` of unix(7) without its final NUL."""
@@ -37,3 +38,15 @@ def root(below: str) -> Path:
 def directory(longest: str) -> tempfile.TemporaryDirectory[str]:
     """Create a private temporary directory in which a socket named `longest` keeps within LIMIT."""
     return tempfile.TemporaryDirectory(prefix="runbook-", dir=root(f"runbook-{'x' * 8}/{longest}"))
+
+
+def check_port(host: str, port: int, option: str, hint: str) -> None:
+    """Raise ParameterError, for this option of the command, if no server can listen on a TCP port."""
+    try:
+        family, kind, protocol, _, address = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)[0]
+        with socket.socket(family, kind, protocol) as listener:
+            listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            listener.bind(address)
+    except OSError as error:
+        message = f"cannot listen on {host}:{port}: {error.strerror}"
+        raise ParameterError([Problem(COMMAND_LINE, 0, option, message, hint)]) from error

@@ -6,8 +6,8 @@ Messages of the services, reasons and the descriptions of actions are part of re
 from __future__ import annotations
 
 from collections.abc import Mapping
-from pathlib import Path
 
+from runbook.chapter import NOTEBOOK
 from runbook.errors import ParameterError, Problem
 from runbook.pages.texts import PageTexts
 
@@ -152,7 +152,7 @@ class Labels:
     def __init__(self, language: str = "en") -> None:
         if language not in LANGUAGES:
             message = f"the board has no labels in {language!r}"
-            problem = Problem(Path("notebook"), 0, "language", message, f"use {' or '.join(LANGUAGES)}")
+            problem = Problem(NOTEBOOK, 0, "language", message, f"use {' or '.join(LANGUAGES)}")
             raise ParameterError([problem])
         self._position = LANGUAGES.index(language)
         self.texts = (PageTexts(), _CHINESE)[self._position]

@@ -30,7 +30,7 @@ from tornado.routing import Matcher, Rule
 from tornado.web import ErrorHandler, OutputTransform, RequestHandler
 
 from runbook import sockets
-from runbook.errors import ParameterError, Problem
+from runbook.errors import COMMAND_LINE, ParameterError, Problem
 from runbook.paths import upwards
 from runbook.remote.modes import Mode
 from runbook.secrets import redact, register
@@ -93,8 +93,9 @@ def serve(
     notebook = upwards(page.notebook)
     if not notebook.is_file():
         hint = "start the command in the directory of the runbook"
-        raise _parameter_error("", f"{page.notebook} is not in this directory, nor in one above", hint)
-    _check_address(bind, port)
+        message = f"{page.notebook} is not in this directory, nor in one above"
+        raise ParameterError([Problem(COMMAND_LINE, 0, "", message, hint)])
+    sockets.check_port(bind, port, "bind", "choose another --port or --bind")
     token = token_urlsafe(32)
     values = {"site_file": str(site.file.absolute()), "mode": mode.value, "yes": False, **parameters}
     server = _create_server(notebook, _prepare_notebook(notebook, values), bind, port, token)
@@ -281,17 +282,6 @@ def _mask(entry: logging.LogRecord) -> bool:
     return not entry.msg.endswith("is not trusted")
 
 
-def _check_address(bind: str, port: int) -> None:
-    try:
-        family, kind, protocol, _, address = socket.getaddrinfo(bind, port, type=socket.SOCK_STREAM)[0]
-        with socket.socket(family, kind, protocol) as listener:
-            listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            listener.bind(address)
-    except OSError as error:
-        message = f"cannot listen on {bind}:{port}: {error.strerror}"
-        raise _parameter_error("bind", message, "choose another --port or --bind") from error
-
-
 def _is_loopback(bind: str) -> bool:
     try:
         return ipaddress.ip_address(bind).is_loopback
@@ -304,7 +294,3 @@ def _url_host(bind: str) -> str:
     if bind in ("0.0.0.0", "::", ""):
         return socket.gethostname()
     return f"[{bind}]" if ":" in bind else bind
-
-
-def _parameter_error(field: str, message: str, hint: str) -> ParameterError:
-    return ParameterError([Problem(Path("command line"), 0, field, message, hint)])

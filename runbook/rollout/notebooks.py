@@ -13,7 +13,7 @@ from nbformat import NotebookNode
 from papermill.iorw import load_notebook_node
 from papermill.parameterize import parameterize_notebook
 
-from runbook.errors import ParameterError, Problem
+from runbook.errors import COMMAND_LINE, ParameterError, Problem
 from runbook.hashing import file_sha256
 from runbook.rollout import engine
 from runbook.site import Role
@@ -89,7 +89,7 @@ def notebook_of(directory: Path, operation: str) -> Notebook:
     if operation not in notebooks:
         available = f"available: {', '.join(notebooks)}" if notebooks else "name their directory with --notebooks"
         message = f"there is no operation {shortened(ascii(operation))}"
-        raise ParameterError([Problem(Path("command line"), 0, "", message, available)])
+        raise ParameterError([Problem(COMMAND_LINE, 0, "", message, available)])
     return notebooks[operation]
 
 
@@ -133,4 +133,4 @@ def choose(notebooks: Sequence[Notebook], chapters: str | None) -> tuple[Noteboo
 
 
 def _problem(message: str, hint: str) -> Problem:
-    return Problem(Path("command line"), 0, "chapters", message, hint)
+    return Problem(COMMAND_LINE, 0, "chapters", message, hint)

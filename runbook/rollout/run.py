@@ -30,7 +30,7 @@ from runbook.paths import upwards
 from runbook.records import files, journal, record
 from runbook.records.history import ChapterHistory, History
 from runbook.remote.modes import Mode
-from runbook.rollout import anchors, progress
+from runbook.rollout import anchors, progress, signals
 from runbook.rollout.engine import RunbookEngine
 from runbook.rollout.fork_server import ForkServer
 from runbook.rollout.kernel import NotebookKernel
@@ -44,7 +44,6 @@ from runbook.site import Site
 
 CELL_TIMEOUT = 3600
 """Maximum run time of a cell in seconds. Operations on hosts have shorter deadlines: only a hanging cell exceeds it."""
-SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 EXIT_STATUSES = {Outcome.FAILED: 1, Outcome.DRIFT: 3, Outcome.DIED: 4}
 """Exit statuses of the command by outcome; 0 for other outcomes."""
 
@@ -302,17 +301,13 @@ def _insert_banner(nb: NotebookNode, chapter: ChapterHistory) -> None:
 
 @contextlib.contextmanager
 def _signals() -> Iterator[None]:
-    """Raise Interrupted for the first signal. Later ones show that the record is being closed, and end nothing.
-
-    A signal that the parent process ignores (nohup, background jobs of a shell) stays ignored.
-    """
+    """Raise Interrupted for the first signal. Later ones show that the record is being closed, and end nothing."""
 
     def interrupt(number: int, frame: FrameType | None) -> None:
         _hold_signals()
         raise Interrupted(number)
 
-    handled = [number for number in SIGNALS if signal.getsignal(number) is not signal.SIG_IGN]
-    handlers = {number: signal.signal(number, interrupt) for number in handled}
+    handlers = signals.handle(interrupt)
     try:
         yield
     finally:
@@ -326,6 +321,4 @@ def _hold_signals() -> None:
     def explain(number: int, frame: FrameType | None) -> None:
         os.write(2, CLOSING.encode())  # print() may fail in a handler: the signal may have interrupted another one
 
-    for number in SIGNALS:
-        if signal.getsignal(number) is not signal.SIG_IGN:
-            signal.signal(number, explain)
+    signals.handle(explain)

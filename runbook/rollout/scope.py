@@ -10,10 +10,9 @@ import os
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass
-from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self
 
-from runbook.errors import ParameterError, Problem
+from runbook.errors import COMMAND_LINE, ParameterError, Problem
 from runbook.outcomes import Outcome
 from runbook.remote.targets import Limit, Targets
 from runbook.site import Site
@@ -143,4 +142,4 @@ def _parts(number: str) -> tuple[int, ...]:
 
 
 def _problem(name: str, message: str, hint: str) -> Problem:
-    return Problem(Path("command line"), 0, f"--{name.replace('_', '-')}", message, hint)
+    return Problem(COMMAND_LINE, 0, f"--{name.replace('_', '-')}", message, hint)

@@ -16,7 +16,7 @@ from typing import Any
 
 import jinja2
 
-from runbook.errors import ParameterError, Problem, RunbookError
+from runbook.errors import COMMAND_LINE, ParameterError, Problem, RunbookError
 from runbook.hashing import sha256
 from runbook.site import Role, Site
 
@@ -43,7 +43,7 @@ def create(directory: Path, name: str, hosts: Sequence[str], user: str, known_ho
     try:
         Site.parse(text, path)
     except ParameterError as error:
-        refused = [Problem(Path("command line"), 0, item.field, item.message, item.hint) for item in error.problems]
+        refused = [Problem(COMMAND_LINE, 0, item.field, item.message, item.hint) for item in error.problems]
         raise ParameterError(refused) from error
     if path.exists() or (FILES / "parameters" / path.name).exists():
         raise RunbookError(f"{path}: the name is taken", "choose another --name")

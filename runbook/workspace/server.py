@@ -9,7 +9,6 @@ from __future__ import annotations
 import os
 import shutil
 import signal
-import socket
 import warnings
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
@@ -19,10 +18,10 @@ from types import FrameType
 from typing import Any
 
 from runbook import sockets
-from runbook.errors import ParameterError, Problem
 from runbook.paths import upwards
 from runbook.records import record
 from runbook.remote.modes import Mode
+from runbook.rollout import signals
 from runbook.rollout.recording import Recording
 from runbook.secrets import register
 from runbook.site import Site
@@ -30,7 +29,6 @@ from runbook.workspace import copies, settings
 
 PORT = 8888
 """The default port, as of JupyterLab. If it is in use, one of the following is taken."""
-SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
 def serve(
@@ -50,7 +48,8 @@ def serve(
     """
     site = Site.load(upwards(site_file))
     retries = 0 if port else 50
-    _check_port(port)
+    if port is not None:
+        sockets.check_port("127.0.0.1", port, "port", "choose another --port")
     originals = upwards(notebooks)
     outputs = outputs or upwards("outputs")
     recording = Recording.open(site, mode, outputs, show, takes_lock=False)  # each chapter takes it while it is open
@@ -96,27 +95,17 @@ def _create_server(config: Mapping[str, Any], temporary: Path, directory: Path) 
 
 @contextmanager
 def _ended_by_signals(server: Any) -> Iterator[None]:
-    """End the server at the first signal, and ignore later ones: kernels end, and then the record is closed.
-
-    A signal that the parent process ignores (nohup) stays ignored.
-    """
+    """End the server at the first signal, and ignore later ones: kernels end, and then the record is closed."""
 
     def end(number: int, frame: FrameType | None) -> None:
-        _ignore_signals()
+        signals.handle(signal.SIG_IGN)
         server.stop(from_signal=True)
 
-    for number in SIGNALS:
-        if signal.getsignal(number) is not signal.SIG_IGN:
-            signal.signal(number, end)
+    signals.handle(end)
     try:
         yield
     finally:
-        _ignore_signals()
-
-
-def _ignore_signals() -> None:
-    for number in SIGNALS:
-        signal.signal(number, signal.SIG_IGN)
+        signals.handle(signal.SIG_IGN)
 
 
 def _close(recording: Recording, originals: Path) -> Path | None:
@@ -130,16 +119,3 @@ def _close(recording: Recording, originals: Path) -> Path | None:
         return None
     recording.close()
     return directory
-
-
-def _check_port(port: int | None) -> None:
-    """Raise ParameterError if a port that the operator chose cannot be used."""
-    if port is None:
-        return
-    try:
-        with socket.socket() as listener:
-            listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            listener.bind(("127.0.0.1", port))
-    except OSError as error:
-        message = f"cannot listen on 127.0.0.1:{port}: {error.strerror}"
-        raise ParameterError([Problem(Path("command line"), 0, "port", message, "choose another --port")]) from error

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 import json
 import logging
-import os
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+from runbook import settings
 from runbook.secrets import redact_data
 from runbook.workspace.copies import START
 
@@ -50,8 +50,7 @@ HIDDEN = ["journal.jsonl", ".*", "__pycache__"]
 
 def own_settings() -> Path:
     """Return the directory of the settings that operators change in this JupyterLab."""
-    home = os.environ.get("XDG_CONFIG_HOME", "")
-    return (Path(home) if home.startswith("/") else Path.home() / ".config") / "runbook" / "jupyterlab"
+    return settings.directory() / "jupyterlab"
 
 
 def write_defaults(directory: Path) -> None:

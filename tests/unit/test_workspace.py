@@ -24,6 +24,7 @@ from runbook.rollout.recording import Recording
 from runbook.secrets import register
 from runbook.site import Site
 from runbook.workspace import copies, settings, state
+from runbook.workspace.server import serve
 
 ROOT = Path(__file__).parents[2]
 
@@ -222,8 +223,6 @@ def test_server_requires_its_token_and_leaves_no_empty_record(tmp_path: Path, mo
 def test_port_in_use_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     import socket
 
-    from runbook.workspace.server import _check_port
-
     with socket.create_server(("127.0.0.1", 0)) as listener, pytest.raises(ParameterError) as error:
-        _check_port(listener.getsockname()[1])
+        serve(SITE, port=listener.getsockname()[1])
     assert isinstance(error.value.problems[0], Problem)
