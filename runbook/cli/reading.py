@@ -10,12 +10,13 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from runbook.cli.common import DIRECTORY, FILE, close_dead, point_in_time, print_table, record_path
+from runbook.paths import upwards
 from runbook.stdio import VISIBLE
 
 if TYPE_CHECKING:
     from runbook.records.listing import RecordRow
 
-outputs_argument = click.argument("outputs", type=DIRECTORY, required=False)
+outputs_argument = click.argument("outputs", type=DIRECTORY, required=False, default=lambda: upwards("outputs"))
 json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 
 
@@ -33,12 +34,10 @@ json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON."
 )
 @click.option("--text", help="Only records whose steps, checks, notes or errors contain this text.")
 @json_option
-def list_records(outputs: Path | None, as_json: bool, text: str | None, **criteria: Any) -> None:
+def list_records(outputs: Path, as_json: bool, text: str | None, **criteria: Any) -> None:
     """List the records in OUTPUTS, oldest first.  [default: outputs]"""
-    from runbook.paths import upwards
     from runbook.records import index, listing
 
-    outputs = outputs or upwards("outputs")
     close_dead(outputs)
     rows = [row for row in index.rows(outputs) if listing.matches(row, **criteria)]
     if text is not None:
@@ -113,7 +112,7 @@ def diff_records(first: Path, second: Path) -> None:
 @click.argument("sql")
 @outputs_argument
 @json_option
-def query_records(sql: str, outputs: Path | None, as_json: bool) -> None:
+def query_records(sql: str, outputs: Path, as_json: bool) -> None:
     """Run SQL on the journals of all records in OUTPUTS.  [default: outputs]
 
     The tables are records, chapters, sections, steps, checks, gates, versions, notes, and events with each journal line
@@ -126,11 +125,10 @@ def query_records(sql: str, outputs: Path | None, as_json: bool) -> None:
     """
     from rich.table import Table
 
-    from runbook.paths import upwards
     from runbook.records import query
     from runbook.records import record as records
 
-    result = query.select(sql, records.all_of(outputs or upwards("outputs")))
+    result = query.select(sql, records.all_of(outputs))
     if as_json:
         rows = [dict(zip(result.columns, row, strict=True)) for row in result.rows]
         click.echo(json.dumps(rows, indent=2, ensure_ascii=False, default=str))
@@ -165,18 +163,16 @@ def export_record(record: Path, target: Path) -> None:
     help="Keep records closed since a date, or an age such as 90d.",
 )
 @click.option("--yes", is_flag=True, help="Remove them without asking.")
-def prune_records(outputs: Path | None, keep: datetime, yes: bool) -> None:
+def prune_records(outputs: Path, keep: datetime, yes: bool) -> None:
     """Remove old records from OUTPUTS, after listing them and asking.  [default: outputs]
 
     Only the oldest records are removed, so that the others can still be verified. Records that were not closed or were
     modified are kept, with all later ones, and so is the newest record.
     """
-    from runbook.paths import upwards
     from runbook.records import index
     from runbook.records.pruning import Pruning
     from runbook.wording import plural
 
-    outputs = outputs or upwards("outputs")
     close_dead(outputs)
     pruning = Pruning.of(outputs, keep)
     for directory in pruning.directories:

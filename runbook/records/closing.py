@@ -11,6 +11,7 @@ from typing import Any
 from runbook.concurrency import poll
 from runbook.errors import RecordError
 from runbook.hashing import sha256
+from runbook.interactive import operator
 from runbook.records import attempts, files, index, journal, notification, record, record_json, statement, verification
 from runbook.records.history import History
 from runbook.records.process import ProcessIdentity
@@ -91,7 +92,7 @@ def _close_abandoned(directory: Path, reason: str | None) -> History:
         if attempts.is_just_started(files.read(directory / journal.NAME)):
             attempts.move_closing_files(directory, len(history.attempts) - 1)
         cause = "the rollout ended without closing its record: its process was killed, the disk was full, or the "
-        cause += f"machine went down; closed by {record.operator()}"
+        cause += f"machine went down; closed by {operator()}"
         if history.closed:
             cause += f"; {RECORD} was not written, or removed later"
         with record.journal_of(directory) as file:

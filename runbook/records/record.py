@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any
 
 from runbook.errors import RecordError
-from runbook.interactive import operator as operator
+from runbook.interactive import operator
 from runbook.paths import open_regular
 from runbook.records import files, journal
 from runbook.records.history import History

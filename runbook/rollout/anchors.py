@@ -125,7 +125,7 @@ def _was_here(anchor: Anchor, outputs: Path) -> bool:
 
 
 def _path(site: Site) -> str:
-    return f"{(site.zookeeper.lock_path or '').rstrip('/')}/records/{site.name}"
+    return ensemble_lock.znode(site, f"records/{site.name}")
 
 
 @contextmanager

@@ -93,10 +93,14 @@ class RunbookEngine:
         return str(nb_language(nb, language))
 
 
+def has_parameters(cell: NotebookNode) -> bool:
+    """Return whether a cell is a code cell with the tag `parameters`."""
+    return cell.cell_type == "code" and "parameters" in cell.metadata.get("tags", [])
+
+
 def parameter_statements(nb: NotebookNode) -> list[ast.stmt]:
     """Return the statements of the cells tagged `parameters`."""
-    tagged = [cell for cell in nb.cells if cell.cell_type == "code" and "parameters" in cell.metadata.get("tags", [])]
-    return [statement for cell in tagged for statement in ast.parse(cell.source).body]
+    return [statement for cell in nb.cells if has_parameters(cell) for statement in ast.parse(cell.source).body]
 
 
 def parameters_of(nb: NotebookNode) -> frozenset[str]:

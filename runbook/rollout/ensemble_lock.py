@@ -59,7 +59,7 @@ class EnsembleLock:
         self._site = site
         self._holder = holder
         self._note = note
-        self._path = f"{(site.zookeeper.lock_path or '').rstrip('/')}/{NODE}"
+        self._path = znode(site, NODE)
         self._place = f"ZooKeeper {site.zookeeper_hosts}, {self._path}"
         self._tick = site.zookeeper.tick_time / 1000
         # The minimum session timeout is two ticks (ZooKeeper Administrator's Guide, minSessionTimeout).
@@ -190,6 +190,11 @@ class EnsembleLock:
             f'(zkCli.sh: create {root} "" world:anyone:cdrwa); or set zookeeper.lock_path to a znode that they may '
             "write, or zookeeper.lock_digest to credentials that ZooKeeper accepts",
         )
+
+
+def znode(site: Site, name: str) -> str:
+    """Return the path of one of the runbook's own znodes, which are below `zookeeper.lock_path`."""
+    return f"{(site.zookeeper.lock_path or '').rstrip('/')}/{name}"
 
 
 def new_client(site: Site, session: float) -> KazooClient:

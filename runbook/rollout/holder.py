@@ -6,7 +6,8 @@ import json
 from dataclasses import asdict, dataclass
 
 from runbook.errors import LockHeld
-from runbook.records import journal, record
+from runbook.interactive import operator
+from runbook.records import journal
 from runbook.records.process import ProcessIdentity, machine, start_time
 
 
@@ -30,7 +31,7 @@ class Holder:
     def here(cls, name: str, chapter: str = "") -> Holder:
         """Return this process as the holder of a lock that is taken now. `name` is the name of its record."""
         process = ProcessIdentity.here()
-        who = (record.operator(), name, process.pid, journal.utc_now(), process.machine, process.started)
+        who = (operator(), name, process.pid, journal.utc_now(), process.machine, process.started)
         return cls(*who, chapter)
 
     @classmethod

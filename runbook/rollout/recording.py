@@ -26,13 +26,14 @@ class Recording:
     `show` is called with each note; notes are also written to the journal.
     """
 
-    def __init__(self, directory: Path, owned: bool, lock: SiteLock | None, show: Callable[[str], None]) -> None:
+    def __init__(
+        self, site: Site, mode: Mode, directory: Path, owned: bool, lock: SiteLock | None, show: Callable[[str], None]
+    ) -> None:
         self.directory = directory
         self.lock = lock
         self.show = show
         self._terminal = show  # a rollout replaces `show` by its display, which ends before the record is closed
-        self._anchored_at: Site | None = None
-        self._notify: str | None = None
+        self._site, self._mode = site, mode
         self.history = History()  # of the record, when it is closed
         self.journal = record.journal_of(directory)
         self._owned = owned
@@ -54,8 +55,8 @@ class Recording:
     ) -> Self:
         """Begin a record in `outputs`, or continue the record `continued` of the rollout that started this process.
 
-        `resumed` is a closed record to continue with another attempt instead. `inputs` states from what the rollout
-        runs, as in `record.begin` and `closing.reopen`. Records of killed processes in `outputs` are closed before.
+        `resumed` is a closed record to continue with another attempt instead. `inputs` is passed to `record.begin`
+        or `closing.reopen`. Records that killed processes left in `outputs` are closed first.
 
         In mode `apply` the lock of the cluster is taken first, unless that rollout holds it or `takes_lock` is False.
         `chapter` names the chapter that takes it. In other modes a new record notes who is applying. Raises LockHeld,
@@ -85,7 +86,7 @@ class Recording:
                     show(f"{dead} was closed as died: {evidence}")
             directory = directory or record.begin(outputs, site, mode, name, inputs)
             begun = continued is None
-            recording = cls(directory, begun, lock, show)
+            recording = cls(site, mode, directory, begun, lock, show)
             for text in notes:
                 recording.journal.append({"event": "note", "text": text})
         except BaseException:
@@ -97,8 +98,6 @@ class Recording:
             raise
         if lock is not None:
             lock.note = recording.note
-        recording._anchored_at = site if mode is Mode.APPLY else None
-        recording._notify = site.notify
         return recording
 
     def note(self, text: str) -> None:
@@ -123,11 +122,11 @@ class Recording:
             self.journal.close()
             if self._owned:
                 self.history = closing.close(self.directory, self._terminal)
-                if self._anchored_at is not None:
-                    anchors.publish(self._anchored_at, self.lock, self.directory, self.history, self._terminal)
+                if self._mode is Mode.APPLY:
+                    anchors.publish(self._site, self.lock, self.directory, self.history, self._terminal)
         finally:
             self.journal.close()
             if self.lock is not None:
                 self.lock.release()
         if self._owned:
-            notification.send(self.directory, self.history.outcome, self._terminal, self._notify)
+            notification.send(self.directory, self.history.outcome, self._terminal, self._site.notify)

@@ -154,41 +154,35 @@ def rollout(
         return _Rollout(recording, mode, cell_timeout, terminal, scope, resumed, server).run(prepared, notes)
 
 
+@dataclass(frozen=True)
 class _Rollout:
     """A running rollout."""
 
-    def __init__(
-        self,
-        recording: Recording,
-        mode: Mode,
-        cell_timeout: int,
-        console: Console,
-        scope: Scope,
-        resumed: Resumption | None,
-        server: ForkServer | None,
-    ) -> None:
-        self._recording = recording
-        self._directory = recording.directory
-        self._mode = mode
-        self._cell_timeout = cell_timeout
-        self._console = console
-        self._scope = scope
-        self._resumed = resumed
-        self._server = server
+    recording: Recording
+    mode: Mode
+    cell_timeout: int
+    console: Console
+    scope: Scope
+    resumed: Resumption | None
+    server: ForkServer | None
+
+    @property
+    def directory(self) -> Path:
+        return self.recording.directory
 
     def run(self, prepared: Mapping[Notebook, NotebookNode], notes: Sequence[str]) -> Finished:
         """Run the notebooks and close the record, whatever happens."""
         try:
             for note in notes:
-                self._recording.note(note)
-            with progress.shown(self._directory / journal.NAME, self._console) as listener:
-                self._recording.show = lambda text: None  # the display shows new entries of the journal
+                self.recording.note(note)
+            with progress.shown(self.directory / journal.NAME, self.console) as listener:
+                self.recording.show = lambda text: None  # the display shows new entries of the journal
                 status = self._run_until_stopped(prepared, listener.address)
         finally:
             _hold_signals()  # closing the record must not be interrupted
-            self._recording.close()
-        history = self._recording.history
-        return Finished(self._directory, history, status or EXIT_STATUSES.get(history.outcome, 0))
+            self.recording.close()
+        history = self.recording.history
+        return Finished(self.directory, history, status or EXIT_STATUSES.get(history.outcome, 0))
 
     def _run_until_stopped(self, prepared: Mapping[Notebook, NotebookNode], address: str) -> int:
         """Run the notebooks, and record what stops them. Return the exit status for a signal, otherwise 0."""
@@ -210,29 +204,29 @@ class _Rollout:
             following = None
             for position, (notebook, nb) in enumerate(prepared.items()):
                 if position:
-                    self._recording.renew_lock()
+                    self.recording.renew_lock()
                 channel.send({"event": "progress", "host": notebook.number, "step": f"starting {notebook.name}"})
                 kernel = following or next(kernels)
                 kernel.wait()
                 following = next(kernels, None)  # starts while this chapter runs
                 outcome = self._run_chapter(notebook, nb, kernel)
-                if self._mode is Mode.APPLY and outcome.is_failure:
+                if self.mode is Mode.APPLY and outcome.is_failure:
                     break
 
     def _kernel(self, notebook: Notebook, address: str) -> NotebookKernel:
         """Start the kernel of a chapter. `address` is where it reports its progress."""
-        scope = self._resumed.scope(self._scope, notebook.number) if self._resumed else self._scope
-        environment = {**os.environ, progress.VARIABLE: address, record.VARIABLE: str(self._directory.absolute())}
+        scope = self.resumed.scope(self.scope, notebook.number) if self.resumed else self.scope
+        environment = {**os.environ, progress.VARIABLE: address, record.VARIABLE: str(self.directory.absolute())}
         environment |= scope.environment()
-        if self._recording.lock is not None:
-            environment |= self._recording.lock.environment()
-        return NotebookKernel(KERNEL, environment, str(self._directory / notebook.path.name), self._server)
+        if self.recording.lock is not None:
+            environment |= self.recording.lock.environment()
+        return NotebookKernel(KERNEL, environment, str(self.directory / notebook.path.name), self.server)
 
     def _run_chapter(self, notebook: Notebook, nb: NotebookNode, kernel: NotebookKernel) -> Outcome:
-        output = self._directory / notebook.path.name
-        if self._resumed is not None:
-            self._resumed.set_aside(output.name)
-        entries = journal.Tail(self._directory / journal.NAME)
+        output = self.directory / notebook.path.name
+        if self.resumed is not None:
+            self.resumed.set_aside(output.name)
+        entries = journal.Tail(self.directory / journal.NAME)
         entries.read()  # skip the entries before this chapter
         reason = None
         try:
@@ -241,7 +235,7 @@ class _Rollout:
                 KERNEL,
                 str(output),
                 progress_bar=False,
-                execution_timeout=self._cell_timeout,
+                execution_timeout=self.cell_timeout,
                 kernel=kernel,
             )
         except (CellTimeoutError, RuntimeError, NoSuchKernel) as error:
@@ -261,7 +255,7 @@ class _Rollout:
     def _conclude(self, chapter: ChapterHistory, stopped: str | None) -> None:
         """Record the end of a chapter whose kernel did not do so."""
         chapter.conclude()
-        if self._mode is not Mode.APPLY:  # a failed section does not end a notebook in these modes
+        if self.mode is not Mode.APPLY:  # a failed section does not end a notebook in these modes
             chapter.outcome = Outcome.DIED
         if chapter.outcome is Outcome.DIED:
             chapter.reason = stopped or "the notebook ended without the cell that finishes the chapter"
@@ -275,7 +269,7 @@ class _Rollout:
         )
 
     def _record(self, **event: Any) -> None:
-        self._recording.journal.append(redact_data(event))
+        self.recording.journal.append(redact_data(event))
 
 
 def _idle(site: Site, prepared: Mapping[Notebook, NotebookNode]) -> dict[Notebook, list[Problem]]:

@@ -5,12 +5,13 @@ A rollout passes its scope to its Jupyter kernels in an environment variable, an
 
 from __future__ import annotations
 
-import json
 import os
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Self
+
+import msgspec
 
 from runbook.errors import COMMAND_LINE, ParameterError, Problem
 from runbook.outcomes import Outcome
@@ -80,16 +81,11 @@ class Scope:
     @classmethod
     def of_environment(cls) -> Self:
         """Return the scope that the rollout passed to this Jupyter kernel; without a rollout, everything."""
-        values = json.loads(os.environ.get(VARIABLE, "{}"))
-        if not values:
-            return cls()
-        completed = tuple(Completed(**section) for section in values.pop("completed"))
-        hosts, outcome = tuple(values.pop("hosts")), Outcome(values.pop("outcome"))
-        return cls(**values, hosts=hosts, completed=completed, outcome=outcome)
+        return msgspec.json.decode(os.environ.get(VARIABLE, "{}"), type=cls)
 
     def environment(self) -> dict[str, str]:
         """Return the environment variable for the Jupyter kernel of a chapter."""
-        return {VARIABLE: json.dumps(asdict(self))}
+        return {VARIABLE: msgspec.json.encode(self).decode()}
 
     def options(self) -> dict[str, str]:
         """Return the options of the command line that lead to this scope, by name, without those that are empty."""

@@ -14,6 +14,7 @@ from nbformat.v4 import new_code_cell, new_markdown_cell, new_notebook, new_outp
 
 from runbook.errors import ParameterError, Problem
 from runbook.records import files, journal, record
+from runbook.rollout.engine import has_parameters
 from runbook.rollout.notebooks import KERNEL, needs
 from runbook.site import Site
 from runbook.workspace.state import chapters
@@ -112,7 +113,7 @@ def _prepare(notebook: NotebookNode, values: Mapping[str, Any]) -> None:
     for cell in notebook.cells:
         if cell.cell_type == "code":
             cell.outputs, cell.execution_count = [], None
-            if "parameters" in cell.metadata.get("tags", []):
+            if has_parameters(cell):
                 cell.source = with_values(cell.source, values)
 
 
@@ -120,7 +121,7 @@ def _is_used(copy: NotebookNode, original: NotebookNode) -> bool:
     """Return whether a cell of a copy was run, or has another text than in the original, apart from parameters."""
 
     def texts(notebook: NotebookNode) -> list[str]:
-        return [cell.source for cell in notebook.cells if "parameters" not in cell.metadata.get("tags", [])]
+        return [cell.source for cell in notebook.cells if not has_parameters(cell)]
 
     return any(cell.get("execution_count") for cell in copy.cells) or texts(copy) != texts(original)
 

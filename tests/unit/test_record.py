@@ -16,6 +16,7 @@ from sample_records import begin, chapter, full, section, small, write
 from runbook.cli import main
 from runbook.errors import RecordError
 from runbook.hashing import sha256
+from runbook.interactive import operator
 from runbook.records import closing, files, journal, record
 from runbook.records.statement import PROVENANCE
 from runbook.records.verification import verify
@@ -54,7 +55,7 @@ def test_record_json_begins_with_outcome_and_counts(content: dict[str, object]) 
 
 
 def test_record_json_says_who_did_what_where(closed: Path, content: dict[str, object]) -> None:
-    expected = {"site": "practice", "mode": "apply", "record": closed.name, "operator": record.operator()}
+    expected = {"site": "practice", "mode": "apply", "record": closed.name, "operator": operator()}
     assert expected.items() <= content.items()
     assert content["hosts"] == {
         "node1": {"address": "198.51.100.11", "versions": {"zookeeper": "3.4.6", "kernel": "3.10"}},

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 from sample_records import HOSTILE, PICTURE, begin, chapter, full, section, step, write
 
+from runbook.interactive import operator
 from runbook.records import record, report
 from runbook.records.history import ChapterHistory, SectionHistory
 from runbook.records.timeline import timelines
@@ -63,7 +64,7 @@ def page(directory: Path) -> Page:
 
 def test_head_has_outcome_operator_and_counts(page: Page, directory: Path) -> None:
     text = " ".join(page.texts)
-    for part in ("practice", "✗ failed", directory.name, "apply", record.operator(), "198.51.100.11"):
+    for part in ("practice", "✗ failed", directory.name, "apply", operator(), "198.51.100.11"):
         assert part in text
     assert [page.before(name) for name in ("changed", "ok", "skipped", "checks")] == ["2", "1", "1", "2"]
 
