@@ -20,7 +20,8 @@ from runbook.board.readers import slaves_frame
 from runbook.board.sources import Publish, Source
 from runbook.board.state import MesosState
 from runbook.board.table import DataTable, Row
-from runbook.pages.markup import badge, mono
+from runbook.pages.markup import badge, definitions, mono, quiet
+from runbook.pages.markup import error as error_message
 from runbook.pages.widgets import button, row, set_visible
 from runbook.secrets import MASK
 from runbook.services.marathon.apps import field_values
@@ -88,8 +89,8 @@ class AppPage:
         self.fit = DataTable(labels("fit"), rows.fit_columns(labels), labels, self._lock, sort=0)
         self._log = ipywidgets.VBox([row(self._stream, self._following, self._kill), self._output])
         self._log.add_class("bd-output")
-        fit = ipywidgets.VBox([_title(labels("fit")), self.fit]).add_class("bd-half")
-        definition = ipywidgets.VBox([_title(labels("definition")), self._definition]).add_class("bd-half")
+        fit = ipywidgets.VBox([markup.title(labels("fit")), self.fit]).add_class("bd-half")
+        definition = ipywidgets.VBox([markup.title(labels("definition")), self._definition]).add_class("bd-half")
         close = button(labels("back"), self.close, labels("back"))
         self._parts = ipywidgets.VBox(
             [
@@ -140,7 +141,7 @@ class AppPage:
 
     def _show_nothing(self) -> None:
         self.name = None
-        markup.put(self._heading, markup.quiet(self._labels("select_app")))
+        markup.put(self._heading, quiet(self._labels("select_app")))
         set_visible(False, self._parts)
 
     # reading
@@ -154,7 +155,7 @@ class AppPage:
         with self._lock:
             if source is not self._app_source:
                 return
-            markup.put(self._error, markup.failure(reading.error))
+            markup.put(self._error, error_message(reading.error))
             if reading.data is None:
                 return
             app, fit = reading.data
@@ -225,10 +226,6 @@ class AppPage:
             self._start(KillTask(self._site, self.name, self.tasks.selected))
 
 
-def _title(text: str) -> ipywidgets.HTML:
-    return ipywidgets.HTML(markup.heading(text))
-
-
 def _title_of(name: str, state: str) -> str:
     return Markup('<h2 class="bd-app">{} {}</h2>').format(mono(name), state)
 
@@ -237,9 +234,7 @@ def _definition(app: Mapping[str, Any]) -> str:
     """Return the fields of an app. The values of its environment are masked, because they may be secrets."""
     values = {path: MASK if path.startswith("env.") else value for path, value in field_values(dict(app)).items()}
     shown = {path: value for path, value in values.items() if value not in ("nothing", "null", "[]", "{}", '""')}
-    items = Markup("").join(
-        Markup("<dt>{}</dt><dd>{}</dd>").format(path, mono(value)) for path, value in sorted(shown.items())
-    )
+    items = definitions((path, mono(value)) for path, value in sorted(shown.items()))
     return Markup('<dl class="bd-definition">{}</dl>').format(items)
 
 

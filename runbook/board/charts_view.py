@@ -13,6 +13,8 @@ from runbook.board import markup
 from runbook.board.labels import Labels
 from runbook.board.state import MesosState
 from runbook.errors import RunbookError
+from runbook.pages.markup import error as error_message
+from runbook.pages.markup import quiet
 from runbook.pages.workers import CancelToken, Throttle, Worker
 from runbook.site import Site
 
@@ -63,7 +65,7 @@ class ChartsView:
     ) -> None:
         for name in ("resources", "instances") if tab == "slaves" else ("progress", "failures"):
             if not self._html[name].value:
-                self._put(name, markup.quiet(self._labels("charts_later")))
+                self._put(name, quiet(self._labels("charts_later")))
         from runbook.board import charts  # altair takes a second to import
 
         site, labels = self._site, self._labels
@@ -79,12 +81,11 @@ class ChartsView:
             }
         for name, picture in pictures.items():
             token.check()
-            self._put(name, markup.quiet(picture) if isinstance(picture, str) else charts.draw(picture()))
+            self._put(name, quiet(picture) if isinstance(picture, str) else charts.draw(picture()))
 
     def _put(self, name: str, content: str) -> None:
         with self._lock:
             markup.put(self._html[name], content)
 
-    def _on_error(self, error: Exception) -> None:
-        named = error if isinstance(error, RunbookError) else RunbookError(f"{type(error).__name__}: {error}")
-        self._put("resources" if self._tab == "slaves" else "progress", markup.failure(named))
+    def _on_error(self, error: RunbookError) -> None:
+        self._put("resources" if self._tab == "slaves" else "progress", error_message(error))

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Sequence
-from importlib.resources import files
 from typing import Any
 
 import ipywidgets
@@ -13,19 +12,12 @@ from markupsafe import Markup
 from runbook.board.labels import Labels
 from runbook.board.sources import Reading
 from runbook.board.state import MarathonState, MastersState, MemberState, WaitingApp
-from runbook.errors import RunbookError
-from runbook.pages.markup import badge, error, table
+from runbook.pages.markup import badge, error, quiet, table
 from runbook.services.mesos.election import MasterView
 from runbook.views.marks import MARKS, UNFINISHED
 from runbook.wording import duration
 
 _DOLLAR = re.compile(r"[$](?![^<>]*>)")  # outside of tags
-
-
-def style() -> Markup:
-    """Return the style sheet of the board."""
-    css = files(__package__).joinpath("board.css").read_text(encoding="utf-8")
-    return Markup(f"<style>{css}</style>")  # trusted: a file of this package
 
 
 def put(widget: ipywidgets.HTML, content: str) -> None:
@@ -55,9 +47,9 @@ def _source(name: str, reading: Reading[Any], now: float, labels: Labels) -> Mar
         mark, note = UNFINISHED, labels("reading")
     else:
         mark, note = MARKS["ok"], _age(age)
-    title = reading.error.message if reading.error else name
+    tooltip = reading.error.message if reading.error else name
     return Markup('<span class="bd-source" title="{}">{} <span class="rc-quiet">{}</span></span>').format(
-        title, badge("", name, mark), note
+        tooltip, badge("", name, mark), note
     )
 
 
@@ -76,9 +68,14 @@ def problems(readings: Iterable[Reading[Any]]) -> Markup:
     return Markup("").join(map(error, messages.values()))
 
 
-def heading(title: str) -> Markup:
+def heading(text: str) -> Markup:
     """Return the heading of a table or a chart."""
-    return Markup("<h3>{}</h3>").format(title)
+    return Markup("<h3>{}</h3>").format(text)
+
+
+def title(text: str) -> ipywidgets.HTML:
+    """Return a heading as a widget."""
+    return ipywidgets.HTML(heading(text))
 
 
 def _number(value: int | None) -> str:
@@ -114,8 +111,7 @@ def masters(found: MastersState, labels: Labels) -> Markup:
             rows.append((host, badge("no answer"), "", "", ""))
     quorum = labels("quorum", _number(found.replicas), len(found.views), found.quorum)
     head = [labels(name) for name in ("host", "state", "leader", "version", "uptime")]
-    note = Markup('<p class="rc-quiet">{}</p>').format(quorum)
-    return heading(labels("masters")) + table(head, rows) + note
+    return heading(labels("masters")) + table(head, rows) + quiet(quorum)
 
 
 def marathons(found: MarathonState, labels: Labels) -> Markup:
@@ -142,13 +138,3 @@ def queue(waiting: Sequence[WaitingApp], labels: Labels) -> Markup:
     rows = [(item.app, f"{item.count:,}", item.reason) for item in waiting]
     head = [labels(name) for name in ("app", "count", "reason")]
     return heading(labels("queue")) + table(head, rows, numbers=(1,))
-
-
-def quiet(text: str) -> Markup:
-    """Return a text that explains why there is nothing to see."""
-    return Markup('<p class="rc-quiet">{}</p>').format(text)
-
-
-def failure(problem: RunbookError | None) -> Markup:
-    """Return an error, or nothing."""
-    return error(problem)

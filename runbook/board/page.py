@@ -25,7 +25,7 @@ from runbook.board.labels import Labels
 from runbook.board.sources import Reading, Source
 from runbook.board.state import MarathonEvent
 from runbook.board.table import DataTable
-from runbook.pages.markup import heading, style
+from runbook.pages.markup import heading, quiet, style
 from runbook.pages.panel import SessionPanel
 from runbook.pages.session import ActionRun, ActionSession
 from runbook.pages.widgets import button, row, set_visible
@@ -111,7 +111,7 @@ class BoardPage:
         labels, html = self._labels, self._html
         halves = ipywidgets.HBox([_part(html["members"], html["marathons"]), _part(html["masters"])])
         self._deployed = ipywidgets.VBox([self.deployments, row(self._roll_back)])
-        deployments = (_title(labels("deployments")), html["deployments"], self._deployed, html["queue"])
+        deployments = (markup.title(labels("deployments")), html["deployments"], self._deployed, html["queue"])
         self._parts = {
             "overview": _part(html["topology"], halves.add_class("bd-halves")),
             "apps": _part(self.apps, self.app.widget, *deployments, self._charts.apps),
@@ -126,7 +126,7 @@ class BoardPage:
         self._on_tab()
         return ipywidgets.VBox(
             [
-                ipywidgets.HTML(style() + markup.style()),
+                ipywidgets.HTML(style() + style("runbook.board", "board.css")),
                 row(self._heading, self._panel.end_button).add_class("rc-top"),
                 self._panel.ended,
                 html["ages"],
@@ -232,7 +232,7 @@ class BoardPage:
         with self._lock:
             markup.put(self._html["marathons"], markup.marathons(data, self._labels))
             markup.put(self._html["queue"], markup.queue(data.queue, self._labels))
-            none = "" if data.deployments else markup.quiet(self._labels("no_deployments"))
+            none = "" if data.deployments else quiet(self._labels("no_deployments"))
             markup.put(self._html["deployments"], none)
             set_visible(bool(data.deployments), self._deployed)
             self._enable()
@@ -244,7 +244,7 @@ class BoardPage:
         self.containers.fill(rows.container_rows(data))
         missing = self._labels("hosts_missing", ", ".join(data.errors)) if data.errors else ""
         with self._lock:
-            markup.put(self._html["silent"], markup.quiet(missing) if missing else "")
+            markup.put(self._html["silent"], quiet(missing) if missing else "")
 
     def _paint_registry(self, data: Any) -> None:
         self.repositories.fill(rows.repository_rows(data))
@@ -293,10 +293,6 @@ _PAINTERS: Mapping[str, Callable[[BoardPage, Any], None]] = {
     "registry": BoardPage._paint_registry,
 }
 """What shows the data of each source."""
-
-
-def _title(text: str) -> ipywidgets.HTML:
-    return ipywidgets.HTML(markup.heading(text))
 
 
 def _part(*widgets: ipywidgets.Widget) -> ipywidgets.VBox:

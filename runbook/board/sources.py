@@ -14,7 +14,7 @@ from dataclasses import dataclass, replace
 from typing import Generic, TypeVar
 
 from runbook.errors import RunbookError
-from runbook.pages.workers import Superseded
+from runbook.pages.workers import Superseded, explained
 
 Data = TypeVar("Data")
 
@@ -106,11 +106,8 @@ class Source(Generic[Data]):
                 failures = 0
             except Superseded:
                 break
-            except RunbookError as error:
-                self._fail(error)
             except Exception as error:  # noqa: BLE001 (shown on the page; the thread must continue)
-                hint = "this is an error in the runbook: please report it"
-                self._fail(RunbookError(f"{type(error).__name__}: {error}", hint))
+                self._fail(explained(error))
             self._closed.wait(SHORTEST_PAUSE)
             self._wake.wait(min(self.interval * 2**failures, max(self.interval, LONGEST_PAUSE)) - SHORTEST_PAUSE)
         with suppress(RunbookError):

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from markupsafe import Markup
 
-from runbook.pages.markup import error, table
+from runbook.pages.markup import definitions, error, mono, quiet, section, table
 from runbook.wording import first, plural, size
 
 if TYPE_CHECKING:
@@ -42,11 +42,11 @@ def catalog(state: CatalogState, result: str) -> Markup:
 def repository_heading(content: RepositoryContent | None, reading: bool) -> Markup:
     """Return the name of the selected repository and the number of its tags."""
     if content is None:
-        return Markup('<h2>Tags</h2><p class="rc-quiet">Select a repository.</p>')
+        return section("Tags") + quiet("Select a repository.")
     text = "reading …" if reading and not content.tags else plural(len(content.tags), "tag")
     if len(content.manifests) < len(content.tags):
         text += f"; {len(content.manifests):,} of them compared{' so far' if reading else ''}"
-    return Markup('<h2><span class="rc-mono">{}</span></h2><p class="rc-quiet">{}</p>').format(content.name, text)
+    return section(mono(content.name)) + quiet(text)
 
 
 def tag_columns() -> Markup:
@@ -78,25 +78,22 @@ def image(content: RepositoryContent, tag: str) -> Markup:
         return error(content.errors[tag])
     manifest, config = content.manifests.get(tag), content.config(tag)
     if manifest is None:
-        return Markup('<p class="rc-quiet">reading …</p>')
+        return quiet("reading …")
     platform = "/".join(filter(None, (config.os, config.architecture))) if config else ""
     details = [
-        ("digest", Markup('<span class="rc-mono">{}</span>').format(manifest.digest)),
+        ("digest", mono(manifest.digest)),
         ("other tags", first(content.same_image(tag), 20) or "none"),
         ("created", f"{_time(config.created)} UTC" if config and config.created else "unknown"),
         ("size", f"{size(manifest.total)} in {plural(len(manifest.layers), 'layer')}" if manifest.layers else ""),
         ("kind", ", ".join(filter(None, (manifest.kind, platform)))),
     ]
-    rows = Markup().join(Markup("<dt>{}</dt><dd>{}</dd>").format(name, value) for name, value in details if value)
+    rows = definitions((name, value) for name, value in details if value)
     if manifest.is_index:
-        members = [
-            (listed.platform or "", Markup('<span class="rc-mono">{}</span>').format(listed.digest), size(listed.size))
-            for listed in manifest.manifests
-        ]
+        members = [(listed.platform or "", mono(listed.digest), size(listed.size)) for listed in manifest.manifests]
         parts = table(("platform", "manifest", "size of the manifest"), members, "Images of the index", numbers=(2,))
     else:
         parts = _layers(content.layers(tag))
-    return Markup('<h3><span class="rc-mono">{}</span></h3><dl>{}</dl>{}').format(tag, rows, parts)
+    return Markup("<h3>{}</h3><dl>{}</dl>{}").format(mono(tag), rows, parts)
 
 
 def _layers(layers: Sequence[SharedLayer]) -> Markup:

@@ -139,10 +139,9 @@ class ConsolePage:
     def _workers(self) -> tuple[Worker, ...]:
         return self._catalog_worker, self._search_worker, self._repository_worker
 
-    def _show_error(self, error: Exception) -> None:
-        named = error if isinstance(error, RunbookError) else RunbookError(f"{type(error).__name__}: {error}")
+    def _show_error(self, error: RunbookError) -> None:
         with self._lock:
-            self._error.value = error_message(named)
+            self._error.value = error_message(error)
             self._reading = False
 
     # searching

@@ -8,53 +8,35 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
 from runbook.remote.gate_request import GateAnswer, GateRequest
 from runbook.remote.gates import BUTTON_DEADLINE, Approval
 
-if TYPE_CHECKING:
-    import pandas as pd
-
-
-@dataclass(frozen=True)
-class GateQuestion:
-    """The question at the gate `name`, with a table of what is affected."""
-
-    name: str
-    text: str
-    evidence: pd.DataFrame | None
-
 
 class PageGate:
-    """Shows at most one question at a time.
+    """Shows at most one question at a time. `changed` is called when a question appears and when it is answered."""
 
-    `changed` is called when a question appears and when it is answered; `deadline` is the time for an answer in
-    seconds.
-    """
-
-    def __init__(self, changed: Callable[[], None], deadline: float = BUTTON_DEADLINE) -> None:
+    def __init__(self, changed: Callable[[], None]) -> None:
         self._changed = changed
-        self._deadline = deadline
         self._answered = threading.Event()
         self._approved = False
         self._closed = False
-        self.question: GateQuestion | None = None
+        self.question: GateRequest | None = None
 
-    def ask(self, question: GateQuestion) -> bool:
-        """Show a question and return whether it is approved. Without an answer within the deadline it is refused."""
+    def ask(self, question: GateRequest) -> bool:
+        """Show a question and return whether it is approved. It is refused after `BUTTON_DEADLINE` seconds."""
         self._approved = False
         self._answered.clear()
         if self._closed:
             return False
         self.question = question
         self._changed()
-        self._answered.wait(self._deadline)
+        self._answered.wait(BUTTON_DEADLINE)
         self.question = None
         self._changed()
         return self._approved
 
-    def answer(self, question: GateQuestion, approved: bool) -> None:
+    def answer(self, question: GateRequest, approved: bool) -> None:
         """Answer a question. Does nothing if the question was already answered or is no longer shown."""
         if question is self.question and not self._answered.is_set():
             self._approved = approved
@@ -73,5 +55,4 @@ class PageApproval(Approval):
     gate: PageGate = field(kw_only=True)
 
     def _answer(self, request: GateRequest) -> GateAnswer:
-        question = GateQuestion(request.name, request.question, request.evidence)
-        return GateAnswer(self.gate.ask(question), "button on the page")
+        return GateAnswer(self.gate.ask(request), "button on the page")

@@ -19,9 +19,9 @@ if TYPE_CHECKING:
     import pandas as pd
 
     from runbook.errors import RunbookError
-    from runbook.pages.gate import GateQuestion
     from runbook.pages.session import ActionRun
     from runbook.records.summary import Summary
+    from runbook.remote.gate_request import GateRequest
     from runbook.remote.modes import Mode
     from runbook.site import Site
 
@@ -29,10 +29,10 @@ ROWS = 50
 """Maximum number of rows of evidence, lines of a diff, and actions in the log."""
 
 
-def style() -> Markup:
-    """Return the style sheet of all pages."""
-    css = files(__package__).joinpath("page.css").read_text(encoding="utf-8")
-    return Markup(f"<style>{css}</style>")  # trusted: a file of this package
+def style(package: str = "runbook.pages", name: str = "page.css") -> Markup:
+    """Return a style sheet of one of the runbook's packages; by default that of all pages."""
+    css = files(package).joinpath(name).read_text(encoding="utf-8")
+    return Markup(f"<style>{css}</style>")  # trusted: a file of the runbook
 
 
 def heading(title: str, site: Site, mode: Mode, record: Path, texts: PageTexts = ENGLISH) -> Markup:
@@ -54,6 +54,16 @@ def mono(text: object) -> Markup:
     return Markup('<span class="rc-mono">{}</span>').format(text)
 
 
+def quiet(text: str) -> Markup:
+    """Return a paragraph of secondary text."""
+    return Markup('<p class="rc-quiet">{}</p>').format(text)
+
+
+def definitions(terms: Iterable[tuple[str, str]]) -> Markup:
+    """Return the content of a `dl` element, from pairs of term and value."""
+    return Markup().join(Markup("<dt>{}</dt><dd>{}</dd>").format(term, value) for term, value in terms)
+
+
 def error(failure: RunbookError | None) -> Markup:
     """Return the message of an error and its hint; empty without an error."""
     if failure is None:
@@ -65,10 +75,10 @@ def error(failure: RunbookError | None) -> Markup:
 # actions
 
 
-def question(asked: GateQuestion, texts: PageTexts = ENGLISH) -> Markup:
+def question(request: GateRequest, texts: PageTexts = ENGLISH) -> Markup:
     """Return the question at a gate, with its evidence."""
     return Markup('<div class="rc-question"><h3>{}</h3><p class="rc-quiet">{}</p>{}</div>').format(
-        asked.text, texts.gate.format(asked.name), evidence(asked.evidence, texts)
+        request.question, texts.gate.format(request.name), evidence(request.evidence, texts)
     )
 
 
@@ -78,7 +88,7 @@ def action(run: ActionRun, progress: str, texts: PageTexts = ENGLISH) -> Markup:
     if run.error is not None:
         return head + error(run.error)
     if run.result is None:
-        return head + Markup('<p class="rc-quiet">{}</p>').format(progress)
+        return head + quiet(progress)
     lines = run.result.diff.splitlines()
     more = [texts.more.format(f"{len(lines) - ROWS:,}")] if len(lines) > ROWS else []
     diff = Markup('<pre class="rc-mono">{}</pre>').format("\n".join([*lines[:ROWS], *more])) if lines else ""
@@ -88,13 +98,13 @@ def action(run: ActionRun, progress: str, texts: PageTexts = ENGLISH) -> Markup:
 def log(runs: Sequence[ActionRun], texts: PageTexts = ENGLISH) -> Markup:
     """Return the actions of the session, the last one first."""
     if not runs:
-        return Markup('<p class="rc-quiet">{}</p>').format(texts.no_actions)
+        return quiet(texts.no_actions)
     rows = []
     for run in reversed(runs[-ROWS:]):
         result = run.error.message if run.error else run.result.summary if run.result else ""
         rows.append((f"{run.started:%H:%M:%S}", _status(run), run.step.label, result))
     more = len(runs) - len(rows)
-    note = Markup('<p class="rc-quiet">{}</p>').format(texts.earlier.format(more)) if more else ""
+    note = quiet(texts.earlier.format(more)) if more else ""
     return table(("UTC", "", texts.action, texts.result), rows) + note
 
 
@@ -139,7 +149,7 @@ def evidence(frame: pd.DataFrame | None, texts: PageTexts = ENGLISH) -> Markup:
         for row in frame.head(ROWS).itertuples(index=False)
     ]
     more = len(frame) - len(rows)
-    note = Markup('<p class="rc-quiet">{}</p>').format(texts.more.format(f"{more:,}")) if more > 0 else ""
+    note = quiet(texts.more.format(f"{more:,}")) if more > 0 else ""
     numbers = [position for position, name in enumerate(columns) if name == "bytes"]
     return table(["size" if name == "bytes" else name for name in columns], rows, numbers=numbers) + note
 

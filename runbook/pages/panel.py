@@ -9,10 +9,10 @@ from functools import partial
 import ipywidgets
 
 from runbook.pages import markup
-from runbook.pages.gate import GateQuestion
 from runbook.pages.session import ActionRun, ActionSession
 from runbook.pages.texts import ENGLISH, PageTexts
 from runbook.pages.widgets import button, row, set_visible
+from runbook.remote.gate_request import GateRequest
 
 
 class SessionPanel:
@@ -26,7 +26,7 @@ class SessionPanel:
     ) -> None:
         self._session, self._lock, self._end, self._texts = session, lock, end, texts
         self._ended_run: ActionRun | None = None
-        self.question: GateQuestion | None = None
+        self.question: GateRequest | None = None
         self.message = ipywidgets.HTML()
         self.approve = button(texts.approve, partial(self._answer, True), texts.approve, "danger")
         self.refuse = button(texts.refuse, partial(self._answer, False), texts.refuse)

@@ -1,4 +1,4 @@
-"""The actions of a console session: steps that run one at a time, each in a thread."""
+"""The actions of a page's session: steps that run one at a time, each in a thread."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from runbook.errors import RunbookError
 from runbook.pages.gate import PageGate
+from runbook.pages.workers import explained
 from runbook.remote.modes import Status
 from runbook.remote.results import StepResult
 
@@ -86,8 +87,7 @@ class ActionSession:
         except RunbookError as error:
             run = replace(run, error=error)
         except Exception as error:
-            message = f"{type(error).__name__}: {error}"
-            run = replace(run, error=RunbookError(message, "this is an error in the runbook: please report it"))
+            run = replace(run, error=explained(error))
             raise
         finally:
             self.runs = (*self.runs[:-1], run)

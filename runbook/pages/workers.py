@@ -1,10 +1,19 @@
-"""Background threads that read from the registry, so that no request blocks the page."""
+"""Background threads that read for a page, so that no request blocks it."""
 
 from __future__ import annotations
 
 import threading
 import time
 from collections.abc import Callable
+
+from runbook.errors import RunbookError
+
+
+def explained(error: Exception) -> RunbookError:
+    """Return an error as a page shows it. An unexpected one gets its type and a request to report it."""
+    if isinstance(error, RunbookError):
+        return error
+    return RunbookError(f"{type(error).__name__}: {error}", "this is an error in the runbook: please report it")
 
 
 class Superseded(Exception):
@@ -40,7 +49,7 @@ class Worker:
     `failed` is called with an error that a job raised. The thread starts with the first job and ends after `close`.
     """
 
-    def __init__(self, name: str, failed: Callable[[Exception], None]) -> None:
+    def __init__(self, name: str, failed: Callable[[RunbookError], None]) -> None:
         self._name = name
         self._failed = failed
         self._changed = threading.Condition()
@@ -91,7 +100,7 @@ class Worker:
             except Superseded:
                 continue
             except Exception as error:  # noqa: BLE001 (shown on the page; the thread must continue)
-                self._failed(error)
+                self._failed(explained(error))
 
 
 class Throttle:

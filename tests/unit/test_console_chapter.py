@@ -161,7 +161,7 @@ def test_garbage_is_collected_on_the_hosts_after_approval(open_console: Open, mo
     await_question(console)
     question = console.session.gate.question
     assert question is not None
-    assert "remove 1 blob, 123.5 kB" in question.text
+    assert "remove 1 blob, 123.5 kB" in question.question
     console.session.gate.answer(question, True)
     assert started.wait(10)
     assert console.session.progress == "node1: container registry (read-only)"

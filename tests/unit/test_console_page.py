@@ -389,9 +389,11 @@ def test_a_refused_action_changes_nothing(shop: FakeRegistry, open_page: Open) -
     assert not page._delete.disabled
 
 
-def test_a_gate_without_an_answer_is_refused(shop: FakeRegistry, open_page: Open) -> None:
+def test_a_gate_without_an_answer_is_refused(
+    shop: FakeRegistry, open_page: Open, monkeypatch: pytest.MonkeyPatch
+) -> None:
     page = open_page()
-    page._session.gate._deadline = 0.01
+    monkeypatch.setattr("runbook.pages.gate.BUTTON_DEADLINE", 0.01)
     select(page, "web/shop", "1.1")
     press(page._delete)
     assert finish(page).status == "skipped"
@@ -484,6 +486,6 @@ def test_a_worker_reports_an_error_and_continues() -> None:
     assert worker.wait_idle(10)
     worker.submit(lambda token: results.append(1))
     assert worker.wait_idle(10)
-    assert isinstance(errors[0], ZeroDivisionError)
+    assert str(errors[0]).startswith("ZeroDivisionError: ")
     assert results == [1]
     worker.close()
