@@ -180,7 +180,8 @@ class Chapter:
         mode, and, under papermill, a parameter that the notebook does not have; LockHeld and LockUnavailable, before
         a record is begun; RecordError if the journal cannot be written; and what `_examine` raises.
         """
-        cls._validate(mode, yes, active_checks, arguments)
+        if problems := cls._problems(mode, yes, active_checks, arguments):
+            raise ParameterError(problems)
         site = Site.load(upwards(site_file))
         if missing := site.lacking(cls.number, cls.needs):
             raise ParameterError(missing)
@@ -437,8 +438,8 @@ class Chapter:
             raise ChapterMisused(f"chapter {self.number} is closed: rerun the cell that opens it")
 
     @classmethod
-    def _validate(cls, mode: object, yes: object, active_checks: object, arguments: Iterable[str]) -> None:
-        """Raise ParameterError for invalid values of the notebook's parameters, and for unknown parameters."""
+    def _problems(cls, mode: object, yes: object, active_checks: object, arguments: Iterable[str]) -> list[Problem]:
+        """Return a problem for each parameter of the notebook that is unknown or has an invalid value."""
         problems = []
         if mode not in list(Mode):
             problems.append(Problem(NOTEBOOK, 0, "mode", f"{mode!r} is not a mode", f"use one of {', '.join(Mode)}"))
@@ -449,8 +450,7 @@ class Chapter:
                 )
         if not is_interactive():
             problems += unknown(injected_names(), cls.parameters.union(arguments), NOTEBOOK)
-        if problems:
-            raise ParameterError(problems)
+        return problems
 
 
 def _show(section: SectionHistory, error: Exception) -> None:

@@ -7,9 +7,7 @@ from typing import TYPE_CHECKING, Any, Literal
 from runbook.chapter import Chapter
 from runbook.pages.chapter import PageChapter
 from runbook.pages.gate import PageApproval
-from runbook.remote.modes import Mode
 from runbook.services.marathon.client import Marathon
-from runbook.site import Site
 from runbook.steps.api import ApiStep
 
 if TYPE_CHECKING:
@@ -23,9 +21,7 @@ class ClusterBoard(PageChapter):
     title = "Cluster board"
     parameters = Chapter.parameters | {"language"}
 
-    def __init__(self, site: Site, mode: Mode = Mode.PLAN, *, yes: bool = False, active_checks: bool = False) -> None:
-        super().__init__(site, mode)
-        self._marathon: Marathon | None = None
+    _marathon: Marathon | None = None
 
     def show(self, language: str = "en") -> ipywidgets.Widget:
         """Return the page as a widget, with labels in English (`en`) or Chinese (`zh`). Several cells can show it.

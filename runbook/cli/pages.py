@@ -35,12 +35,14 @@ def console(site: Path, bind: str, port: int, mode: str) -> None:
     from runbook.pages import server
     from runbook.remote.modes import Mode
 
-    server.serve(CONSOLE, site, bind=bind, port=port, mode=Mode(mode), say=click.echo)
+    server.serve(CONSOLE, site, bind=bind, port=port, mode=Mode(mode), show=click.echo)
 
 
 @click.command()
 @_page_options
-@click.option("--language", type=click.Choice(["en", "zh"]), default="en", show_default=True, help="Of the labels.")
+@click.option(
+    "--language", type=click.Choice(["en", "zh"]), default="en", show_default=True, help="Language of the labels."
+)
 def board(site: Path, bind: str, port: int, mode: str, language: str) -> None:
     """Serve a live web page of the whole cluster of SITE.
 
@@ -50,4 +52,4 @@ def board(site: Path, bind: str, port: int, mode: str, language: str) -> None:
     from runbook.pages import server
     from runbook.remote.modes import Mode
 
-    server.serve(BOARD, site, bind=bind, port=port, mode=Mode(mode), say=click.echo, language=language)
+    server.serve(BOARD, site, bind=bind, port=port, mode=Mode(mode), show=click.echo, language=language)

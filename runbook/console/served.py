@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from runbook.console.chapter import RegistryConsole
 from runbook.pages.server import ServedPage
 from runbook.services.registry import Registry
 from runbook.site import Site
@@ -18,7 +19,6 @@ def _ping(site: Site) -> None:
 CONSOLE = ServedPage(
     Path("notebooks/operations/registry_console.ipynb"),
     "Registry console of {site.name} ({site.registry_address})",
-    "8.3.3",
-    ("registry",),
+    RegistryConsole,
     _ping,
 )

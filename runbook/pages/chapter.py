@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 from abc import abstractmethod
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
-from pathlib import Path
-from typing import TYPE_CHECKING, Any, Protocol, Self, cast
+from typing import TYPE_CHECKING, Any, Protocol, cast
 
 from runbook import events
 from runbook.chapter import NOTEBOOK, Chapter
-from runbook.errors import ChapterFailed, GateRefused, ParameterError, Problem
+from runbook.errors import ChapterFailed, GateRefused, Problem
 from runbook.pages.gate import PageApproval
 from runbook.pages.session import ActionRun, ActionSession
 from runbook.pages.workers import Throttle
@@ -39,7 +38,8 @@ class PageChapter(Chapter):
     """A session with a page.
 
     In mode `plan` actions show what they would do. In mode `apply` each action asks for approval at a gate on the page,
-    and holds the lock of the cluster while it changes something. Approvals in the parameters are ignored.
+    and holds the lock of the cluster while it changes something. Approvals in the parameters are ignored; `open`
+    raises ParameterError for `yes` and for mode `verify`.
 
     The session ends with `end()`, with the button on the page, or when the Jupyter kernel is shut down. If the kernel
     is killed, the record stays open, and shows the session and a running action as died.
@@ -48,27 +48,14 @@ class PageChapter(Chapter):
     takes_lock = False  # each action takes it: a session may stay open for days
 
     @classmethod
-    def open(
-        cls,
-        site_file: str | Path,
-        mode: str = Mode.PLAN,
-        yes: bool = False,
-        active_checks: bool = False,
-        **arguments: Any,
-    ) -> Self:
-        """Open a session.
-
-        Raises ParameterError for the same reasons as every chapter, and also for mode `verify` and for `yes`.
-        """
-        problems = []
+    def _problems(cls, mode: object, yes: object, active_checks: object, arguments: Iterable[str]) -> list[Problem]:
+        problems = super()._problems(mode, yes, active_checks, arguments)
         if mode == Mode.VERIFY:
             problems.append(Problem(NOTEBOOK, 0, "mode", "this page has no verify mode", "use plan or apply"))
         if yes is True:
             message = "this page asks at its gates on the page, every time"
             problems.append(Problem(NOTEBOOK, 0, "yes", message, "use False"))
-        if problems:
-            raise ParameterError(problems)
-        return super().open(site_file, mode, yes, active_checks, **arguments)
+        return problems
 
     def __init__(self, site: Site, mode: Mode = Mode.PLAN, *, yes: bool = False, active_checks: bool = False) -> None:
         super().__init__(site, mode)

@@ -30,14 +30,13 @@ from tornado.routing import Matcher, Rule
 from tornado.web import ErrorHandler, OutputTransform, RequestHandler
 
 from runbook import sockets
+from runbook.chapter import Chapter
 from runbook.errors import COMMAND_LINE, ParameterError, Problem
 from runbook.paths import upwards
 from runbook.remote.modes import Mode
 from runbook.secrets import redact, register
-from runbook.site import Role, Site
+from runbook.site import Site
 
-BIND, PORT = "127.0.0.1", 8866
-"""The default address and port: the loopback interface, and the default port of Voilà."""
 IDLE_TIMEOUT = 600
 """Seconds after which a session ends if its page disappeared without closing it, as after a browser crash."""
 IDLE_INTERVAL = 20
@@ -60,14 +59,13 @@ POLICY = (
 class ServedPage:
     """A notebook to serve as a page.
 
-    `notebook` is its path in the directory of the runbook. `number` and `needs` are those of its chapter. `title` is
+    `notebook` is its path in the directory of the runbook. `chapter` is the class that it opens. `title` is
     printed at the start, with `site` filled in. `examine` raises an error if the page could not work.
     """
 
     notebook: Path
     title: str
-    number: str
-    needs: tuple[Role, ...]
+    chapter: type[Chapter]
     examine: Callable[[Site], None] = lambda site: None
 
 
@@ -75,19 +73,19 @@ def serve(
     page: ServedPage,
     site_file: Path,
     *,
-    bind: str = BIND,
-    port: int = PORT,
-    mode: Mode = Mode.PLAN,
-    say: Callable[[str], None] = print,
+    bind: str,
+    port: int,
+    mode: Mode,
+    show: Callable[[str], None],
     **parameters: str,
 ) -> None:
-    """Serve a page until Ctrl-C, SIGTERM or SIGHUP. `say` prints messages for the operator.
+    """Serve a page until Ctrl-C, SIGTERM or SIGHUP. `show` prints messages for the operator.
 
     `parameters` are further parameters of the notebook. Raises, before it listens, ParameterError (for the parameter
     file, a missing role or notebook, or an unusable address), and what `page.examine` raises.
     """
     site = Site.load(upwards(site_file))
-    if problems := site.lacking(page.number, page.needs):
+    if problems := site.lacking(page.chapter.number, page.chapter.needs):
         raise ParameterError(problems)
     page.examine(site)
     notebook = upwards(page.notebook)
@@ -99,17 +97,17 @@ def serve(
     token = token_urlsafe(32)
     values = {"site_file": str(site.file.absolute()), "mode": mode.value, "yes": False, **parameters}
     server = _create_server(notebook, _prepare_notebook(notebook, values), bind, port, token)
-    say(f"{page.title.format(site=site)}, mode {mode}:")
-    say(f"  http://{_url_host(bind)}:{port}/?token={token}")
-    say(f"Whoever has this address can use the page. Each visit leaves a record in {upwards('outputs')}.")
+    show(f"{page.title.format(site=site)}, mode {mode}:")
+    show(f"  http://{_url_host(bind)}:{port}/?token={token}")
+    show(f"Whoever has this address can use the page. Each visit leaves a record in {upwards('outputs')}.")
     if not _is_loopback(bind):
-        say(
+        show(
             f"Other machines can reach {bind}, and HTTP is not encrypted: put a proxy with TLS in front of it that "
             f"passes on `Host: {_url_host(bind)}:{port}`."
         )
-    say("Press Ctrl-C to end.")
+    show("Press Ctrl-C to end.")
     server.start()
-    say("ended")
+    show("ended")
 
 
 def _prepare_notebook(notebook: Path, parameters: dict[str, Any]) -> NotebookNode:
