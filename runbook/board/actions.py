@@ -6,7 +6,7 @@ rolled back: an action that waited for the end of a deployment would block that.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
@@ -41,8 +41,14 @@ class _BoardStep(ApiStep[Marathon, State]):
         if deployment:
             emit(event="note", text=f"{self.label}: deployment {deployment} started")
 
-    def _explained(self, client: Marathon, locked: AppLocked) -> AppLocked:
-        return explain_lock(client, locked, lambda: slaves_of(self.site))
+    def _deploy(self, client: Marathon, request: Callable[[], AppChange]) -> AppChange:
+        """Send a request that starts a deployment. Raises AppLocked, with the cause, if another one locks the app."""
+        try:
+            applied = request()
+        except AppLocked as locked:
+            raise explain_lock(client, locked, lambda: slaves_of(self.site)) from locked
+        self._accepted(applied.deployment)
+        return applied
 
 
 @dataclass(frozen=True)
@@ -72,12 +78,7 @@ class Scale(_BoardStep[int | None]):
         return Change(f"instances: {state} -> {self.instances}", diff, gate=CHANGE, consequence=consequence)
 
     def apply(self, client: Marathon, change: Change) -> AppChange:
-        try:
-            applied = client.scale(self.app, self.instances)
-        except AppLocked as locked:
-            raise self._explained(client, locked) from locked
-        self._accepted(applied.deployment)
-        return applied
+        return self._deploy(client, lambda: client.scale(self.app, self.instances))
 
 
 @dataclass(frozen=True)
@@ -104,12 +105,7 @@ class Restart(_BoardStep[Mapping[str, Any] | None]):
         return Change(summary, diff, gate=CHANGE, consequence=f"{self.label}: {summary}", evidence=tasks)
 
     def apply(self, client: Marathon, change: Change) -> AppChange:
-        try:
-            applied = client.restart(self.app)
-        except AppLocked as locked:
-            raise self._explained(client, locked) from locked
-        self._accepted(applied.deployment)
-        return applied
+        return self._deploy(client, lambda: client.restart(self.app))
 
     def verify(self, client: Marathon, change: Change | None, applied: AppChange | None) -> None:
         """Do nothing: the deployment that Marathon accepted replaces the tasks."""

@@ -6,7 +6,7 @@ import threading
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from importlib.resources import files
-from typing import Any, Literal, cast
+from typing import Any, cast
 
 import anywidget
 import ipywidgets
@@ -16,6 +16,7 @@ from markupsafe import Markup
 from runbook.board import markup, rows
 from runbook.board.actions import KillTask, Restart, Scale
 from runbook.board.labels import Labels
+from runbook.board.output import ReadOutput, Stream
 from runbook.board.readers import slaves_frame
 from runbook.board.sources import Publish, Source
 from runbook.board.state import MesosState
@@ -52,7 +53,7 @@ class AppPage:
         labels: Labels,
         lock: threading.RLock,
         mesos: Callable[[], MesosState | None],
-        read_output: Callable[[str, str, Literal["stdout", "stderr"]], str],
+        read_output: ReadOutput,
         start: Callable[[ApiStep[Any, Any]], None],
     ) -> None:
         self._site, self._labels, self._lock = site, labels, lock
@@ -135,7 +136,7 @@ class AppPage:
             self._app_source.refresh()
 
     def enable(self, enabled: bool) -> None:
-        """Allow actions, or not while one is running."""
+        """Enable or disable the buttons of all actions."""
         for widget in (*self._buttons, self._kill):
             widget.disabled = not enabled
 
@@ -178,7 +179,7 @@ class AppPage:
             address = next((item["host"] for item in data[0]["tasks"] if item["id"] == task), None) if data else None
             if task is not None and address is not None:
                 host = self._site.names.get(address, address)
-                stream = cast(Literal["stdout", "stderr"], self._stream.value)
+                stream = cast(Stream, self._stream.value)
                 read = partial(self._read_tail, host, task, stream)
                 self._output.text = self._labels("reading")
                 self._output_source = Source(f"output {task}", read, 2.0, self._on_output)
@@ -188,7 +189,7 @@ class AppPage:
         if before is not None:
             before.close()
 
-    def _read_tail(self, host: str, task: str, stream: Literal["stdout", "stderr"], publish: Publish[str]) -> None:
+    def _read_tail(self, host: str, task: str, stream: Stream, publish: Publish[str]) -> None:
         publish(self._read_output(host, task, stream))
 
     def _on_output(self, source: Source[str]) -> None:
@@ -198,7 +199,7 @@ class AppPage:
                 self._output.text = error.message if error else source.reading.data or ""
 
     def _on_follow(self) -> None:
-        """Stop to follow the output, or continue."""
+        """Stop or resume following the output."""
         with self._lock:
             source, self._output_source = self._output_source, None
             self._following.description = self._labels("follow")

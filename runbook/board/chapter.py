@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Literal
+from typing import TYPE_CHECKING, Any
 
 from runbook.chapter import Chapter
 from runbook.pages.chapter import PageChapter
@@ -12,6 +12,8 @@ from runbook.steps.api import ApiStep
 
 if TYPE_CHECKING:
     import ipywidgets
+
+    from runbook.board.output import Stream
 
 
 class ClusterBoard(PageChapter):
@@ -47,7 +49,7 @@ class ClusterBoard(PageChapter):
         if self._marathon is not None:
             self._marathon.close()
 
-    def _read_output(self, host: str, task: str, stream: Literal["stdout", "stderr"]) -> str:
+    def _read_output(self, host: str, task: str, stream: Stream) -> str:
         from runbook.board.output import tail
 
         return tail(self.hosts(), host, task, stream)

@@ -15,7 +15,7 @@ import altair as alt
 
 from runbook.board.labels import Labels
 from runbook.board.rows import host_name
-from runbook.board.state import MesosState, TaskRecord
+from runbook.board.state import MesosState, ProgressSample, TaskRecord
 
 FEW = 30
 """Maximum number of hosts that are shown one by one."""
@@ -25,9 +25,6 @@ _INK = "#010203"  # replaced by the colour of the text
 _AXIS: dict[str, Any] = {f"{part}Color": _INK for part in ("label", "title", "tick", "domain", "grid")}
 _TEXT: dict[str, Any] = {"labelFontSize": 11, "titleFontSize": 11, "titleFontWeight": 400}
 _COLOURS = ["#2f81f7", "#2da44e", "#bf8700", "#cf3f6b", "#8a4fd3", "#0e8f7e", "#c77d0a", "#8c959f"]
-
-Samples = Sequence[tuple[float, str, int, int]]
-"""For each moment and app with a deployment: seconds since 1970, the app, its running and its wanted instances."""
 
 
 def draw(chart: Any) -> str:
@@ -105,7 +102,7 @@ def instances(mesos: MesosState, names: Mapping[str, str], labels: Labels) -> An
     ).properties(width=300, height={"step": 20})
 
 
-def progress(samples: Samples, labels: Labels) -> Any:
+def progress(samples: Sequence[ProgressSample], labels: Labels) -> Any:
     """Return the running instances of each app during its deployments, with the wanted number as a dashed line."""
     values = [
         {"time": time * 1000, "app": app, "running": running, "wanted": wanted}

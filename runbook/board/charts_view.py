@@ -11,7 +11,7 @@ import ipywidgets
 
 from runbook.board import markup
 from runbook.board.labels import Labels
-from runbook.board.state import MesosState
+from runbook.board.state import MesosState, ProgressSample
 from runbook.errors import RunbookError
 from runbook.pages.markup import error as error_message
 from runbook.pages.markup import quiet
@@ -33,7 +33,7 @@ class ChartsView:
         self.apps = ipywidgets.HBox([self._html["progress"], self._html["failures"]]).add_class("bd-charts")
         self._tab = ""
         self._mesos: MesosState | None = None
-        self._samples: Sequence[tuple[float, str, int, int]] = ()
+        self._samples: Sequence[ProgressSample] = ()
         self._due = Throttle(INTERVAL)
         self._worker = Worker("board charts", self._on_error)
 
@@ -42,8 +42,8 @@ class ChartsView:
         self._tab = tab
         self._submit()
 
-    def update(self, mesos: MesosState, samples: Sequence[tuple[float, str, int, int]]) -> None:
-        """Use other data."""
+    def update(self, mesos: MesosState, samples: Sequence[ProgressSample]) -> None:
+        """Replace the data, and draw again if `INTERVAL` has passed."""
         self._mesos, self._samples = mesos, samples
         if self._due():
             self._submit()
@@ -52,17 +52,11 @@ class ChartsView:
         """End the thread."""
         self._worker.close()
 
-    def wait_idle(self, seconds: float) -> bool:
-        """Wait until all charts are drawn. Returns False if they are not after `seconds`."""
-        return self._worker.wait_idle(seconds)
-
     def _submit(self) -> None:
         if self._tab in ("slaves", "apps") and self._mesos is not None:
             self._worker.submit(partial(self._draw, self._tab, self._mesos, tuple(self._samples)))
 
-    def _draw(
-        self, tab: str, mesos: MesosState, samples: Sequence[tuple[float, str, int, int]], token: CancelToken
-    ) -> None:
+    def _draw(self, tab: str, mesos: MesosState, samples: Sequence[ProgressSample], token: CancelToken) -> None:
         for name in ("resources", "instances") if tab == "slaves" else ("progress", "failures"):
             if not self._html[name].value:
                 self._put(name, quiet(self._labels("charts_later")))

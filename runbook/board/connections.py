@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Mapping
-from functools import partial
 from typing import Any, cast
 
 from runbook.board import readers
@@ -55,12 +54,9 @@ def _containers(site: Site, changed: Changed) -> Source[Any]:
     from runbook.remote.hosts import Hosts
 
     hosts = Hosts.of(site, "docker")
-    read = partial(_publish, partial(readers.docker_containers, hosts))
-    return Source("containers", read, 15.0, changed, release=hosts.close)
-
-
-def _publish(read: Callable[[], Any], publish: Callable[[Any], None]) -> None:
-    publish(read())
+    return Source(
+        "containers", lambda publish: publish(readers.docker_containers(hosts)), 15.0, changed, release=hosts.close
+    )
 
 
 def _registry(site: Site, changed: Changed) -> Source[Any]:

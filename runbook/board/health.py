@@ -8,6 +8,8 @@ from dataclasses import dataclass, field
 from runbook.board.rows import host_name
 from runbook.board.sources import Reading
 from runbook.board.state import Containers, MarathonState, MastersState, MemberState, MesosState, RegistryState
+from runbook.errors import RunbookError
+from runbook.services.marathon.client import InstanceView
 from runbook.services.mesos.election import MasterView
 from runbook.site import Role, Site
 
@@ -33,8 +35,22 @@ def node_states(site: Site, readings: ClusterReadings) -> Mapping[tuple[str, Rol
 
     A role is `unknown` until its source has data, and while its source fails.
     """
-    found = {**dict(_coordination(readings)), **dict(_workloads(site, readings))}
-    return {(host.name, role): found.get((host.name, role), UNKNOWN) for host in site.hosts for role in host.roles}
+    states = {**dict(_coordination(readings)), **dict(_workloads(site, readings))}
+    return {(host.name, role): states.get((host.name, role), UNKNOWN) for host in site.hosts for role in host.roles}
+
+
+def master_state(view: MasterView | RunbookError) -> str:
+    """Return the state of a Mesos master by its own report: `leader`, `standby` or `no answer`."""
+    if not isinstance(view, MasterView):
+        return SILENT
+    return "leader" if view.elected else "standby"
+
+
+def instance_state(view: InstanceView) -> str:
+    """Return the state of a Marathon instance by its own report: `leader`, `standby` or `no answer`."""
+    if view.problem:
+        return SILENT
+    return "leader" if view.leader == view.address else "standby"
 
 
 def _coordination(readings: ClusterReadings) -> Iterator[tuple[tuple[str, Role], str]]:
@@ -42,8 +58,7 @@ def _coordination(readings: ClusterReadings) -> Iterator[tuple[tuple[str, Role],
     for member in readings.zookeeper.data or ():
         yield (member.host, "zookeeper"), member.mode or SILENT
     for host, view in readings.masters.data.views.items() if readings.masters.data else ():
-        state = ("leader" if view.elected else "standby") if isinstance(view, MasterView) else SILENT
-        yield (host, "mesos_master"), state
+        yield (host, "mesos_master"), master_state(view)
 
 
 def _workloads(site: Site, readings: ClusterReadings) -> Iterator[tuple[tuple[str, Role], str]]:
@@ -54,10 +69,7 @@ def _workloads(site: Site, readings: ClusterReadings) -> Iterator[tuple[tuple[st
         for host in site.having("mesos_slave"):
             yield (host.name, "mesos_slave"), states.get(host.name, "not registered")
     for view in readings.marathon.data.instances if readings.marathon.data else ():
-        yield (
-            (view.name, "marathon"),
-            SILENT if view.problem else "leader" if view.leader == view.address else "standby",
-        )
+        yield (view.name, "marathon"), instance_state(view)
     containers = readings.containers.data
     if containers is not None:
         web_ui = site.registry_web.container
@@ -69,5 +81,5 @@ def _workloads(site: Site, readings: ClusterReadings) -> Iterator[tuple[tuple[st
     for host in site.having("registry"):
         if readings.registry.error:
             yield (host.name, "registry"), SILENT
-        elif readings.registry.data:
+        elif readings.registry.data is not None:
             yield (host.name, "registry"), "running"

@@ -9,6 +9,7 @@ from typing import Any
 import ipywidgets
 from markupsafe import Markup
 
+from runbook.board.health import SILENT, instance_state, master_state
 from runbook.board.labels import Labels
 from runbook.board.sources import Reading
 from runbook.board.state import MarathonState, MastersState, MemberState, WaitingApp
@@ -82,10 +83,10 @@ def _number(value: int | None) -> str:
     return "–" if value is None else f"{value:,}"
 
 
-def members(found: Sequence[MemberState], labels: Labels) -> Markup:
+def members(ensemble: Sequence[MemberState], labels: Labels) -> Markup:
     """Return the members of the ensemble."""
     rows = [
-        (member.host, badge("no answer"), *[""] * 5)
+        (member.host, badge(SILENT), *[""] * 5)
         if member.error
         else (
             member.host,
@@ -93,39 +94,33 @@ def members(found: Sequence[MemberState], labels: Labels) -> Markup:
             f"0x{member.zxid:x}",
             *map(_number, (member.outstanding, member.watches, member.connections, member.znodes)),
         )
-        for member in found
+        for member in ensemble
     ]
     head = [labels(name) for name in ("host", "mode", "zxid", "outstanding", "watches", "connections", "znodes")]
     return heading(labels("zookeeper")) + table(head, rows, numbers=(2, 3, 4, 5, 6))
 
 
-def masters(found: MastersState, labels: Labels) -> Markup:
+def masters(state: MastersState, labels: Labels) -> Markup:
     """Return the masters, and the replicas of their log."""
     rows = []
-    for host, view in found.views.items():
+    for host, view in state.views.items():
         if isinstance(view, MasterView):
             uptime = _minutes(view.uptime.total_seconds()) if view.uptime else ""
-            state = badge("leader" if view.elected else "standby")
-            rows.append((host, state, view.leader or "–", view.version, uptime))
+            rows.append((host, badge(master_state(view)), view.leader or "–", view.version, uptime))
         else:
-            rows.append((host, badge("no answer"), "", "", ""))
-    quorum = labels("quorum", _number(found.replicas), len(found.views), found.quorum)
+            rows.append((host, badge(SILENT), "", "", ""))
+    quorum = labels("quorum", _number(state.replicas), len(state.views), state.quorum)
     head = [labels(name) for name in ("host", "state", "leader", "version", "uptime")]
     return heading(labels("masters")) + table(head, rows) + quiet(quorum)
 
 
-def marathons(found: MarathonState, labels: Labels) -> Markup:
+def marathons(state: MarathonState, labels: Labels) -> Markup:
     """Return the instances of Marathon."""
     rows = [
-        (view.name, badge("no answer"), "", "")
+        (view.name, badge(SILENT), "", "")
         if view.problem
-        else (
-            view.name,
-            badge("leader" if view.leader == view.address else "standby"),
-            view.leader or "–",
-            view.version or "",
-        )
-        for view in found.instances
+        else (view.name, badge(instance_state(view)), view.leader or "–", view.version or "")
+        for view in state.instances
     ]
     head = [labels(name) for name in ("host", "state", "leader", "version")]
     return heading(labels("marathon")) + table(head, rows)

@@ -6,6 +6,7 @@ documentation, 'Sandbox'; `src/slave/paths.cpp`.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Literal
 
 from runbook.errors import StepFailed
@@ -14,6 +15,10 @@ from runbook.services.docker.client import decoded, failure
 
 if TYPE_CHECKING:
     from runbook.remote.hosts import Hosts
+
+Stream = Literal["stdout", "stderr"]
+ReadOutput = Callable[[str, str, Stream], str]
+"""Returns the output of a task, given its host, its id and the stream."""
 
 BYTES = 32_768
 """Number of bytes at the end of the output that are shown."""
@@ -28,7 +33,7 @@ echo "output=$(tail -c {count} "$f" | base64 | tr -d '\\n')"
 """
 
 
-def tail(hosts: Hosts, host: str, task: str, stream: Literal["stdout", "stderr"]) -> str:
+def tail(hosts: Hosts, host: str, task: str, stream: Stream) -> str:
     """Return the end of what a task has printed. Raises StepFailed, and HostUnreachable."""
     work_dir = quote(hosts.site.mesos.slave.work_dir)
     script = _TAIL.format(work_dir=work_dir, task=quote(task), stream=stream, count=BYTES)

@@ -11,7 +11,7 @@ import time
 from collections import deque
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import Any, Literal
+from typing import Any
 
 import ipywidgets
 
@@ -22,8 +22,9 @@ from runbook.board.charts_view import ChartsView
 from runbook.board.connections import Sources, sources_of
 from runbook.board.health import ClusterReadings, node_states
 from runbook.board.labels import Labels
+from runbook.board.output import ReadOutput
 from runbook.board.sources import Reading, Source
-from runbook.board.state import MarathonEvent
+from runbook.board.state import MarathonEvent, MarathonState, ProgressSample
 from runbook.board.table import DataTable
 from runbook.pages.markup import heading, quiet, style
 from runbook.pages.panel import SessionPanel
@@ -39,8 +40,6 @@ PAUSE = 0.2
 TICK = 5.0
 """Seconds after which the ages of the data are updated if nothing else changes."""
 TABS = ("overview", "apps", "slaves", "tasks", "containers", "registry", "events")
-
-ReadOutput = Callable[[str, str, Literal["stdout", "stderr"]], str]
 
 
 class BoardPage:
@@ -69,7 +68,7 @@ class BoardPage:
         self._last_event: MarathonEvent | None = None
         self._wake, self._closed = threading.Event(), threading.Event()
         self._sources = connect(site, self._on_source)
-        self._samples: deque[tuple[float, str, int, int]] = deque(maxlen=5000)
+        self._samples: deque[ProgressSample] = deque(maxlen=5000)
         self._heading = ipywidgets.HTML(heading(labels("title", site.name), site, mode, record, labels.texts))
         self._create()
         self.widget = self._arrange()
@@ -87,7 +86,8 @@ class BoardPage:
         labels = self._labels
         names = ("ages", "errors", "topology", "members", "masters", "marathons", "deployments", "queue", "silent")
         self._html = {name: ipywidgets.HTML() for name in names}
-        self.apps = self._table("apps", rows.app_columns, self._on_app, sort=0)
+        self.app = AppPage(self._site, labels, self._lock, lambda: self._data("mesos"), self._read_output, self._start)
+        self.apps = self._table("apps", rows.app_columns, self.app.open, sort=0)
         self.deployments = self._table("deployments", rows.deployment_columns, self._enable, searchable=False)
         self.slaves = self._table("slaves", rows.slave_columns, sort=0)
         self.tasks = self._table("tasks", rows.task_columns, sort=0)
@@ -95,7 +95,6 @@ class BoardPage:
         self.repositories = self._table("registry", rows.repository_columns, sort=0)
         self.events = self._table("events", rows.event_columns)
         self._roll_back = button(labels("roll_back"), self._on_roll_back, labels("roll_back"))
-        self.app = AppPage(self._site, labels, self._lock, lambda: self._data("mesos"), self._read_output, self._start)
         self._charts = ChartsView(self._site, labels, self._lock)
 
     def _table(
@@ -198,29 +197,36 @@ class BoardPage:
         readings: Mapping[str, Reading[Any]] = {name: source.reading for name, source in self._sources.items()}
         for name in names:
             if (data := readings[name].data) is not None:
-                _PAINTERS[name](self, data)
+                self._paint_source(name, data)
         ages = ((self._labels(name), reading) for name, reading in readings.items())
         with self._lock:
-            markup.put(self._html["ages"], markup.sources(ages, time.time(), self._labels))
-            markup.put(self._html["errors"], markup.problems(readings.values()))
+            self._put("ages", markup.sources(ages, time.time(), self._labels))
+            self._put("errors", markup.problems(readings.values()))
             if names - {"events"}:
                 own = ClusterReadings(**{name: reading for name, reading in readings.items() if name != "events"})
-                markup.put(self._html["topology"], topology(self._site, node_states(self._site, own)))
+                self._put("topology", topology(self._site, node_states(self._site, own)))
 
-    def _paint_members(self, data: Any) -> None:
-        with self._lock:
-            markup.put(self._html["members"], markup.members(data, self._labels))
+    def _paint_source(self, name: str, data: Any) -> None:
+        match name:
+            case "zookeeper":
+                self._put("members", markup.members(data, self._labels))
+            case "masters":
+                self._put("masters", markup.masters(data, self._labels))
+            case "mesos":
+                self.slaves.fill(rows.slave_rows(data, self._site.names))
+                self.tasks.fill(rows.task_rows(data, self._site.names))
+                self._charts.update(data, self._samples)
+            case "marathon":
+                self._paint_marathon(data)
+            case "events":
+                self.events.fill(rows.event_rows(data))
+            case "containers":
+                self.containers.fill(rows.container_rows(data))
+                self._put("silent", quiet(self._labels("hosts_missing", ", ".join(data.errors))) if data.errors else "")
+            case "registry":
+                self.repositories.fill(rows.repository_rows(data))
 
-    def _paint_masters(self, data: Any) -> None:
-        with self._lock:
-            markup.put(self._html["masters"], markup.masters(data, self._labels))
-
-    def _paint_mesos(self, data: Any) -> None:
-        self.slaves.fill(rows.slave_rows(data, self._site.names))
-        self.tasks.fill(rows.task_rows(data, self._site.names))
-        self._charts.update(data, self._samples)
-
-    def _paint_marathon(self, data: Any) -> None:
+    def _paint_marathon(self, data: MarathonState) -> None:
         now = time.time()
         self._samples.extend(
             (now, app["id"], app.get("tasksRunning", 0), app["instances"])
@@ -230,29 +236,18 @@ class BoardPage:
         self.apps.fill(rows.app_rows(data))
         self.deployments.fill(rows.deployment_rows(data))
         with self._lock:
-            markup.put(self._html["marathons"], markup.marathons(data, self._labels))
-            markup.put(self._html["queue"], markup.queue(data.queue, self._labels))
+            self._put("marathons", markup.marathons(data, self._labels))
+            self._put("queue", markup.queue(data.queue, self._labels))
             none = "" if data.deployments else quiet(self._labels("no_deployments"))
-            markup.put(self._html["deployments"], none)
+            self._put("deployments", none)
             set_visible(bool(data.deployments), self._deployed)
             self._enable()
 
-    def _paint_events(self, data: Any) -> None:
-        self.events.fill(rows.event_rows(data))
-
-    def _paint_containers(self, data: Any) -> None:
-        self.containers.fill(rows.container_rows(data))
-        missing = self._labels("hosts_missing", ", ".join(data.errors)) if data.errors else ""
+    def _put(self, name: str, content: str) -> None:
         with self._lock:
-            markup.put(self._html["silent"], quiet(missing) if missing else "")
-
-    def _paint_registry(self, data: Any) -> None:
-        self.repositories.fill(rows.repository_rows(data))
+            markup.put(self._html[name], content)
 
     # actions
-
-    def _on_app(self, name: str) -> None:
-        self.app.open(name)
 
     def _on_roll_back(self) -> None:
         if self.deployments.selected is not None:
@@ -281,18 +276,6 @@ class BoardPage:
             running = {item["id"] for item in getattr(self._data("marathon"), "deployments", ())}
             self._roll_back.disabled = not free or self.deployments.selected not in running
             self.app.enable(free)
-
-
-_PAINTERS: Mapping[str, Callable[[BoardPage, Any], None]] = {
-    "zookeeper": BoardPage._paint_members,
-    "masters": BoardPage._paint_masters,
-    "mesos": BoardPage._paint_mesos,
-    "marathon": BoardPage._paint_marathon,
-    "events": BoardPage._paint_events,
-    "containers": BoardPage._paint_containers,
-    "registry": BoardPage._paint_registry,
-}
-"""What shows the data of each source."""
 
 
 def _part(*widgets: ipywidgets.Widget) -> ipywidgets.VBox:

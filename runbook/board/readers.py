@@ -186,14 +186,14 @@ def docker_containers(hosts: Hosts) -> Containers:
 def registry_repositories(registry: Registry, publish: Publish[RegistryState]) -> None:
     """Publish the names of all repositories, then their sizes and newest images as they are read."""
     records = {name: RepositoryRecord(name) for name in registry.repositories()}
-    publish(RegistryState(tuple(records.values())))
+    publish(tuple(records.values()))
     progress = Throttle(1.0)
     for name in list(records)[:REPOSITORIES]:
         with suppress(ServiceError):  # deleted meanwhile, or damaged: its details stay unknown
             records[name] = _repository(registry, name)
         if progress():
-            publish(RegistryState(tuple(records.values())))
-    publish(RegistryState(tuple(records.values()), complete=len(records) <= REPOSITORIES))
+            publish(tuple(records.values()))
+    publish(tuple(records.values()))
 
 
 def _repository(registry: Registry, name: str) -> RepositoryRecord:

@@ -5,8 +5,10 @@ Values stay numbers, so that they can be sorted; `Column.show` writes those of t
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections import Counter
+from collections.abc import Callable, Mapping, Sequence
 from datetime import UTC, datetime
+from functools import lru_cache
 from typing import Any
 
 from runbook.board.labels import Labels
@@ -47,34 +49,28 @@ def slave_columns(labels: Labels) -> Sequence[Column]:
 
 def slave_rows(mesos: MesosState, names: Mapping[str, str]) -> Sequence[Row]:
     """Return a row for each slave. `names` maps addresses to the names of hosts."""
-    tasks: dict[str, int] = {}
-    for task in mesos.cluster.tasks:
-        tasks[task.slave_id] = tasks.get(task.slave_id, 0) + 1
-    port_counts: dict[str, int] = {}
-    return [_slave_row(mesos, slave, names, tasks.get(slave.id, 0), port_counts) for slave in mesos.cluster.slaves]
+    tasks = Counter(task.slave_id for task in mesos.cluster.tasks)
+    return [_slave_row(mesos, slave, names, tasks[slave.id]) for slave in mesos.cluster.slaves]
 
 
-def _slave_row(
-    mesos: MesosState, slave: SlaveRecord, names: Mapping[str, str], tasks: int, port_counts: dict[str, int]
-) -> Row:
+def _slave_row(mesos: MesosState, slave: SlaveRecord, names: Mapping[str, str], tasks: int) -> Row:
     total, used = slave.resources, slave.used_resources
-
-    def ports(text: str) -> int:
-        if text not in port_counts:  # most slaves offer the same ranges
-            port_counts[text] = len(PortRanges.of_mesos(text))
-        return port_counts[text]
-
     return (
         slave.id,
         host_name(slave, names),
         mesos.state_of(slave),
-        _share(used.cpus, total.cpus, "{:g}"),
-        Share(*_bytes(used.mem, total.mem)),
-        Share(*_bytes(used.disk, total.disk)),
-        _share(ports(used.ports), ports(total.ports), "{:,}"),
+        _share(used.cpus, total.cpus, lambda cpus: f"{round(cpus, 3):g}"),
+        _share(used.mem, total.mem, _megabytes),
+        _share(used.disk, total.disk, _megabytes),
+        _share(_port_count(used.ports), _port_count(total.ports), _count),
         tasks,
         slave.reregistered_time or slave.registered_time,
     )
+
+
+@lru_cache(maxsize=1024)  # most slaves offer the same ranges
+def _port_count(ranges: str) -> int:
+    return len(PortRanges.of_mesos(ranges))
 
 
 def host_name(slave: SlaveRecord, names: Mapping[str, str]) -> str:
@@ -82,12 +78,12 @@ def host_name(slave: SlaveRecord, names: Mapping[str, str]) -> str:
     return names.get(slave.hostname) or names.get(slave.address) or slave.hostname
 
 
-def _share(used: float, total: float, form: str) -> Share:
-    return Share(used / total if total else 0.0, f"{form.format(round(used, 3))} / {form.format(round(total, 3))}")
+def _share(used: float, total: float, show: Callable[[float], str]) -> Share:
+    return Share(used / total if total else 0.0, f"{show(used)} / {show(total)}")
 
 
-def _bytes(used: float, total: float) -> tuple[float, str]:
-    return (used / total if total else 0.0), f"{size(int(used * MB))} / {size(int(total * MB))}"
+def _megabytes(amount: float) -> str:
+    return size(int(amount * MB))
 
 
 # tasks
@@ -158,7 +154,7 @@ def app_rows(marathon: MarathonState) -> Sequence[Row]:
             app.get("instances", 0),
             app.get("tasksRunning", 0),
             app.get("tasksHealthy", 0) if app.get("healthChecks") else None,
-            f"{app.get('cpus', 0):g} CPU, {size(int(app.get('mem', 0) * MB))}",
+            f"{app.get('cpus', 0):g} CPU, {_megabytes(app.get('mem', 0))}",
             _failure(app.get("lastTaskFailure")),
         )
         for app in marathon.apps
@@ -179,7 +175,7 @@ def app_state(app: Mapping[str, Any], waiting: bool = False) -> str:
 def _failure(failure: Mapping[str, Any] | None) -> str:
     if not failure:
         return ""
-    when = str(failure.get("timestamp", ""))[:19].replace("T", " ")
+    when = _iso(failure.get("timestamp"))
     state = str(failure.get("state", "")).removeprefix("TASK_").lower()
     return f"{when} {state}: {failure.get('message') or '–'}"
 
@@ -263,7 +259,7 @@ def repository_columns(labels: Labels) -> Sequence[Column]:
 
 def repository_rows(registry: RegistryState) -> Sequence[Row]:
     """Return a row for each repository."""
-    return [(item.name, item.name, item.tags, item.size, item.newest) for item in registry.repositories]
+    return [(item.name, item.name, item.tags, item.size, item.newest) for item in registry]
 
 
 def event_columns(labels: Labels) -> Sequence[Column]:

@@ -180,6 +180,9 @@ class MastersState:
 
 # Marathon
 
+ProgressSample = tuple[float, str, int, int]
+"""An app during a deployment: seconds since 1970, its id, and its running and desired instances."""
+
 
 @dataclass(frozen=True)
 class WaitingApp:
@@ -249,9 +252,4 @@ class RepositoryRecord:
     newest: float | None = None
 
 
-@dataclass(frozen=True)
-class RegistryState:
-    """The repositories. `complete` states whether the details of all have been read."""
-
-    repositories: Sequence[RepositoryRecord]
-    complete: bool = False
+RegistryState = Sequence[RepositoryRecord]

@@ -62,7 +62,6 @@ class DataTable(anywidget.AnyWidget):
         selected: Callable[[str], None] | None = None,
         *,
         sort: int | None = None,
-        descending: bool = False,
         searchable: bool = True,
     ) -> None:
         names = ("search", "previous", "next", "rows", "nothing")
@@ -77,10 +76,10 @@ class DataTable(anywidget.AnyWidget):
         )
         self._columns, self._lock, self._on_selected = columns, lock, selected
         self._all: Sequence[Row] = ()
-        self._found: Sequence[Row] = ()
+        self._matching: Sequence[Row] = ()
         self._texts: list[str] | None = None  # what a search looks at; made when it is needed
         self._words: list[str] = []
-        self._sort, self._descending, self._start = sort, descending, 0
+        self._sort, self._descending, self._start = sort, False, 0
         self.selected: str | None = None
         """The key of the selected row."""
         self.on_msg(lambda *message: self.handle(message[1]))
@@ -131,18 +130,18 @@ class DataTable(anywidget.AnyWidget):
             known = [row for row in rows if row[place] is not None]
             known.sort(key=lambda row: row[place], reverse=self._descending)
             rows = [*known, *(row for row in rows if row[place] is None)]
-        self._found = rows
+        self._matching = rows
         self._show()
 
     def _show(self) -> None:
-        last = max(0, len(self._found) - 1) // ROWS * ROWS
+        last = max(0, len(self._matching) - 1) // ROWS * ROWS
         self._start = min(max(0, self._start), last)
-        visible = self._found[self._start : self._start + ROWS]
+        visible = self._matching[self._start : self._start + ROWS]
         self.view = {
             "rows": [[str(row[0]), [*map(self._cell, self._columns, row[1:])]] for row in visible],
             "start": self._start,
             "size": ROWS,
-            "total": len(self._found),
+            "total": len(self._matching),
             "sort": self._sort,
             "descending": self._descending,
             "selected": self.selected,

@@ -160,4 +160,3 @@ def test_repositories_are_listed_before_their_images_are_read() -> None:
     empty, shop = repository_rows(published[-1])
     assert empty[1:4] == ("empty", 0, 0)
     assert shop[1:4] == ("web/shop", 2, 12_000)
-    assert published[-1].complete
