@@ -376,7 +376,7 @@ class Chapter:
         """Run a check in the mode of the chapter (`runbook.remote.checks.check`)."""
         return check(name, probe, mode=self.mode, deadline=deadline)
 
-    # the parts
+    # closing and recording
 
     def close(self) -> None:
         """Close connections and journal; a second call does nothing. Without `finish()` the chapter counts as died."""

@@ -11,7 +11,7 @@ from runbook.cli.common import FILE, print_table
 
 @click.command()
 @click.argument("hosts", metavar="HOST...", nargs=-1, required=True)
-@click.option("--user", default="root", show_default=True, help="User for SSH; another one than root needs sudo.")
+@click.option("--user", default="root", show_default=True, help="User for SSH; any user but root needs sudo.")
 @click.option("--port", type=click.IntRange(1, 65535), default=22, show_default=True, help="Port of the SSH servers.")
 @click.option("--key", type=FILE, help="Private key.  [default: the keys of the SSH agent and ~/.ssh]")
 @click.option("--known-hosts", type=FILE, help="File with the hosts' keys.  [default: ~/.ssh/known_hosts]")

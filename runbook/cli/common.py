@@ -40,8 +40,7 @@ def record_path(reference: str) -> Path:
 
 
 def point_in_time(text: str) -> datetime:
-    """Return the time that a date, with or without a time of day, or an age such as `90d` stands for. Raises
-    BadParameter."""
+    """Parse a date, a date with a time (UTC by default), or an age such as `90d`. Raises BadParameter."""
     try:
         if age := re.fullmatch(r"(\d+)([mhdw])", text):
             return datetime.now(UTC) - timedelta(**{UNITS[age[2]]: int(age[1])})

@@ -14,9 +14,9 @@ from runbook.cli.reading import READING
 @click.group()
 @click.pass_context
 def record(ctx: click.Context) -> None:
-    """List, verify and close records of rollouts.
+    """Read, verify, sign and remove records of rollouts.
 
-    Records of killed rollouts are closed before, with the outcome `died`.
+    Records of killed rollouts are closed first, with the outcome `died`.
     """
     if ctx.invoked_subcommand != "close":  # that command closes the record itself, with the given reason
         from runbook.paths import upwards
@@ -26,9 +26,9 @@ def record(ctx: click.Context) -> None:
 
 @record.command("verify")
 @click.argument("path", type=DIRECTORY, required=False)
-@click.option("--signers", type=FILE, help="Whose signatures count: an allowed signers file of ssh-keygen.")
+@click.option("--signers", type=FILE, help="The trusted keys: an allowed signers file of ssh-keygen.")
 @click.option("--authorities", type=FILE, help="Root certificates (PEM) with which timestamps are verified.")
-@click.option("--require-signature", is_flag=True, help="Fail if no signature of a closed record counts.")
+@click.option("--require-signature", is_flag=True, help="Fail if a closed record has no trusted signature.")
 @click.option("--anchors", type=FILE, metavar="SITE", help="Compare with the anchors of SITE (ZooKeeper, system logs).")
 @click.pass_context
 def record_verify(

@@ -64,7 +64,7 @@ def init(
 ) -> None:
     """Create a working directory: notebooks, parameters and a place for records.
 
-    Asks for what the options leave out, if a person can answer.
+    In a terminal, prompts for the hosts and their login if --host is missing.
     """
     from runbook.workspace import layout
 

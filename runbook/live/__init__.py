@@ -1,6 +1,6 @@
 """The live view of a section at work in a notebook: hosts and steps, uploads, the current host, and running checks.
 
-state   what the events of the section add up to
+state   the state of the section, built from its events
 markup  its HTML
 view    the outputs of the cell that show it
 """

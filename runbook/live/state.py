@@ -1,4 +1,4 @@
-"""What the events of a running section add up to."""
+"""The state of a running section, built from its events."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ class LiveState:
     version: int = 0
 
     def add(self, event: Event) -> None:
-        """Add an event. Events that are are not about progress, steps, checks or gates are ignored."""
+        """Add an event. Events that are not about progress, steps, checks or gates are ignored."""
         match event["event"]:
             case "progress":
                 self._progress(event)

@@ -40,7 +40,7 @@ class _CellOutput:
 
 
 class LiveView:
-    """Shows the events of a section in the cell that runs it, if a person does; a context manager.
+    """A context manager that shows the events of a section in its cell, in interactive notebooks only.
 
     The status changes several times a second. The table of steps is an output of its own, which changes only with a
     result, so that a difference which was opened stays open. At the end static HTML replaces both: what the result of

@@ -36,7 +36,7 @@ class PagedList(Generic[Item]):
     """A list with one selected item, shown `rows` at a time.
 
     `text` returns the text of an item. `selected` is called when the user selects an item, `turned` when the user turns
-    to another page of the list. `lock` is the lock that protects the widgets of the console.
+    to another page of the list. `lock` is the lock that protects the widgets of the page.
     """
 
     def __init__(

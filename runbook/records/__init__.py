@@ -10,6 +10,8 @@ templates, report  the page of a record: notebook_outputs, timeline, filtering, 
 listing, index     records as rows of a list, and the page with all of them
 terminal, difference, query, crate, pruning   show, compare, query, export and remove records
 notification       run the operator's command when a record closes
+statement, signatures   the in-toto statements of a record, and their signatures
+approvals          gates that a second person must sign
 verification       which files and lines of a record were modified
 files              write files atomically; read only regular files of limited size
 """

@@ -121,8 +121,8 @@ def _evidence_of_death(directory: Path) -> str | None:
     """Return why no process writes the record any more; None if one may."""
     try:
         entries = journal.read(directory / journal.NAME)
-        last = [entry for entry in entries if "process" in entry]
-        ends = [ProcessIdentity(**entry["process"]).ended() for entry in last]
+        starts = [entry for entry in entries if "process" in entry]
+        ends = [ProcessIdentity(**entry["process"]).ended() for entry in starts]
     except (OSError, RecordError, *journal.MALFORMED):
         return None
     if not ends or None in ends:

@@ -34,12 +34,12 @@ def export(directory: Path, target: Path) -> None:
         hint = f"run: runbook record verify {directory}"
         raise RecordError(f"{directory}: {verified.verdict}: only closed, intact records are exported", hint)
     name, names = record.name_of(directory), files.names(directory)
-    metadata = _metadata(name, json.loads(files.read(directory / RECORD)), {each: directory / each for each in names})
+    metadata = _metadata(name, json.loads(files.read(directory / RECORD)), {file: directory / file for file in names})
     try:
         with zipfile.ZipFile(target, "x", zipfile.ZIP_DEFLATED) as archive:
             archive.writestr(METADATA, json.dumps(metadata, indent=2, ensure_ascii=False))
-            for each in names:
-                archive.write(directory / each, f"{name}/{each}")
+            for file in names:
+                archive.write(directory / file, f"{name}/{file}")
     except FileExistsError as error:
         raise RecordError(f"{target}: exists already", "name another file") from error
     except OSError as error:
@@ -50,7 +50,7 @@ def export(directory: Path, target: Path) -> None:
 
 def _metadata(name: str, content: Mapping[str, Any], paths: Mapping[str, Path]) -> dict[str, Any]:
     """Return the metadata. `content` is that of `record.json`."""
-    ids = {each: f"{name}/{quote(each)}" for each in paths}
+    ids = {file: f"{name}/{quote(file)}" for file in paths}
     summary = f"{content['mode']} of the site {content['site']}: {content['outcome']}"
     operator, software = f"#{quote(content['operator'])}", "#runbook"
     root = {
@@ -83,8 +83,8 @@ def _metadata(name: str, content: Mapping[str, Any], paths: Mapping[str, Path]) 
                 "about": {"@id": "./"},
             },
             root,
-            {"@id": f"{name}/", "@type": "Dataset", "name": name, "hasPart": [{"@id": each} for each in ids.values()]},
-            *(_file(ids[each], each, path) for each, path in paths.items()),
+            {"@id": f"{name}/", "@type": "Dataset", "name": name, "hasPart": [{"@id": part} for part in ids.values()]},
+            *(_file(ids[file], file, path) for file, path in paths.items()),
             rollout,
             {"@id": operator, "@type": "Person", "name": content["operator"]},
             {"@id": software, "@type": "SoftwareApplication", "name": "runbook", "version": content["commit"] or ""},

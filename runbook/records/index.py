@@ -43,7 +43,7 @@ def rows(outputs: Path) -> list[RecordRow]:
 
 def write(outputs: Path) -> None:
     """Write the index of the records in a directory. Raises RecordError if that is not possible."""
-    with _alone(outputs):
+    with _locked(outputs):
         closed = [row for row in rows(outputs) if row.closed and not row.problem]
         files.replace(outputs / INDEX, render(closed).encode())
 
@@ -89,8 +89,8 @@ def _known(outputs: Path) -> dict[str, RecordRow]:
 
 
 @contextmanager
-def _alone(outputs: Path) -> Iterator[None]:
-    """Let other processes wait that write the index, so that none leaves out the record of another."""
+def _locked(outputs: Path) -> Iterator[None]:
+    """Lock the directory, so that two processes that write the index do not drop each other's record."""
     handle = os.open(outputs, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         with suppress(OSError):  # directories cannot be locked everywhere, for instance on NFS

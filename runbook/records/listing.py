@@ -127,7 +127,7 @@ def _of_content(name: str, content: _ListedRecord, closed: bool, seal: str) -> R
 
 
 def _drift(section: _ListedSection) -> int:
-    """Return the number of differences: steps that would change something, or 1 for a section that found another."""
+    """Return the number of differences: steps that would change something, or 1 for drift without such a step."""
     steps = sum(step.status == Status.WOULD_CHANGE for step in section.steps)
     return steps or int(section.outcome == Outcome.DRIFT)
 
@@ -158,9 +158,9 @@ def contains(directory: Path, text: str) -> bool:
         content = files.read(directory / journal.NAME)
     except (OSError, RecordError):
         return False
-    wanted = text.casefold()
+    folded = text.casefold()
     return any(
-        wanted in value.casefold()
+        folded in value.casefold()
         for entry in journal.entries(content)
         if "parameters" not in entry
         for value in _texts(entry)

@@ -19,7 +19,7 @@ REMOVED = ".pruned-"
 
 @dataclass(frozen=True)
 class Pruning:
-    """Records that can be removed, oldest first. `obstacle` states why older records than asked for are kept."""
+    """Records that can be removed, oldest first. `obstacle` states why further expired records are kept."""
 
     outputs: Path
     directories: Sequence[Path]

@@ -51,7 +51,7 @@ def begin(
 ) -> Path:
     """Create a record in `outputs`: its directory, and the first entry of its journal. Return the directory.
 
-    `inputs` states from what the rollout runs (`History.inputs`): `site_file`, `options` and `sources`.
+    `inputs` describes how the rollout was started (`History.inputs`): `site_file`, `options` and `sources`.
 
     Raises RecordError if the directory exists or cannot be created, or the journal cannot be written.
     """
@@ -152,13 +152,13 @@ def find(reference: str, outputs: Path) -> Path:
     path, present = Path(reference), all_of(outputs)
     if os.path.lexists(path):
         return path
-    found = present[-1:] if reference == "last" else [each for each in present if each.name.startswith(reference)]
-    if len(found) > 1:
-        names = ", ".join(each.name for each in found[:3])
-        raise RecordError(f"{reference}: {len(found)} records begin so: {names}, …", "give more of the name")
-    if not found:
+    matches = present[-1:] if reference == "last" else [other for other in present if other.name.startswith(reference)]
+    if len(matches) > 1:
+        names = ", ".join(match.name for match in matches[:3])
+        raise RecordError(f"{reference}: {len(matches)} records match: {names}, …", "give more of the name")
+    if not matches:
         raise RecordError(f"{reference}: no such record in {outputs}", "run: runbook record list")
-    return found[0]
+    return matches[0]
 
 
 def is_record(directory: Path) -> bool:

@@ -133,8 +133,8 @@ def _verify_open(result: Verification, text: bytes, chain: Chain) -> None:
     directory, path = result.directory, result.directory / journal.NAME
     torn = journal.torn_end(path, text)
     result.faults += [fault for fault in journal.verify(path, text=text) if fault not in torn]
-    if found := later(directory, chain):
-        message = f"removed after {min(found)} was closed, which contains its hash"
+    if successors := later(directory, chain):
+        message = f"removed after {min(successors)} was closed, which contains its hash"
         result.faults.append(Fault(directory / RECORD, 0, message))
     elif attempts.is_just_started(text):  # the files that closed the attempt before were verified with it
         pass
@@ -310,8 +310,8 @@ def chain_in(outputs: Path) -> Chain:
 def later(directory: Path, chain: Chain) -> dict[str, Mapping[str, Any]]:
     """Return what later records contain about this one, by their names."""
     name = record.name_of(directory)
-    found = ((other, previous) for other, previous in chain.items() if previous and other != name)
-    return {other: previous for other, previous in found if previous["record"] == name}
+    links = ((other, previous) for other, previous in chain.items() if previous and other != name)
+    return {other: previous for other, previous in links if previous["record"] == name}
 
 
 def _verify_neighbours(result: Verification, data: bytes, previous: Any, chain: Chain) -> None:

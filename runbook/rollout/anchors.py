@@ -90,19 +90,19 @@ def compare(site: Site, outputs: Path, everywhere: bool = False) -> list[str]:
     except (KazooException, KazooTimeoutError, SecretError) as error:
         lines.append(f"anchors in ZooKeeper were not compared: {type(error).__name__} {error}".rstrip())
     if everywhere:
-        for host, found in logged(site).items():
+        for host, answer in logged(site).items():
             where = f"the system log of {host}"
-            if isinstance(found, str):
-                lines.append(f"anchors in {where} were not compared: {found}")
+            if isinstance(answer, str):
+                lines.append(f"anchors in {where} were not compared: {answer}")
             else:
-                lines += differences(found, outputs, where)
+                lines += differences(answer, outputs, where)
     return lines
 
 
 def differences(anchors: Iterable[Anchor], outputs: Path, where: str) -> list[str]:
     """Return a line for each record in `outputs` that differs from its last anchor or was removed since.
 
-    Records that were pruned, which are older than all others, are not missed.
+    A missing record that is older than all others counts as pruned, and is not reported.
     """
     present = {directory.name for directory in record.all_of(outputs)}
     lines = []
@@ -162,7 +162,7 @@ def _add(client: KazooClient, path: str, anchor: Anchor) -> None:
     for _ in range(3):  # sites of the same name may share an ensemble
         anchors, version = _read(client, path)
         kept = [other for other in anchors if other.record != anchor.record]
-        data = json.dumps([asdict(each) for each in [*kept, anchor][-KEPT:]]).encode()
+        data = json.dumps([asdict(entry) for entry in [*kept, anchor][-KEPT:]]).encode()
         try:
             if version < 0:
                 created = client.create_async(path, data, acl=client.default_acl, makepath=True)
@@ -203,7 +203,7 @@ def log(site: Site, names: Iterable[str], anchor: Anchor) -> dict[str, str]:
 
 def anchors_in(text: str) -> list[Anchor]:
     """Return the anchors in the text of a system log, oldest first."""
-    return [Anchor(*found) for found in _LINE.findall(text)]
+    return [Anchor(*fields) for fields in _LINE.findall(text)]
 
 
 def logged(site: Site) -> dict[str, list[Anchor] | str]:

@@ -116,25 +116,24 @@ def _read(path: Path) -> bytes:
 def _held_by_agent(path: Path, public: Path) -> SigningKey:
     """Return the key of a file that only ssh-agent can use. `public` is the file with its public key."""
     try:
-        wanted = SshPublicKey.parse(_read(public).decode()).fingerprint
-        return next(key for key in _agent_keys() if key.public.fingerprint == wanted)
+        requested = SshPublicKey.parse(_read(public).decode()).fingerprint
+        return next(key for key in _agent_keys() if key.public.fingerprint == requested)
     except (SigningError, ValueError, StopIteration):
         problem = "contains only a public key" if path == public else "has a passphrase"
         message = f"{path}: the key {problem}, and ssh-agent does not hold it"
         raise SigningError(message, f"run: ssh-add {path.with_suffix('') if path == public else path}") from None
 
 
-def _from_agent(wanted: str) -> SigningKey:
+def _from_agent(requested: str) -> SigningKey:
     keys = _agent_keys()
-    chosen = [key for key in keys if wanted in ("", key.public.fingerprint)]
+    chosen = [key for key in keys if requested in ("", key.public.fingerprint)]
     if len(chosen) == 1:
         return chosen[0]
     listed = ", ".join(key.public.fingerprint for key in keys) or "none"
     if chosen:
         raise SigningError(f"ssh-agent holds several Ed25519 keys: {listed}", "name one: agent:FINGERPRINT")
-    message = (
-        f"ssh-agent does not hold {f'the key {wanted}' if wanted else 'an Ed25519 key'}; its Ed25519 keys: {listed}"
-    )
+    missing = f"the key {requested}" if requested else "an Ed25519 key"
+    message = f"ssh-agent does not hold {missing}; its Ed25519 keys: {listed}"
     raise SigningError(message, "start ssh-agent and add the key with ssh-add, or name a key file")
 
 

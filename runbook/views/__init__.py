@@ -1,0 +1,1 @@
+"""Tables, pictures and status marks for notebooks, terminals and pages. Views import no service."""

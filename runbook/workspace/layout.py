@@ -135,8 +135,8 @@ def _sources() -> list[Path]:
     directories = (path for path in FILES.iterdir() if path.is_dir())
     paths = (path for directory in directories for path in directory.rglob("*") if path.is_file())
     notebooks = FILES / "notebooks"
-    wanted = (path for path in paths if path.suffix == ".ipynb" or not path.is_relative_to(notebooks))
-    return sorted(path for path in wanted if ".ipynb_checkpoints" not in path.parts)
+    installed = (path for path in paths if path.suffix == ".ipynb" or not path.is_relative_to(notebooks))
+    return sorted(path for path in installed if ".ipynb_checkpoints" not in path.parts)
 
 
 def _installed(directory: Path) -> Mapping[str, str]:

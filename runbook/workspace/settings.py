@@ -45,7 +45,7 @@ LAYOUT = {
 }
 """The panels that are open at first: the files on the left, the table of contents on the right."""
 HIDDEN = ["journal.jsonl", ".*", "__pycache__"]
-"""Files that the file browser does not list. Others write the journal."""
+"""Files that the file browser does not list. The journal must not be edited."""
 
 
 def own_settings() -> Path:

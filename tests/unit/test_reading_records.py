@@ -59,7 +59,7 @@ def test_record_is_found_by_name_beginning_or_as_the_last(outputs: Path) -> None
     for reference, name in (("last", names[3]), (names[1], names[1]), ("20261102", names[2])):
         assert record.find(reference, outputs) == outputs / name
     assert record.find(str(outputs / names[0]), Path("elsewhere")) == outputs / names[0]
-    with pytest.raises(RecordError, match=r"2026: 4 records begin so: 20261100T"):
+    with pytest.raises(RecordError, match=r"2026: 4 records match: 20261100T"):
         record.find("2026", outputs)
     with pytest.raises(RecordError, match="1999: no such record"):
         record.find("1999", outputs)
