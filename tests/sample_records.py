@@ -6,8 +6,10 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import nbformat
+from click.testing import CliRunner, Result
 from nbformat.v4 import new_code_cell, new_notebook, new_output
 
+from runbook.cli import main
 from runbook.records import record
 from runbook.remote.modes import Mode
 from runbook.site import Site
@@ -127,3 +129,8 @@ def _notebook(began: str, ended: str) -> nbformat.NotebookNode:
     ]
     opening = cell("chapter.opening()", "2020-01-01T00:00:00+00:00", "2020-01-01T00:00:01+00:00", {"image/png": PIXEL})
     return new_notebook(cells=[opening, cell("chapter.connection_string()", began, ended, *outputs)])
+
+
+def invoke(*arguments: object) -> Result:
+    """Run `runbook record` with these arguments."""
+    return CliRunner(env={"COLUMNS": "1000"}).invoke(main, ["record", *map(str, arguments)])

@@ -18,7 +18,6 @@ from runbook.board.labels import Labels
 from runbook.board.page import BoardPage
 from runbook.board.sources import Source
 from runbook.board.state import MesosState, decode_state
-from runbook.chapter import Chapter
 from runbook.concurrency import poll
 from runbook.errors import EndpointUnreachable, ParameterError
 from runbook.pages.session import ActionSession
@@ -113,8 +112,7 @@ def board(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[ClusterBo
         (tmp_path / "site.yml").write_text(parameters(site.marathon.http_port))
         board = ClusterBoard.open("site.yml", mode="apply")
         yield board
-        if Chapter._current is board:
-            board.close()
+        board.close()
 
 
 def test_an_app_is_scaled_on_the_board_and_the_session_leaves_no_thread(board: ClusterBoard) -> None:

@@ -14,12 +14,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from click.testing import CliRunner, Result
+from click.testing import CliRunner
 from google.protobuf import json_format
 from in_toto_attestation.predicates.provenance.v1 import provenance_pb2
 from in_toto_attestation.v1 import statement_pb2
 from in_toto_attestation.v1.statement import Statement
-from sample_records import full, small
+from sample_records import full, invoke, small
 from signers import allow, make_key
 from timestamp_authority import serving
 
@@ -36,10 +36,6 @@ from runbook.signing.envelope import Envelope
 
 DOCUMENT = Path(__file__).parents[2] / "docs" / "record-format.md"
 MUTATIONS = 1000
-
-
-def invoke(*arguments: str | Path) -> Result:
-    return CliRunner(env={"COLUMNS": "1000"}).invoke(main, ["record", *map(str, arguments)])
 
 
 def content_of(path: Path) -> Any:

@@ -8,10 +8,8 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
-from click.testing import CliRunner, Result
-from sample_records import HOSTILE, begin, chapter, check, full, section, small, step, write
+from sample_records import HOSTILE, begin, chapter, check, full, invoke, section, small, step, write
 
-from runbook.cli import main
 from runbook.errors import RecordError
 from runbook.records import closing, crate, files, index, listing, pruning, query, record, terminal
 from runbook.records.difference import compare, without_noise
@@ -45,10 +43,6 @@ def outputs(tmp_path_factory: pytest.TempPathFactory) -> Path:
         closing.close(directory)
     small(outputs, name="20261109T000000Z-practice-000009")
     return outputs
-
-
-def invoke(*arguments: object) -> Result:
-    return CliRunner(env={"COLUMNS": "1000"}).invoke(main, ["record", *map(str, arguments)])
 
 
 # find and list

@@ -10,10 +10,8 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from click.testing import CliRunner, Result
-from sample_records import begin, chapter, full, section, small, write
+from sample_records import begin, chapter, full, invoke, section, small, write
 
-from runbook.cli import main
 from runbook.errors import RecordError
 from runbook.hashing import sha256
 from runbook.interactive import operator
@@ -28,10 +26,6 @@ def no_git(monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> N
     """Start no processes for each record."""
     if "git" not in request.node.name:
         monkeypatch.setattr(record, "source", lambda: (None, None))
-
-
-def invoke(*arguments: str | Path) -> Result:
-    return CliRunner(env={"COLUMNS": "1000"}).invoke(main, ["record", *map(str, arguments)])
 
 
 # content

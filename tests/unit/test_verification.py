@@ -9,12 +9,10 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from click.testing import CliRunner, Result
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from sample_records import small
+from sample_records import invoke, small
 
-from runbook.cli import main
 from runbook.errors import RecordError
 from runbook.hashing import sha256
 from runbook.records import closing, files, journal, record
@@ -62,10 +60,6 @@ def faults(directory: Path) -> list[str]:
 
 def seal_again(directory: Path) -> None:
     (directory / SEAL).write_text(f"{sha256((directory / RECORD).read_bytes())}  {RECORD}\n")
-
-
-def invoke(*arguments: str | Path) -> Result:
-    return CliRunner(env={"COLUMNS": "1000"}).invoke(main, ["record", *map(str, arguments)])
 
 
 # records of earlier formats
