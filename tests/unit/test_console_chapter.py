@@ -5,13 +5,13 @@ from __future__ import annotations
 import json
 import threading
 from collections.abc import Callable, Iterator
+from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pytest
 from fake_registry import FakeRegistry
 
 from runbook import events
-from runbook.chapter import Chapter
 from runbook.concurrency import poll
 from runbook.console import RegistryConsole
 from runbook.errors import EndpointUnreachable, LockHeld, ParameterError
@@ -57,9 +57,8 @@ def registry(monkeypatch: pytest.MonkeyPatch) -> FakeRegistry:
 
 @pytest.fixture
 def open_console(site: Path, registry: FakeRegistry) -> Iterator[Open]:
-    yield lambda mode="apply": RegistryConsole.open(site, mode=mode)
-    if Chapter._current is not None:
-        Chapter._current.close()
+    with ExitStack() as stack:
+        yield lambda mode="apply": stack.enter_context(closing(RegistryConsole.open(site, mode=mode)))
 
 
 def await_question(console: RegistryConsole) -> None:
