@@ -9,14 +9,10 @@ Sources: sshd(8), "SSH_KNOWN_HOSTS FILE FORMAT"; hostfile.c and match.c of OpenS
 
 from __future__ import annotations
 
-import base64
-import fnmatch
-import hashlib
 import re
 from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from functools import lru_cache
 from pathlib import Path
 
 import paramiko
@@ -25,6 +21,7 @@ from paramiko.hostkeys import HostKeyEntry, InvalidHostKey
 from runbook.errors import HostKeyChanged, HostKeyRevoked, HostKeyUnknown
 from runbook.paths import cached_until_modified, read_regular
 from runbook.remote.login import Login
+from runbook.signing import allowed_signers
 
 LARGEST = 64 << 20
 """Maximum size in bytes of a known_hosts file: some 100,000 hosts."""
@@ -46,11 +43,7 @@ class _Line:
                 return paramiko.HostKeys.hash_host(name, self.names) == self.names
             except (AssertionError, LookupError, ValueError):  # not a hash as `HashKnownHosts` writes it
                 return False
-        patterns = self.names.lower().split(",")
-        negated = (pattern[1:] for pattern in patterns if pattern.startswith("!"))
-        if any(_expression(pattern).fullmatch(name) for pattern in negated):
-            return False
-        return any(_expression(pattern).fullmatch(name) for pattern in patterns if not pattern.startswith("!"))
+        return allowed_signers.matches(self.names.lower(), name)
 
     def key(self) -> paramiko.PKey | None:
         """Return the key, or None if paramiko does not support its type. Raises ValueError if the line is damaged."""
@@ -64,12 +57,6 @@ class _Line:
         if entry.key.get_name() != self.key_type:
             raise ValueError(f"line {self.number}: a key of type {entry.key.get_name()} is named {self.key_type}")
         return entry.key
-
-
-@lru_cache(maxsize=1024)
-def _expression(pattern: str) -> re.Pattern[str]:
-    """Compile a pattern of ssh_config(5). Only `*` and `?` are special, so that `[host]:port` is literal."""
-    return re.compile(fnmatch.translate(pattern.replace("[", "[[]")))
 
 
 @dataclass
@@ -178,8 +165,7 @@ def _other_file(login: Login) -> str:
 
 def fingerprint(key: paramiko.PKey) -> str:
     """Return the fingerprint of a key as OpenSSH prints it: `ssh-ed25519 SHA256:…`."""
-    digest = base64.b64encode(hashlib.sha256(key.asbytes()).digest()).decode().rstrip("=")
-    return f"{key.get_name()} SHA256:{digest}"
+    return f"{key.get_name()} {key.fingerprint}"
 
 
 class HostKeyPolicy(paramiko.MissingHostKeyPolicy):
