@@ -97,18 +97,18 @@ class Source(Generic[Data]):
             self._changed(self)
 
     def _work(self) -> None:
-        failures = 0
+        pause = self.interval
         while not self._closed.is_set():
             self._wake.clear()
-            failures += 1
+            pause = min(2 * pause, max(self.interval, LONGEST_PAUSE))  # unless the reading succeeds
             try:
                 self._read(self._publish)
-                failures = 0
+                pause = self.interval
             except Superseded:
                 break
             except Exception as error:  # noqa: BLE001 (shown on the page; the thread must continue)
                 self._fail(explained(error))
             self._closed.wait(SHORTEST_PAUSE)
-            self._wake.wait(min(self.interval * 2**failures, max(self.interval, LONGEST_PAUSE)) - SHORTEST_PAUSE)
+            self._wake.wait(pause - SHORTEST_PAUSE)
         with suppress(RunbookError):
             self._release()

@@ -104,3 +104,11 @@ def test_closing_interrupts_the_current_request(start: Start) -> None:
     assert source.join(10)
     assert released.is_set()
     assert source.reading.data is None
+
+
+def test_a_source_recovers_after_more_than_a_thousand_errors(start: Start, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(sources, "SHORTEST_PAUSE", 0.0)
+    monkeypatch.setattr(sources, "LONGEST_PAUSE", 0.0)
+    divisors = iter([0] * 1100)  # 2 ** 1024 is too large for a float
+    source = start(lambda publish: publish(1 / next(divisors, 1)), interval=0.0)
+    until(lambda: source.reading.data)
