@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Iterable
 from datetime import datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
+from rich.table import Column, Table
+from rich.text import Text
 
 from runbook.cli.common import DIRECTORY, FILE, close_dead, point_in_time, print_table, record_path
 from runbook.paths import upwards
@@ -15,6 +18,8 @@ from runbook.stdio import VISIBLE
 
 if TYPE_CHECKING:
     from runbook.records.listing import RecordRow
+
+COUNTS = ("changed", "failed", "checks", "drift")
 
 outputs_argument = click.argument("outputs", type=DIRECTORY, required=False, default=lambda: upwards("outputs"))
 json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
@@ -47,23 +52,23 @@ def list_records(outputs: Path, as_json: bool, text: str | None, **criteria: Any
 
         click.echo(json.dumps(msgspec.to_builtins(rows), indent=2, ensure_ascii=False))
     else:
-        print_table(_table(rows))
+        table = _table(("record", "mode", "outcome", *COUNTS, "operator"), map(_cells, rows))
+        table.columns[0].min_width = max((len(row.record) for row in rows), default=0)  # names are never shortened
+        print_table(table)
 
 
-def _table(rows: list[RecordRow]) -> Any:
-    from rich.table import Column, Table
+def _cells(row: RecordRow) -> tuple[object, ...]:
+    if row.problem:
+        return row.record, "", row.problem
+    outcome = row.outcome if row.closed else f"{row.outcome} (not closed)"
+    return row.record, row.mode, outcome, *(getattr(row, name) for name in COUNTS), row.operator
 
-    counts = ("changed", "failed", "checks", "drift")
-    longest = max((len(row.record) for row in rows), default=0)
-    first = Column("record", min_width=longest)  # never shortened, however narrow the terminal
-    table = Table(first, "mode", "outcome", *counts, "operator", box=None, pad_edge=False)
+
+def _table(columns: Iterable[str], rows: Iterable[Iterable[object]]) -> Table:
+    """Return a table that shows values from records literally: neither as rich's markup nor as control characters."""
+    table = Table(*(Column(Text(name)) for name in columns), box=None, pad_edge=False)
     for row in rows:
-        if row.problem:
-            table.add_row(row.record, "", row.problem)
-            continue
-        outcome = row.outcome if row.closed else f"{row.outcome} (not closed)"
-        numbers = (str(getattr(row, name)) for name in counts)
-        table.add_row(row.record, row.mode, outcome, *numbers, row.operator)
+        table.add_row(*(Text("" if value is None else str(value).translate(VISIBLE)) for value in row))
     return table
 
 
@@ -123,7 +128,6 @@ def query_records(sql: str, outputs: Path, as_json: bool) -> None:
       runbook record query "SELECT step, count(*) AS n FROM steps
                             WHERE status = 'changed' GROUP BY step ORDER BY n DESC"
     """
-    from rich.table import Table
 
     from runbook.records import query
     from runbook.records import record as records
@@ -133,10 +137,7 @@ def query_records(sql: str, outputs: Path, as_json: bool) -> None:
         rows = [dict(zip(result.columns, row, strict=True)) for row in result.rows]
         click.echo(json.dumps(rows, indent=2, ensure_ascii=False, default=str))
         return
-    table = Table(*result.columns, box=None, pad_edge=False)
-    for row in result.rows:
-        table.add_row(*("" if value is None else str(value).translate(VISIBLE) for value in row))
-    print_table(table)
+    print_table(_table(result.columns, result.rows))
 
 
 @click.command("export")

@@ -125,6 +125,11 @@ def test_records_do_not_control_the_terminal(tmp_path: Path) -> None:
     assert not {"\x1b", "\x07", "\x9b"} & set(done.stdout)
 
 
+def test_query_prints_square_brackets_as_they_are(tmp_path: Path) -> None:
+    small(tmp_path, {"event": "note", "text": "[mysqld] in [/etc/my.cnf]"})
+    assert "[mysqld] in [/etc/my.cnf]" in invoke("query", "SELECT text FROM notes", tmp_path).stdout
+
+
 # compare
 
 
