@@ -52,21 +52,22 @@ def list_records(outputs: Path, as_json: bool, text: str | None, **criteria: Any
 
         click.echo(json.dumps(msgspec.to_builtins(rows), indent=2, ensure_ascii=False))
     else:
-        table = _table(("record", "mode", "outcome", *COUNTS, "operator"), map(_cells, rows))
-        table.columns[0].min_width = max((len(row.record) for row in rows), default=0)  # names are never shortened
-        print_table(table)
+        longest = max((len(row.record) for row in rows), default=0)
+        first = Column("record", min_width=longest)  # never shortened, however narrow the terminal
+        print_table(_table((first, "mode", "outcome", "ran", *COUNTS, "operator"), map(_cells, rows)))
 
 
 def _cells(row: RecordRow) -> tuple[object, ...]:
     if row.problem:
         return row.record, "", row.problem
     outcome = row.outcome if row.closed else f"{row.outcome} (not closed)"
-    return row.record, row.mode, outcome, *(getattr(row, name) for name in COUNTS), row.operator
+    ran = ",".join(dict.fromkeys(row.chapters))  # numbers of chapters, or the name of an operation
+    return row.record, row.mode, outcome, ran, *(getattr(row, name) for name in COUNTS), row.operator
 
 
-def _table(columns: Iterable[str], rows: Iterable[Iterable[object]]) -> Table:
+def _table(columns: Iterable[Column | str], rows: Iterable[Iterable[object]]) -> Table:
     """Return a table that shows values from records literally: neither as rich's markup nor as control characters."""
-    table = Table(*(Column(Text(name)) for name in columns), box=None, pad_edge=False)
+    table = Table(*columns, box=None, pad_edge=False)
     for row in rows:
         table.add_row(*(Text("" if value is None else str(value).translate(VISIBLE)) for value in row))
     return table
@@ -137,7 +138,7 @@ def query_records(sql: str, outputs: Path, as_json: bool) -> None:
         rows = [dict(zip(result.columns, row, strict=True)) for row in result.rows]
         click.echo(json.dumps(rows, indent=2, ensure_ascii=False, default=str))
         return
-    print_table(_table(result.columns, result.rows))
+    print_table(_table([Column(Text(name)) for name in result.columns], result.rows))
 
 
 @click.command("export")

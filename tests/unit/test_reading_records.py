@@ -79,6 +79,12 @@ def test_list_is_filtered(outputs: Path, options: list[str], modes: list[str]) -
     assert [row["mode"] for row in json.loads(done.stdout)] == modes
 
 
+@pytest.mark.parametrize(("numbers", "listed"), [(["drain_slaves"], "drain_slaves"), (["1", "2", "1"], "1,2")])
+def test_list_names_the_chapters_or_the_operation(tmp_path: Path, numbers: list[str], listed: str) -> None:
+    write(begin(tmp_path), *(event for number in numbers for event in chapter(number, "Title", Mode.APPLY, "ok")))
+    assert listed in invoke("list", tmp_path).stdout.split()
+
+
 def test_row_counts_drift_and_names_hosts(outputs: Path) -> None:
     *_, verified, unclosed = index.rows(outputs)
     assert (verified.drift, verified.hosts, verified.chapters) == (1, ("node1", "node2"), ("1",))
