@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from pathlib import Path
 
 import click
@@ -70,7 +69,7 @@ def record_verify(
         if result.interrupted:
             click.echo(f"  to close it: runbook record close {result.directory}")
     if anchors is not None:
-        good = _compare_anchors(anchors, path if several else Path(os.path.abspath(path)).parent) and good
+        good = _compare_anchors(anchors, path if several else records.parent_of(path)) and good
     ctx.exit(0 if good else 1)
 
 

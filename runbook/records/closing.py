@@ -53,7 +53,7 @@ def close(directory: Path, note: Callable[[str], None] = print_note) -> History:
     finally:
         record.release(directory)
     try:
-        index.write(Path(os.path.abspath(directory)).parent)
+        index.write(record.parent_of(directory))
     except (OSError, RecordError) as error:
         note(f"{index.INDEX} was not updated: {error}")
     return history
@@ -153,7 +153,7 @@ def resumable(directory: Path) -> History:
     history = record.history_of(directory)
     if not history.outcome.is_failure:
         raise RecordError(f"{directory}: nothing to resume: its outcome is {history.outcome}", "start a new rollout")
-    if later := verification.later(directory, verification.chain_in(Path(os.path.abspath(directory)).parent)):
+    if later := verification.later(directory, verification.chain_in(record.parent_of(directory))):
         raise RecordError(
             f"{directory}: cannot be continued, because {min(later)} was closed after it and contains its hash",
             f"use --retry-failed {directory}, or start a new rollout",

@@ -189,6 +189,11 @@ def name_of(directory: Path) -> str:
     return Path(os.path.abspath(directory)).name
 
 
+def parent_of(directory: Path) -> Path:
+    """Return the directory that contains a record and its neighbours, even if the path is given as `.`."""
+    return Path(os.path.abspath(directory)).parent
+
+
 def history_of(directory: Path, text: bytes | None = None) -> History:
     """Return the history in the journal of a record. `text` is the content of the journal, if it was already read.
 

@@ -95,7 +95,7 @@ def verify(directory: Path, chain: Chain | None = None) -> Verification:
     if not record.is_record(directory):
         raise RecordError(f"{directory}: not a record, it has no {journal.NAME}", "name a directory below outputs/")
     result = Verification(directory, closed=os.path.lexists(directory / RECORD))
-    chain = chain_in(Path(os.path.abspath(directory)).parent) if chain is None else chain
+    chain = chain_in(record.parent_of(directory)) if chain is None else chain
     path = directory / journal.NAME
     with result.reading(path):
         text = files.read(path)
@@ -115,7 +115,7 @@ def verify(directory: Path, chain: Chain | None = None) -> Verification:
 
 def neighbours(directory: Path) -> list[Path]:
     """Return the paths of `record.json` of the other records beside this one."""
-    parent = Path(os.path.abspath(directory)).parent
+    parent = record.parent_of(directory)
     return [path / RECORD for path in record.all_of(parent) if path.name != record.name_of(directory)]
 
 
@@ -322,14 +322,9 @@ def _verify_neighbours(result: Verification, data: bytes, previous: Any, chain: 
     directory, name = result.directory, record.name_of(result.directory)
     match previous:
         case {"record": str(earlier), "sha256": str()}:
+            before = record.parent_of(directory) / earlier
             try:
-                _compare(
-                    result,
-                    directory.parent / earlier,
-                    files.digest(directory.parent / earlier / RECORD),
-                    name,
-                    previous,
-                )
+                _compare(result, before, files.digest(before / RECORD), name, previous)
             except (FileNotFoundError, ValueError):
                 _report_missing(result, earlier, chain)
             except RecordError as error:
@@ -356,7 +351,7 @@ def _report_missing(result: Verification, earlier: str, chain: Chain) -> None:
     name = record.name_of(result.directory)
     if any(other < earlier for other in chain):
         message = f"removed: {name} was closed after it, and older records are still there"
-        result.faults.append(Fault(result.directory.parent / earlier, 0, message))
+        result.faults.append(Fault(record.parent_of(result.directory) / earlier, 0, message))
     else:
         result.notes.append(f"{name}: the record before it, {earlier}, is missing and was not compared")
 

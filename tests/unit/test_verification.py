@@ -367,3 +367,10 @@ def test_no_change_is_taken_for_the_original(originals: Path, scratch: Path, mad
     result = verify(scratch)
     assert result.ok is (held == original), result
     assert (result.verdict == "intact") is (held == original)
+
+
+def test_record_is_intact_from_inside_its_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    for number in range(3):
+        closing.close(last := small(tmp_path, name=f"2026110{number}T000000Z-a-00000{number}"))
+    monkeypatch.chdir(last)
+    assert invoke("verify", ".").stdout == ".: intact, unsigned\n"
