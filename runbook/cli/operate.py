@@ -39,13 +39,16 @@ def _validate(name: str, site_file: Path, notebooks: Path, given: dict[str, Any]
     """Raise ParameterError for wrong parameters of one of the runbook's operations, before there is a record."""
     from runbook import chapters
     from runbook.paths import upwards
-    from runbook.rollout.notebooks import notebook_of
+    from runbook.rollout.notebooks import Notebook, notebook_of
     from runbook.site import Site
+    from runbook.workspace.layout import FILES
 
     notebook = notebook_of(upwards(notebooks), name)
     notebook.prepare(given, {})
-    values = {key: value for key, value in (notebook.defaults | given).items() if key not in OPTIONS}
     if (kind := chapters.operation(name)) is not None:
+        # A customised notebook may have further parameters, which only its own cells use.
+        known = Notebook(FILES / "notebooks" / "operations" / notebook.path.name).defaults.keys() - OPTIONS
+        values = {key: value for key, value in (notebook.defaults | given).items() if key in known}
         kind(Site.load(upwards(site_file))).configure(**values)
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import ast
 import re
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -45,12 +46,13 @@ class Notebook:
 
     @property
     def defaults(self) -> dict[str, Any]:
-        """The parameters that have a plain value in the notebook."""
+        """The parameters that have a literal value in the notebook."""
         values = {}
         for statement in engine.parameter_statements(self._load()):
             match statement:
-                case ast.Assign(targets=[ast.Name(id=name)], value=ast.Constant(value=value)):
-                    values[name] = value
+                case ast.Assign(targets=[ast.Name(id=name)], value=value):
+                    with suppress(ValueError):  # computed when the notebook runs
+                        values[name] = ast.literal_eval(value)
         return values
 
     def _load(self) -> NotebookNode:

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from pathlib import Path
+from typing import Any
 
+import nbformat
 import pytest
 from click.testing import CliRunner
 
@@ -70,6 +72,32 @@ def test_wrong_parameter_leaves_no_record(
     result = CliRunner().invoke(main, ["operate", name, write(tmp_path / "site.yml", THREE), *options])
     assert (result.exit_code, result.output.count(message)) == (2, 1), result.output
     assert not (tmp_path / "outputs").exists()
+
+
+@pytest.fixture
+def started(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> list[dict[str, Any]]:
+    """The parameters of the operations that passed validation; none is run."""
+    calls = []
+
+    def start(site: Path, options: dict[str, Any]) -> None:
+        calls.append(options["parameters"])
+        raise SystemExit(0)
+
+    monkeypatch.setattr("runbook.rollout.start.start", start)
+    monkeypatch.chdir(tmp_path)
+    write(tmp_path / "site.yml", THREE)
+    return calls
+
+
+@pytest.mark.parametrize(("name", "line"), [("drain_slaves", 'hosts = ["node1"]'), ("cluster_check", "")])
+def test_customised_notebook_may_have_more_parameters(started: list[dict[str, Any]], name: str, line: str) -> None:
+    notebook = nbformat.read(NOTEBOOKS / "operations" / f"{name}.ipynb", as_version=4)
+    (cell,) = (cell for cell in notebook.cells if "parameters" in cell.metadata.get("tags", []))
+    cell.source += f'\nticket = ""\n{line}'
+    Path("notebooks/operations").mkdir(parents=True)
+    nbformat.write(notebook, f"notebooks/operations/{name}.ipynb")
+    result = CliRunner().invoke(main, ["operate", name, "site.yml", "-pticket=OPS-1"])
+    assert started == [{"ticket": "OPS-1"}], result.output
 
 
 @pytest.mark.parametrize(
