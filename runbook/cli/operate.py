@@ -15,28 +15,35 @@ OPTIONS = {"site_file": "the argument SITE", "mode": "--mode", "yes": "--yes"}
 """The parameters that every notebook has, and how the command sets them."""
 
 
-def _parameters(ctx: click.Context, option: click.Parameter, given: Iterable[str]) -> dict[str, Any]:
-    """Return the values of `-p NAME=VALUE` by their names. A value is read as in a parameter file (YAML)."""
-    from ruamel.yaml import YAML
-    from ruamel.yaml.error import YAMLError
-
-    values: dict[str, Any] = {}
+def _parameters(ctx: click.Context, option: click.Parameter, given: Iterable[str]) -> dict[str, str]:
+    """Return the values of `-p NAME=VALUE` by their names, as they were written."""
+    values = {}
     for text in given:
         name, equals, value = text.partition("=")
         if not name.isidentifier() or not equals:
             raise click.BadParameter(f"expected NAME=VALUE, got {text!r}", ctx, option)
         if name in OPTIONS:  # the lock and the record follow the command, so the notebook must not differ from it
             raise click.BadParameter(f"{name} is set by {OPTIONS[name]}", ctx, option)
-        try:
-            parsed = YAML(typ="safe").load(value)
-        except YAMLError as error:
-            raise click.BadParameter(f"{name}: not a value in YAML: {value!r}", ctx, option) from error
-        values[name] = value if isinstance(parsed, date) else parsed  # a notebook gets times as texts
+        values[name] = value
     return values
 
 
-def _validate(name: str, site_file: Path, notebooks: Path, given: dict[str, Any]) -> None:
-    """Raise ParameterError for wrong parameters of one of the runbook's operations, before there is a record."""
+def _value(name: str, text: str, default: object) -> Any:
+    """Read a value as YAML. If the notebook's default is a string, keep it as written, unless it is a `[list]`."""
+    from ruamel.yaml import YAML
+    from ruamel.yaml.error import YAMLError
+
+    if isinstance(default, str) and not text.startswith("["):
+        return text
+    try:
+        value = YAML(typ="safe").load(text)
+    except YAMLError as error:
+        raise click.BadParameter(f"{name}: not a value in YAML: {text!r}", param_hint="'-p'") from error
+    return text if isinstance(value, date) else value  # a notebook gets times as texts
+
+
+def _validated(name: str, site_file: Path, notebooks: Path, texts: dict[str, str]) -> dict[str, Any]:
+    """Return the values of an operation's parameters. Raises ParameterError, before there is a record."""
     from runbook import chapters
     from runbook.paths import upwards
     from runbook.rollout.notebooks import Notebook, notebook_of
@@ -44,12 +51,15 @@ def _validate(name: str, site_file: Path, notebooks: Path, given: dict[str, Any]
     from runbook.workspace.layout import FILES
 
     notebook = notebook_of(upwards(notebooks), name)
+    defaults = notebook.defaults
+    given = {key: _value(key, text, defaults.get(key)) for key, text in texts.items()}
     notebook.prepare(given, {})
     if (kind := chapters.operation(name)) is not None:
         # A customised notebook may have further parameters, which only its own cells use.
         known = Notebook(FILES / "notebooks" / "operations" / notebook.path.name).defaults.keys() - OPTIONS
-        values = {key: value for key, value in (notebook.defaults | given).items() if key in known}
+        values = {key: value for key, value in (defaults | given).items() if key in known}
         kind(Site.load(upwards(site_file))).configure(**values)
+    return given
 
 
 @click.command()
@@ -68,7 +78,7 @@ def _validate(name: str, site_file: Path, notebooks: Path, given: dict[str, Any]
 @click.option("--outputs", type=DIRECTORY, help="Directory for the record.  [default: outputs]")
 @click.option("--notebooks", type=DIRECTORY, help="Directory of the notebooks.  [default: notebooks]")
 @click.pass_context
-def operate(ctx: click.Context, /, name: str, site: Path, parameters: dict[str, Any], **options: Any) -> None:
+def operate(ctx: click.Context, /, name: str, site: Path, parameters: dict[str, str], **options: Any) -> None:
     """Run the operation NAME on SITE and write a record.
 
     NAME is a notebook in notebooks/operations/, for instance cluster_check. Its text describes the operation, its
@@ -76,8 +86,8 @@ def operate(ctx: click.Context, /, name: str, site: Path, parameters: dict[str, 
     """
     from runbook.rollout import start
 
-    _validate(name, site, options["notebooks"] or Path("notebooks"), parameters)
-    finished = start.start(site, {**options, "operation": name, "parameters": parameters})
+    values = _validated(name, site, options["notebooks"] or Path("notebooks"), parameters)
+    finished = start.start(site, {**options, "operation": name, "parameters": values})
     for line in finished.lines():
         click.echo(line)
     ctx.exit(finished.status)

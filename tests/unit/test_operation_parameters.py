@@ -100,6 +100,13 @@ def test_customised_notebook_may_have_more_parameters(started: list[dict[str, An
     assert started == [{"ticket": "OPS-1"}], result.output
 
 
+@pytest.mark.parametrize("command", ["true", "echo done: #1", "'echo' done"])
+def test_text_parameter_is_passed_as_written(started: list[dict[str, Any]], command: str) -> None:
+    options = ["--notebooks", str(NOTEBOOKS), "-phosts=[node1]", "-pminutes=2", f"-pcommand={command}"]
+    result = CliRunner().invoke(main, ["operate", "drain_slaves", "site.yml", *options])
+    assert started == [{"hosts": ["node1"], "minutes": 2, "command": command}], result.output
+
+
 @pytest.mark.parametrize(
     ("after", "message"),
     [
