@@ -100,13 +100,16 @@ def _rebooted(site: Site, history: History) -> tuple[str, ...]:
 def failed_part(directory: Path, history: History) -> Scope:
     """Return the hosts that failed in a rollout, from the first chapter that failed to the last one that was run.
 
-    Raises RecordError if no host failed.
+    Raises RecordError if no host failed, or if the record is that of an operation.
     """
+    hint = f"run: runbook rollout --resume {directory}"
+    if operation := history.inputs["options"].get("operation"):
+        raise RecordError(f"{directory}: --retry-failed does not apply to the operation {operation}", hint)
     failed = [chapter for chapter in history.chapters if chapter.outcome.is_failure]
     steps = (step for chapter in failed for section in chapter.counted for step in section.steps)
     names = {step["host"] for step in steps if of_event(step, history.mode) is Outcome.FAILED}
     hosts = tuple(name for name in history.hosts if name in names)
     if not hosts:
-        raise RecordError(f"{directory}: no host failed in this rollout", f"run: runbook rollout --resume {directory}")
+        raise RecordError(f"{directory}: no host failed in this rollout", hint)
     options = Scope.of_options(history.inputs["options"])
     return replace(options, first=failed[0].number, last=history.chapters[-1].number, hosts=hosts)

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import nbformat
 import pytest
+import sample_records
 from click.testing import CliRunner
 from nbformat.v4 import new_code_cell, new_notebook
 from notebook_runs import SITE, Rollout, kernel_environment, kernels_of
@@ -155,3 +156,14 @@ def test_failed_hosts_are_retried(monkeypatch: pytest.MonkeyPatch) -> None:
     invoke("--retry-failed", str(directory))
     record.release(directory)
     assert started == [(Path("site.yml").absolute(), "apply", {"from": "2", "to": "2", "hosts": "node1"})]
+
+
+def test_operation_is_not_retried_on_its_failed_hosts() -> None:
+    inputs = {"site_file": "site.yml", "options": {"operation": "drain_slaves"}, "sources": {}}
+    directory = record.begin(Path("outputs"), Site.load(SITE), Mode.APPLY, inputs=inputs)
+    failed = sample_records.step("node1", "x", "failed")
+    sample_records.write(directory, *sample_records.section("drain_slaves", "Drain", "failed", failed))
+    record.release(directory)
+    refused = invoke("--retry-failed", str(directory)).result
+    assert "--retry-failed does not apply to the operation drain_slaves" in refused.stderr
+    assert f"--resume {directory}" in refused.stderr
