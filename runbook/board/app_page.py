@@ -6,7 +6,7 @@ import threading
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from importlib.resources import files
-from typing import Any, Literal, cast
+from typing import Any, cast
 
 import anywidget
 import ipywidgets
@@ -16,11 +16,13 @@ from markupsafe import Markup
 from runbook.board import markup, rows
 from runbook.board.actions import KillTask, Restart, Scale
 from runbook.board.labels import Labels
+from runbook.board.output import ReadOutput, Stream
 from runbook.board.readers import slaves_frame
 from runbook.board.sources import Publish, Source
 from runbook.board.state import MesosState
 from runbook.board.table import DataTable, Row
-from runbook.pages.markup import badge, mono
+from runbook.pages.markup import badge, definitions, mono, quiet
+from runbook.pages.markup import error as error_message
 from runbook.pages.widgets import button, row, set_visible
 from runbook.secrets import MASK
 from runbook.services.marathon.apps import field_values
@@ -51,7 +53,7 @@ class AppPage:
         labels: Labels,
         lock: threading.RLock,
         mesos: Callable[[], MesosState | None],
-        read_output: Callable[[str, str, Literal["stdout", "stderr"]], str],
+        read_output: ReadOutput,
         start: Callable[[ApiStep[Any, Any]], None],
     ) -> None:
         self._site, self._labels, self._lock = site, labels, lock
@@ -88,8 +90,8 @@ class AppPage:
         self.fit = DataTable(labels("fit"), rows.fit_columns(labels), labels, self._lock, sort=0)
         self._log = ipywidgets.VBox([row(self._stream, self._following, self._kill), self._output])
         self._log.add_class("bd-output")
-        fit = ipywidgets.VBox([_title(labels("fit")), self.fit]).add_class("bd-half")
-        definition = ipywidgets.VBox([_title(labels("definition")), self._definition]).add_class("bd-half")
+        fit = ipywidgets.VBox([markup.title(labels("fit")), self.fit]).add_class("bd-half")
+        definition = ipywidgets.VBox([markup.title(labels("definition")), self._definition]).add_class("bd-half")
         close = button(labels("back"), self.close, labels("back"))
         self._parts = ipywidgets.VBox(
             [
@@ -134,13 +136,13 @@ class AppPage:
             self._app_source.refresh()
 
     def enable(self, enabled: bool) -> None:
-        """Allow actions, or not while one is running."""
+        """Enable or disable the buttons of all actions."""
         for widget in (*self._buttons, self._kill):
             widget.disabled = not enabled
 
     def _show_nothing(self) -> None:
         self.name = None
-        markup.put(self._heading, markup.quiet(self._labels("select_app")))
+        markup.put(self._heading, quiet(self._labels("select_app")))
         set_visible(False, self._parts)
 
     # reading
@@ -154,7 +156,7 @@ class AppPage:
         with self._lock:
             if source is not self._app_source:
                 return
-            markup.put(self._error, markup.failure(reading.error))
+            markup.put(self._error, error_message(reading.error))
             if reading.data is None:
                 return
             app, fit = reading.data
@@ -177,7 +179,7 @@ class AppPage:
             address = next((item["host"] for item in data[0]["tasks"] if item["id"] == task), None) if data else None
             if task is not None and address is not None:
                 host = self._site.names.get(address, address)
-                stream = cast(Literal["stdout", "stderr"], self._stream.value)
+                stream = cast(Stream, self._stream.value)
                 read = partial(self._read_tail, host, task, stream)
                 self._output.text = self._labels("reading")
                 self._output_source = Source(f"output {task}", read, 2.0, self._on_output)
@@ -187,7 +189,7 @@ class AppPage:
         if before is not None:
             before.close()
 
-    def _read_tail(self, host: str, task: str, stream: Literal["stdout", "stderr"], publish: Publish[str]) -> None:
+    def _read_tail(self, host: str, task: str, stream: Stream, publish: Publish[str]) -> None:
         publish(self._read_output(host, task, stream))
 
     def _on_output(self, source: Source[str]) -> None:
@@ -197,7 +199,7 @@ class AppPage:
                 self._output.text = error.message if error else source.reading.data or ""
 
     def _on_follow(self) -> None:
-        """Stop to follow the output, or continue."""
+        """Stop or resume following the output."""
         with self._lock:
             source, self._output_source = self._output_source, None
             self._following.description = self._labels("follow")
@@ -225,10 +227,6 @@ class AppPage:
             self._start(KillTask(self._site, self.name, self.tasks.selected))
 
 
-def _title(text: str) -> ipywidgets.HTML:
-    return ipywidgets.HTML(markup.heading(text))
-
-
 def _title_of(name: str, state: str) -> str:
     return Markup('<h2 class="bd-app">{} {}</h2>').format(mono(name), state)
 
@@ -237,9 +235,7 @@ def _definition(app: Mapping[str, Any]) -> str:
     """Return the fields of an app. The values of its environment are masked, because they may be secrets."""
     values = {path: MASK if path.startswith("env.") else value for path, value in field_values(dict(app)).items()}
     shown = {path: value for path, value in values.items() if value not in ("nothing", "null", "[]", "{}", '""')}
-    items = Markup("").join(
-        Markup("<dt>{}</dt><dd>{}</dd>").format(path, mono(value)) for path, value in sorted(shown.items())
-    )
+    items = definitions((path, mono(value)) for path, value in sorted(shown.items()))
     return Markup('<dl class="bd-definition">{}</dl>').format(items)
 
 

@@ -11,8 +11,10 @@ import ipywidgets
 
 from runbook.board import markup
 from runbook.board.labels import Labels
-from runbook.board.state import MesosState
+from runbook.board.state import MesosState, ProgressSample
 from runbook.errors import RunbookError
+from runbook.pages.markup import error as error_message
+from runbook.pages.markup import quiet
 from runbook.pages.workers import CancelToken, Throttle, Worker
 from runbook.site import Site
 
@@ -31,7 +33,7 @@ class ChartsView:
         self.apps = ipywidgets.HBox([self._html["progress"], self._html["failures"]]).add_class("bd-charts")
         self._tab = ""
         self._mesos: MesosState | None = None
-        self._samples: Sequence[tuple[float, str, int, int]] = ()
+        self._samples: Sequence[ProgressSample] = ()
         self._due = Throttle(INTERVAL)
         self._worker = Worker("board charts", self._on_error)
 
@@ -40,8 +42,8 @@ class ChartsView:
         self._tab = tab
         self._submit()
 
-    def update(self, mesos: MesosState, samples: Sequence[tuple[float, str, int, int]]) -> None:
-        """Use other data."""
+    def update(self, mesos: MesosState, samples: Sequence[ProgressSample]) -> None:
+        """Replace the data, and draw again if `INTERVAL` has passed."""
         self._mesos, self._samples = mesos, samples
         if self._due():
             self._submit()
@@ -50,20 +52,14 @@ class ChartsView:
         """End the thread."""
         self._worker.close()
 
-    def wait_idle(self, seconds: float) -> bool:
-        """Wait until all charts are drawn. Returns False if they are not after `seconds`."""
-        return self._worker.wait_idle(seconds)
-
     def _submit(self) -> None:
         if self._tab in ("slaves", "apps") and self._mesos is not None:
             self._worker.submit(partial(self._draw, self._tab, self._mesos, tuple(self._samples)))
 
-    def _draw(
-        self, tab: str, mesos: MesosState, samples: Sequence[tuple[float, str, int, int]], token: CancelToken
-    ) -> None:
+    def _draw(self, tab: str, mesos: MesosState, samples: Sequence[ProgressSample], token: CancelToken) -> None:
         for name in ("resources", "instances") if tab == "slaves" else ("progress", "failures"):
             if not self._html[name].value:
-                self._put(name, markup.quiet(self._labels("charts_later")))
+                self._put(name, quiet(self._labels("charts_later")))
         from runbook.board import charts  # altair takes a second to import
 
         site, labels = self._site, self._labels
@@ -79,12 +75,11 @@ class ChartsView:
             }
         for name, picture in pictures.items():
             token.check()
-            self._put(name, markup.quiet(picture) if isinstance(picture, str) else charts.draw(picture()))
+            self._put(name, quiet(picture) if isinstance(picture, str) else charts.draw(picture()))
 
     def _put(self, name: str, content: str) -> None:
         with self._lock:
             markup.put(self._html[name], content)
 
-    def _on_error(self, error: Exception) -> None:
-        named = error if isinstance(error, RunbookError) else RunbookError(f"{type(error).__name__}: {error}")
-        self._put("resources" if self._tab == "slaves" else "progress", markup.failure(named))
+    def _on_error(self, error: RunbookError) -> None:
+        self._put("resources" if self._tab == "slaves" else "progress", error_message(error))

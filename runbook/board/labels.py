@@ -6,8 +6,8 @@ Messages of the services, reasons and the descriptions of actions are part of re
 from __future__ import annotations
 
 from collections.abc import Mapping
-from pathlib import Path
 
+from runbook.chapter import NOTEBOOK
 from runbook.errors import ParameterError, Problem
 from runbook.pages.texts import PageTexts
 
@@ -23,14 +23,12 @@ LABELS: Mapping[str, tuple[str, str]] = {
     "containers": ("Containers", "容器"),
     "registry": ("Registry", "镜像仓库"),
     "events": ("Events", "事件"),
-    "nodes": ("Nodes", "节点"),
     "zookeeper": ("ZooKeeper", "ZooKeeper"),
     "masters": ("Mesos masters", "Mesos 主节点"),
     "mesos": ("Mesos", "Mesos"),
     "marathon": ("Marathon", "Marathon"),
     "deployments": ("Running deployments", "进行中的部署"),
     "queue": ("Apps that wait for a slave", "等待从节点的应用"),
-    "charts": ("Charts", "图表"),
     "definition": ("Definition", "定义"),
     "fit": ("Room for the next instance", "下一个实例可放置的位置"),
     "log": ("Output of a task", "任务输出"),
@@ -59,7 +57,6 @@ LABELS: Mapping[str, tuple[str, str]] = {
     "each": ("each instance", "每个实例"),
     "last_failure": ("last failure", "最近失败"),
     "task": ("task", "任务"),
-    "framework": ("framework", "框架"),
     "started": ("started (UTC)", "启动时间 (UTC)"),
     "container": ("container", "容器"),
     "image": ("image", "镜像"),
@@ -108,7 +105,6 @@ LABELS: Mapping[str, tuple[str, str]] = {
     "suspend": ("Suspend…", "暂停…"),
     "kill": ("Kill task…", "终止任务…"),
     "roll_back": ("Roll back…", "回滚…"),
-    "show_log": ("Show output", "显示输出"),
     "follow": ("Follow", "跟随"),
     "stop": ("Stop", "停止"),
     "back": ("Close app", "关闭应用"),
@@ -152,7 +148,7 @@ class Labels:
     def __init__(self, language: str = "en") -> None:
         if language not in LANGUAGES:
             message = f"the board has no labels in {language!r}"
-            problem = Problem(Path("notebook"), 0, "language", message, f"use {' or '.join(LANGUAGES)}")
+            problem = Problem(NOTEBOOK, 0, "language", message, f"use {' or '.join(LANGUAGES)}")
             raise ParameterError([problem])
         self._position = LANGUAGES.index(language)
         self.texts = (PageTexts(), _CHINESE)[self._position]

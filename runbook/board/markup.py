@@ -4,28 +4,21 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Sequence
-from importlib.resources import files
 from typing import Any
 
 import ipywidgets
 from markupsafe import Markup
 
+from runbook.board.health import SILENT, instance_state, master_state
 from runbook.board.labels import Labels
 from runbook.board.sources import Reading
 from runbook.board.state import MarathonState, MastersState, MemberState, WaitingApp
-from runbook.errors import RunbookError
-from runbook.pages.markup import badge, error, table
+from runbook.pages.markup import badge, error, quiet, table
 from runbook.services.mesos.election import MasterView
-from runbook.views.marks import Mark, Tone
+from runbook.views.marks import MARKS, UNFINISHED
 from runbook.wording import duration
 
 _DOLLAR = re.compile(r"[$](?![^<>]*>)")  # outside of tags
-
-
-def style() -> Markup:
-    """Return the style sheet of the board."""
-    css = files(__package__).joinpath("board.css").read_text(encoding="utf-8")
-    return Markup(f"<style>{css}</style>")  # trusted: a file of this package
 
 
 def put(widget: ipywidgets.HTML, content: str) -> None:
@@ -49,15 +42,15 @@ def sources(readings: Iterable[tuple[str, Reading[Any]]], now: float, labels: La
 def _source(name: str, reading: Reading[Any], now: float, labels: Labels) -> Markup:
     age = reading.age(now)
     if reading.error is not None:
-        mark = Mark("✗", Tone.BAD)
+        mark = MARKS["failed"]
         note = labels("no_data") if age is None else labels("last_data", _age(age))
     elif age is None:
-        mark, note = Mark("…", Tone.QUIET), labels("reading")
+        mark, note = UNFINISHED, labels("reading")
     else:
-        mark, note = Mark("✓", Tone.GOOD), _age(age)
-    title = reading.error.message if reading.error else name
+        mark, note = MARKS["ok"], _age(age)
+    tooltip = reading.error.message if reading.error else name
     return Markup('<span class="bd-source" title="{}">{} <span class="rc-quiet">{}</span></span>').format(
-        title, badge("", name, mark), note
+        tooltip, badge("", name, mark), note
     )
 
 
@@ -76,19 +69,24 @@ def problems(readings: Iterable[Reading[Any]]) -> Markup:
     return Markup("").join(map(error, messages.values()))
 
 
-def heading(title: str) -> Markup:
+def heading(text: str) -> Markup:
     """Return the heading of a table or a chart."""
-    return Markup("<h3>{}</h3>").format(title)
+    return Markup("<h3>{}</h3>").format(text)
+
+
+def title(text: str) -> ipywidgets.HTML:
+    """Return a heading as a widget."""
+    return ipywidgets.HTML(heading(text))
 
 
 def _number(value: int | None) -> str:
     return "–" if value is None else f"{value:,}"
 
 
-def members(found: Sequence[MemberState], labels: Labels) -> Markup:
+def members(ensemble: Sequence[MemberState], labels: Labels) -> Markup:
     """Return the members of the ensemble."""
     rows = [
-        (member.host, badge("no answer"), *[""] * 5)
+        (member.host, badge(SILENT), *[""] * 5)
         if member.error
         else (
             member.host,
@@ -96,40 +94,33 @@ def members(found: Sequence[MemberState], labels: Labels) -> Markup:
             f"0x{member.zxid:x}",
             *map(_number, (member.outstanding, member.watches, member.connections, member.znodes)),
         )
-        for member in found
+        for member in ensemble
     ]
     head = [labels(name) for name in ("host", "mode", "zxid", "outstanding", "watches", "connections", "znodes")]
     return heading(labels("zookeeper")) + table(head, rows, numbers=(2, 3, 4, 5, 6))
 
 
-def masters(found: MastersState, labels: Labels) -> Markup:
+def masters(state: MastersState, labels: Labels) -> Markup:
     """Return the masters, and the replicas of their log."""
     rows = []
-    for host, view in found.views.items():
+    for host, view in state.views.items():
         if isinstance(view, MasterView):
             uptime = _minutes(view.uptime.total_seconds()) if view.uptime else ""
-            state = badge("leader" if view.elected else "standby")
-            rows.append((host, state, view.leader or "–", view.version, uptime))
+            rows.append((host, badge(master_state(view)), view.leader or "–", view.version, uptime))
         else:
-            rows.append((host, badge("no answer"), "", "", ""))
-    quorum = labels("quorum", _number(found.replicas), len(found.views), found.quorum)
+            rows.append((host, badge(SILENT), "", "", ""))
+    quorum = labels("quorum", _number(state.replicas), len(state.views), state.quorum)
     head = [labels(name) for name in ("host", "state", "leader", "version", "uptime")]
-    note = Markup('<p class="rc-quiet">{}</p>').format(quorum)
-    return heading(labels("masters")) + table(head, rows) + note
+    return heading(labels("masters")) + table(head, rows) + quiet(quorum)
 
 
-def marathons(found: MarathonState, labels: Labels) -> Markup:
+def marathons(state: MarathonState, labels: Labels) -> Markup:
     """Return the instances of Marathon."""
     rows = [
-        (view.name, badge("no answer"), "", "")
+        (view.name, badge(SILENT), "", "")
         if view.problem
-        else (
-            view.name,
-            badge("leader" if view.leader == view.address else "standby"),
-            view.leader or "–",
-            view.version or "",
-        )
-        for view in found.instances
+        else (view.name, badge(instance_state(view)), view.leader or "–", view.version or "")
+        for view in state.instances
     ]
     head = [labels(name) for name in ("host", "state", "leader", "version")]
     return heading(labels("marathon")) + table(head, rows)
@@ -142,13 +133,3 @@ def queue(waiting: Sequence[WaitingApp], labels: Labels) -> Markup:
     rows = [(item.app, f"{item.count:,}", item.reason) for item in waiting]
     head = [labels(name) for name in ("app", "count", "reason")]
     return heading(labels("queue")) + table(head, rows, numbers=(1,))
-
-
-def quiet(text: str) -> Markup:
-    """Return a text that explains why there is nothing to see."""
-    return Markup('<p class="rc-quiet">{}</p>').format(text)
-
-
-def failure(problem: RunbookError | None) -> Markup:
-    """Return an error, or nothing."""
-    return error(problem)

@@ -3,19 +3,25 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Iterable
 from datetime import datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
+from rich.table import Column, Table
+from rich.text import Text
 
 from runbook.cli.common import DIRECTORY, FILE, close_dead, point_in_time, print_table, record_path
+from runbook.paths import upwards
 from runbook.stdio import VISIBLE
 
 if TYPE_CHECKING:
     from runbook.records.listing import RecordRow
 
-outputs_argument = click.argument("outputs", type=DIRECTORY, required=False)
+COUNTS = ("changed", "failed", "checks", "drift")
+
+outputs_argument = click.argument("outputs", type=DIRECTORY, required=False, default=lambda: upwards("outputs"))
 json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 
 
@@ -33,12 +39,10 @@ json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON."
 )
 @click.option("--text", help="Only records whose steps, checks, notes or errors contain this text.")
 @json_option
-def list_records(outputs: Path | None, as_json: bool, text: str | None, **criteria: Any) -> None:
+def list_records(outputs: Path, as_json: bool, text: str | None, **criteria: Any) -> None:
     """List the records in OUTPUTS, oldest first.  [default: outputs]"""
-    from runbook.paths import upwards
     from runbook.records import index, listing
 
-    outputs = outputs or upwards("outputs")
     close_dead(outputs)
     rows = [row for row in index.rows(outputs) if listing.matches(row, **criteria)]
     if text is not None:
@@ -48,23 +52,24 @@ def list_records(outputs: Path | None, as_json: bool, text: str | None, **criter
 
         click.echo(json.dumps(msgspec.to_builtins(rows), indent=2, ensure_ascii=False))
     else:
-        print_table(_table(rows))
+        longest = max((len(row.record) for row in rows), default=0)
+        first = Column("record", min_width=longest)  # never shortened, however narrow the terminal
+        print_table(_table((first, "mode", "outcome", "ran", *COUNTS, "operator"), map(_cells, rows)))
 
 
-def _table(rows: list[RecordRow]) -> Any:
-    from rich.table import Column, Table
+def _cells(row: RecordRow) -> tuple[object, ...]:
+    if row.problem:
+        return row.record, "", row.problem
+    outcome = row.outcome if row.closed else f"{row.outcome} (not closed)"
+    ran = ",".join(dict.fromkeys(row.chapters))  # numbers of chapters, or the name of an operation
+    return row.record, row.mode, outcome, ran, *(getattr(row, name) for name in COUNTS), row.operator
 
-    counts = ("changed", "failed", "checks", "drift")
-    longest = max((len(row.record) for row in rows), default=0)
-    first = Column("record", min_width=longest)  # never shortened, however narrow the terminal
-    table = Table(first, "mode", "outcome", *counts, "operator", box=None, pad_edge=False)
+
+def _table(columns: Iterable[Column | str], rows: Iterable[Iterable[object]]) -> Table:
+    """Return a table that shows values from records literally: neither as rich's markup nor as control characters."""
+    table = Table(*columns, box=None, pad_edge=False)
     for row in rows:
-        if row.problem:
-            table.add_row(row.record, "", row.problem)
-            continue
-        outcome = row.outcome if row.closed else f"{row.outcome} (not closed)"
-        numbers = (str(getattr(row, name)) for name in counts)
-        table.add_row(row.record, row.mode, outcome, *numbers, row.operator)
+        table.add_row(*(Text("" if value is None else str(value).translate(VISIBLE)) for value in row))
     return table
 
 
@@ -113,7 +118,7 @@ def diff_records(first: Path, second: Path) -> None:
 @click.argument("sql")
 @outputs_argument
 @json_option
-def query_records(sql: str, outputs: Path | None, as_json: bool) -> None:
+def query_records(sql: str, outputs: Path, as_json: bool) -> None:
     """Run SQL on the journals of all records in OUTPUTS.  [default: outputs]
 
     The tables are records, chapters, sections, steps, checks, gates, versions, notes, and events with each journal line
@@ -124,21 +129,16 @@ def query_records(sql: str, outputs: Path | None, as_json: bool) -> None:
       runbook record query "SELECT step, count(*) AS n FROM steps
                             WHERE status = 'changed' GROUP BY step ORDER BY n DESC"
     """
-    from rich.table import Table
 
-    from runbook.paths import upwards
     from runbook.records import query
     from runbook.records import record as records
 
-    result = query.select(sql, records.all_of(outputs or upwards("outputs")))
+    result = query.select(sql, records.all_of(outputs))
     if as_json:
         rows = [dict(zip(result.columns, row, strict=True)) for row in result.rows]
         click.echo(json.dumps(rows, indent=2, ensure_ascii=False, default=str))
         return
-    table = Table(*result.columns, box=None, pad_edge=False)
-    for row in result.rows:
-        table.add_row(*("" if value is None else str(value).translate(VISIBLE) for value in row))
-    print_table(table)
+    print_table(_table([Column(Text(name)) for name in result.columns], result.rows))
 
 
 @click.command("export")
@@ -165,18 +165,16 @@ def export_record(record: Path, target: Path) -> None:
     help="Keep records closed since a date, or an age such as 90d.",
 )
 @click.option("--yes", is_flag=True, help="Remove them without asking.")
-def prune_records(outputs: Path | None, keep: datetime, yes: bool) -> None:
+def prune_records(outputs: Path, keep: datetime, yes: bool) -> None:
     """Remove old records from OUTPUTS, after listing them and asking.  [default: outputs]
 
     Only the oldest records are removed, so that the others can still be verified. Records that were not closed or were
     modified are kept, with all later ones, and so is the newest record.
     """
-    from runbook.paths import upwards
     from runbook.records import index
     from runbook.records.pruning import Pruning
     from runbook.wording import plural
 
-    outputs = outputs or upwards("outputs")
     close_dead(outputs)
     pruning = Pruning.of(outputs, keep)
     for directory in pruning.directories:

@@ -11,7 +11,7 @@ from typing import Any
 from runbook.concurrency import poll
 from runbook.errors import RecordError
 from runbook.hashing import sha256
-from runbook.outcomes import Outcome
+from runbook.interactive import operator
 from runbook.records import attempts, files, index, journal, notification, record, record_json, statement, verification
 from runbook.records.history import History
 from runbook.records.process import ProcessIdentity
@@ -53,7 +53,7 @@ def close(directory: Path, note: Callable[[str], None] = print_note) -> History:
     finally:
         record.release(directory)
     try:
-        index.write(Path(os.path.abspath(directory)).parent)
+        index.write(record.parent_of(directory))
     except (OSError, RecordError) as error:
         note(f"{index.INDEX} was not updated: {error}")
     return history
@@ -92,7 +92,7 @@ def _close_abandoned(directory: Path, reason: str | None) -> History:
         if attempts.is_just_started(files.read(directory / journal.NAME)):
             attempts.move_closing_files(directory, len(history.attempts) - 1)
         cause = "the rollout ended without closing its record: its process was killed, the disk was full, or the "
-        cause += f"machine went down; closed by {record.operator()}"
+        cause += f"machine went down; closed by {operator()}"
         if history.closed:
             cause += f"; {RECORD} was not written, or removed later"
         with record.journal_of(directory) as file:
@@ -121,8 +121,8 @@ def _evidence_of_death(directory: Path) -> str | None:
     """Return why no process writes the record any more; None if one may."""
     try:
         entries = journal.read(directory / journal.NAME)
-        last = [entry for entry in entries if "process" in entry]
-        ends = [ProcessIdentity(**entry["process"]).ended() for entry in last]
+        starts = [entry for entry in entries if "process" in entry]
+        ends = [ProcessIdentity(**entry["process"]).ended() for entry in starts]
     except (OSError, RecordError, *journal.MALFORMED):
         return None
     if not ends or None in ends:
@@ -151,9 +151,9 @@ def resumable(directory: Path) -> History:
         hint = f"wait until it ends; if it was killed on another machine, run: runbook record close {directory}"
         raise RecordError(f"{directory}: its rollout may still be running", hint)
     history = record.history_of(directory)
-    if history.outcome not in (Outcome.FAILED, Outcome.DIED):
+    if not history.outcome.is_failure:
         raise RecordError(f"{directory}: nothing to resume: its outcome is {history.outcome}", "start a new rollout")
-    if later := verification.later(directory, verification.chain_in(Path(os.path.abspath(directory)).parent)):
+    if later := verification.later(directory, verification.chain_in(record.parent_of(directory))):
         raise RecordError(
             f"{directory}: cannot be continued, because {min(later)} was closed after it and contains its hash",
             f"use --retry-failed {directory}, or start a new rollout",

@@ -5,6 +5,7 @@ from __future__ import annotations
 import ast
 import re
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -13,7 +14,7 @@ from nbformat import NotebookNode
 from papermill.iorw import load_notebook_node
 from papermill.parameterize import parameterize_notebook
 
-from runbook.errors import ParameterError, Problem
+from runbook.errors import COMMAND_LINE, ParameterError, Problem
 from runbook.hashing import file_sha256
 from runbook.rollout import engine
 from runbook.site import Role
@@ -45,12 +46,13 @@ class Notebook:
 
     @property
     def defaults(self) -> dict[str, Any]:
-        """The parameters that have a plain value in the notebook."""
+        """The parameters that have a literal value in the notebook."""
         values = {}
         for statement in engine.parameter_statements(self._load()):
             match statement:
-                case ast.Assign(targets=[ast.Name(id=name)], value=ast.Constant(value=value)):
-                    values[name] = value
+                case ast.Assign(targets=[ast.Name(id=name)], value=value):
+                    with suppress(ValueError):  # computed when the notebook runs
+                        values[name] = ast.literal_eval(value)
         return values
 
     def _load(self) -> NotebookNode:
@@ -89,7 +91,7 @@ def notebook_of(directory: Path, operation: str) -> Notebook:
     if operation not in notebooks:
         available = f"available: {', '.join(notebooks)}" if notebooks else "name their directory with --notebooks"
         message = f"there is no operation {shortened(ascii(operation))}"
-        raise ParameterError([Problem(Path("command line"), 0, "", message, available)])
+        raise ParameterError([Problem(COMMAND_LINE, 0, "", message, available)])
     return notebooks[operation]
 
 
@@ -133,4 +135,4 @@ def choose(notebooks: Sequence[Notebook], chapters: str | None) -> tuple[Noteboo
 
 
 def _problem(message: str, hint: str) -> Problem:
-    return Problem(Path("command line"), 0, "chapters", message, hint)
+    return Problem(COMMAND_LINE, 0, "chapters", message, hint)

@@ -16,7 +16,7 @@ from typing import Any
 
 import jinja2
 
-from runbook.errors import ParameterError, Problem, RunbookError
+from runbook.errors import COMMAND_LINE, ParameterError, Problem, RunbookError
 from runbook.hashing import sha256
 from runbook.site import Role, Site
 
@@ -43,7 +43,7 @@ def create(directory: Path, name: str, hosts: Sequence[str], user: str, known_ho
     try:
         Site.parse(text, path)
     except ParameterError as error:
-        refused = [Problem(Path("command line"), 0, item.field, item.message, item.hint) for item in error.problems]
+        refused = [Problem(COMMAND_LINE, 0, item.field, item.message, item.hint) for item in error.problems]
         raise ParameterError(refused) from error
     if path.exists() or (FILES / "parameters" / path.name).exists():
         raise RunbookError(f"{path}: the name is taken", "choose another --name")
@@ -135,8 +135,8 @@ def _sources() -> list[Path]:
     directories = (path for path in FILES.iterdir() if path.is_dir())
     paths = (path for directory in directories for path in directory.rglob("*") if path.is_file())
     notebooks = FILES / "notebooks"
-    wanted = (path for path in paths if path.suffix == ".ipynb" or not path.is_relative_to(notebooks))
-    return sorted(path for path in wanted if ".ipynb_checkpoints" not in path.parts)
+    installed = (path for path in paths if path.suffix == ".ipynb" or not path.is_relative_to(notebooks))
+    return sorted(path for path in installed if ".ipynb_checkpoints" not in path.parts)
 
 
 def _installed(directory: Path) -> Mapping[str, str]:

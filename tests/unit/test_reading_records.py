@@ -8,10 +8,8 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
-from click.testing import CliRunner, Result
-from sample_records import HOSTILE, begin, chapter, check, full, section, small, step, write
+from sample_records import HOSTILE, begin, chapter, check, full, invoke, section, small, step, write
 
-from runbook.cli import main
 from runbook.errors import RecordError
 from runbook.records import closing, crate, files, index, listing, pruning, query, record, terminal
 from runbook.records.difference import compare, without_noise
@@ -47,10 +45,6 @@ def outputs(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return outputs
 
 
-def invoke(*arguments: object) -> Result:
-    return CliRunner(env={"COLUMNS": "1000"}).invoke(main, ["record", *map(str, arguments)])
-
-
 # find and list
 
 
@@ -59,7 +53,7 @@ def test_record_is_found_by_name_beginning_or_as_the_last(outputs: Path) -> None
     for reference, name in (("last", names[3]), (names[1], names[1]), ("20261102", names[2])):
         assert record.find(reference, outputs) == outputs / name
     assert record.find(str(outputs / names[0]), Path("elsewhere")) == outputs / names[0]
-    with pytest.raises(RecordError, match=r"2026: 4 records begin so: 20261100T"):
+    with pytest.raises(RecordError, match=r"2026: 4 records match: 20261100T"):
         record.find("2026", outputs)
     with pytest.raises(RecordError, match="1999: no such record"):
         record.find("1999", outputs)
@@ -83,6 +77,12 @@ def test_list_is_filtered(outputs: Path, options: list[str], modes: list[str]) -
     done = invoke("list", outputs, "--json", *options)
     assert done.exit_code == 0, done.output
     assert [row["mode"] for row in json.loads(done.stdout)] == modes
+
+
+@pytest.mark.parametrize(("numbers", "listed"), [(["drain_slaves"], "drain_slaves"), (["1", "2", "1"], "1,2")])
+def test_list_names_the_chapters_or_the_operation(tmp_path: Path, numbers: list[str], listed: str) -> None:
+    write(begin(tmp_path), *(event for number in numbers for event in chapter(number, "Title", Mode.APPLY, "ok")))
+    assert listed in invoke("list", tmp_path).stdout.split()
 
 
 def test_row_counts_drift_and_names_hosts(outputs: Path) -> None:
@@ -129,6 +129,11 @@ def test_records_do_not_control_the_terminal(tmp_path: Path) -> None:
     assert "note: ␛]0;taken over" in invoke("show", directory).stdout
     done = invoke("query", "SELECT text FROM notes", tmp_path)
     assert not {"\x1b", "\x07", "\x9b"} & set(done.stdout)
+
+
+def test_query_prints_square_brackets_as_they_are(tmp_path: Path) -> None:
+    small(tmp_path, {"event": "note", "text": "[mysqld] in [/etc/my.cnf]"})
+    assert "[mysqld] in [/etc/my.cnf]" in invoke("query", "SELECT text FROM notes", tmp_path).stdout
 
 
 # compare

@@ -9,12 +9,10 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from click.testing import CliRunner, Result
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from sample_records import small
+from sample_records import invoke, small
 
-from runbook.cli import main
 from runbook.errors import RecordError
 from runbook.hashing import sha256
 from runbook.records import closing, files, journal, record
@@ -62,10 +60,6 @@ def faults(directory: Path) -> list[str]:
 
 def seal_again(directory: Path) -> None:
     (directory / SEAL).write_text(f"{sha256((directory / RECORD).read_bytes())}  {RECORD}\n")
-
-
-def invoke(*arguments: str | Path) -> Result:
-    return CliRunner(env={"COLUMNS": "1000"}).invoke(main, ["record", *map(str, arguments)])
 
 
 # records of earlier formats
@@ -373,3 +367,10 @@ def test_no_change_is_taken_for_the_original(originals: Path, scratch: Path, mad
     result = verify(scratch)
     assert result.ok is (held == original), result
     assert (result.verdict == "intact") is (held == original)
+
+
+def test_record_is_intact_from_inside_its_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    for number in range(3):
+        closing.close(last := small(tmp_path, name=f"2026110{number}T000000Z-a-00000{number}"))
+    monkeypatch.chdir(last)
+    assert invoke("verify", ".").stdout == ".: intact, unsigned\n"
