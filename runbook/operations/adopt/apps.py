@@ -13,7 +13,7 @@ from typing import Any
 
 from runbook.findings import Finding, Severity
 from runbook.secrets import is_reference, mask_arguments
-from runbook.services.marathon.apps import STATE, App
+from runbook.services.marathon.apps import STATE, App, docker_of, image_of, port_mappings_of, volumes_of
 from runbook.services.mysql.steps import DATA
 from runbook.site.rules import is_secret
 from runbook.site.schema import SiteParameters
@@ -52,9 +52,9 @@ def adopted(running: Sequence[App], slaves: Mapping[str, str]) -> AdoptedApps:
     result = AdoptedApps()
     for app in running:
         name = app["id"].strip("/")
-        if name == MYSQL and (app.get("container") or {}).get("docker"):
+        if name == MYSQL and docker_of(app):
             result.mysql = _mysql(app, slaves)
-            result.images[MYSQL] = familiar(app["container"]["docker"]["image"])
+            result.images[MYSQL] = familiar(image_of(app))
             result.findings += _mistakes_of_mysql(app)
             continue
         definition = definition_of(app)
@@ -151,8 +151,8 @@ def _readable(app: str, place: str, hint: str) -> Finding:
 
 
 def _mysql(app: App, slaves: Mapping[str, str]) -> dict[str, Any]:
-    container, environment = app["container"], app.get("env") or {}
-    mapping: App = next(iter(container["docker"].get("portMappings") or container.get("portMappings") or ()), {})
+    environment = app.get("env") or {}
+    mapping: App = next(iter(port_mappings_of(app) or ()), {})
     hosts = [slaves.get(words[-1]) for words in app.get("constraints") or () if words[:2] == ["hostname", "CLUSTER"]]
     return {
         "cpus": app["cpus"],
@@ -168,8 +168,7 @@ def _mysql(app: App, slaves: Mapping[str, str]) -> dict[str, Any]:
 
 
 def _volume(app: App) -> str | None:
-    volumes = app["container"].get("volumes") or ()
-    return next((volume.get("hostPath") for volume in volumes if volume["containerPath"] == DATA), None)
+    return next((volume.get("hostPath") for volume in volumes_of(app) if volume["containerPath"] == DATA), None)
 
 
 def _mistakes_of_mysql(app: App) -> Iterator[Finding]:

@@ -13,7 +13,7 @@ from itertools import islice
 
 import pandas as pd
 
-from runbook.services.marathon.apps import App
+from runbook.services.marathon.apps import App, volumes_of
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.diagnose import fit_table, host_ports
 from runbook.services.marathon.tables import Task, is_instance
@@ -115,7 +115,7 @@ class DrainForecast:
 
     def _room(self, app: App, tasks: Sequence[Task]) -> tuple[str | None, str]:
         """Return the id of a slave with room for one more task beside `tasks`; or None, and what the slaves lack."""
-        if any("persistent" in volume for volume in _volumes(app)):
+        if any("persistent" in volume for volume in volumes_of(app)):
             return None, "its persistent volume is on this slave"
         table = fit_table(app, self._slaves, tasks).set_index(self._slaves.index).drop(list(self._drained))
         if fitting := list(table.index[table["fits"].fillna(False)]):
@@ -134,13 +134,9 @@ class DrainForecast:
         return self._names.get(slave) or str(self._slaves.at[slave, "host"])
 
 
-def _volumes(app: App) -> Sequence[Mapping[str, object]]:
-    return (app.get("container") or {}).get("volumes") or ()
-
-
 def _obstacles(app: App) -> Iterator[str]:
     """Yield the reasons why an app must not run an additional task, even if there is room."""
-    for volume in _volumes(app):
+    for volume in volumes_of(app):
         if volume.get("mode") == "RW" and str(volume.get("hostPath", "")).startswith("/"):
             yield f"it writes to {volume['hostPath']} on its host, and the data does not move"
     if (app.get("upgradeStrategy") or {}).get("maximumOverCapacity") == 0:

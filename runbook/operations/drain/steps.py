@@ -12,7 +12,7 @@ from runbook.errors import StepFailed
 from runbook.remote.step import Change
 from runbook.services.marathon.apps import App
 from runbook.services.marathon.client import AppChange, Marathon
-from runbook.services.marathon.deployments import AppStep
+from runbook.services.marathon.deployments import NamedAppStep
 from runbook.services.marathon.tables import is_instance
 from runbook.wording import plural
 
@@ -21,18 +21,13 @@ ROUNDS = 8
 
 
 @dataclass(frozen=True)
-class MovedTasks(AppStep[App]):
+class MovedTasks(NamedAppStep[App]):
     """An app with `instances` tasks, of which only those in `staying` (task ids) run on the slave `slave_id`."""
 
-    app: str
     instances: int
     host: str
     slave_id: str
     staying: frozenset[str] = frozenset()
-
-    @property
-    def name(self) -> str:
-        return self.app
 
     @property
     def label(self) -> str:

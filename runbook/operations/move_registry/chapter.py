@@ -7,12 +7,13 @@ import pandas as pd
 from runbook.chapter import section
 from runbook.errors import StepFailed
 from runbook.operations.arguments import Validation, previous_site, with_former_hosts
-from runbook.operations.move_registry.steps import AppImage, CopiedTags, image_of, retired_container, tags_of
+from runbook.operations.move_registry.steps import AppImage, CopiedTags, retired_container, tags_of
 from runbook.operations.operation import Operation
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import StepResult
 from runbook.remote.step import state_path
+from runbook.services.marathon.apps import image_of
 from runbook.services.marathon.client import Marathon
 from runbook.services.registry import checks, steps
 from runbook.services.registry.chapter import RegistryChapter

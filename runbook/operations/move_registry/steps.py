@@ -8,9 +8,9 @@ from dataclasses import dataclass
 from runbook.events import emit
 from runbook.remote.shell import quote
 from runbook.remote.step import Change, Step
-from runbook.services.marathon.apps import App
+from runbook.services.marathon.apps import App, image_of
 from runbook.services.marathon.client import AppChange, Marathon
-from runbook.services.marathon.deployments import CHANGE, AppStep
+from runbook.services.marathon.deployments import CHANGE, NamedAppStep
 from runbook.services.registry.client import Registry
 from runbook.steps import Command
 from runbook.steps.api import ApiStep
@@ -67,21 +67,11 @@ class CopiedTags(ApiStep[Registry, Tags]):
             client.copy(self.source, self.source.manifest(repository, self.tags[name]), tag, copied)
 
 
-def image_of(app: App) -> str:
-    """Return the Docker image of an app; empty if it has none."""
-    return str(((app.get("container") or {}).get("docker") or {}).get("image", ""))
-
-
 @dataclass(frozen=True)
-class AppImage(AppStep[App]):
+class AppImage(NamedAppStep[App]):
     """An existing app with this image. Marathon replaces its tasks, behind the gate `change-app`."""
 
-    app: str
     image: str
-
-    @property
-    def name(self) -> str:
-        return self.app
 
     def read(self, client: Marathon) -> App:
         return client.app(self.app)

@@ -20,6 +20,7 @@ from runbook.errors import ServiceError
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
 from runbook.services.docker.client import DaemonState, daemon_states
+from runbook.services.marathon.apps import docker_of
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.tables import runs
 from runbook.site import HostParameters, Site
@@ -61,7 +62,7 @@ class MarathonTasks:
     @classmethod
     def read(cls, apps: list[dict[str, Any]], tasks: list[dict[str, Any]]) -> MarathonTasks:
         """Select the tasks that run in Docker containers from Marathon's answers."""
-        docker = {app["id"] for app in apps if (app.get("container") or {}).get("docker")}
+        docker = {app["id"] for app in apps if docker_of(app)}
         running = [task for task in tasks if task["appId"] in docker and runs(task)]
         at = {
             host: frozenset(task["id"] for task in running if task["host"] == host)

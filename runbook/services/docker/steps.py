@@ -9,7 +9,7 @@ Sources: docker-engine.spec of Docker 1.11 (the scriptlets); systemd.unit(5) (dr
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
 from runbook.remote.hosts import Hosts
@@ -22,6 +22,7 @@ from runbook.secrets import mask_arguments
 from runbook.services.common.daemon import PackagedDaemon
 from runbook.services.docker.checks import DockerSnapshot
 from runbook.services.docker.client import SETTINGS, daemon_states
+from runbook.services.marathon.apps import image_of
 from runbook.site import HostParameters, ImageParameters, Role, Site
 from runbook.steps import Package
 from runbook.steps.images import Image, familiar
@@ -179,16 +180,10 @@ def needed_images(site: Site, host: HostParameters) -> dict[str, ImageParameters
 def _roles(site: Site, key: str, tag: str) -> set[Role]:
     uses: tuple[tuple[Role, str], ...] = (("registry", site.registry.image), ("registry_web", site.registry_web.image))
     roles: set[Role] = {role for role, image in uses if image == key}
-    if not roles or key == site.mysql.image or familiar(tag) in _images_of_apps(site):
+    of_apps = {familiar(image_of(app)) for app in site.apps.values()}
+    if not roles or key == site.mysql.image or familiar(tag) in of_apps:
         roles.add("mesos_slave" if site.having("mesos_slave") else "docker")
     return roles
-
-
-def _images_of_apps(site: Site) -> Iterator[str]:
-    for app in site.apps.values():
-        match app.get("container"):
-            case {"docker": {"image": str(image)}}:
-                yield familiar(image)
 
 
 def image_steps(site: Site, host: HostParameters) -> tuple[Image, ...]:

@@ -118,6 +118,39 @@ def app_of_task(task_id: str) -> str | None:
     return app_id(match["app"].replace("_", "/")) if match else None
 
 
+# parts of a definition
+
+
+def docker_of(app: Mapping[str, Any]) -> App:
+    """Return the Docker settings of an app; empty if it runs no Docker image."""
+    return (app.get("container") or {}).get("docker") or {}
+
+
+def image_of(app: Mapping[str, Any]) -> str:
+    """Return the Docker image of an app; empty if it has none, or if the definition is malformed."""
+    match app:
+        case {"container": {"docker": {"image": str(image)}}}:
+            return image
+    return ""
+
+
+def volumes_of(app: App) -> list[App]:
+    """Return the volumes of an app."""
+    return (app.get("container") or {}).get("volumes") or []
+
+
+def port_mappings_of(app: App) -> list[App] | None:
+    """Return the port mappings of an app, or None. Marathon 1.5 moved them from `docker` to `container`."""
+    mappings: list[App] | None = (app.get("container") or {}).get("portMappings") or docker_of(app).get("portMappings")
+    return mappings
+
+
+def tied_to(app: App) -> str:
+    """Return the hostname of the slave that an app is tied to; empty if any slave may run it."""
+    constraints = (constraint for constraint in app.get("constraints") or () if len(constraint) > 2)
+    return next((value for field, operator, value in constraints if (field, operator) == ("hostname", "CLUSTER")), "")
+
+
 # differences
 
 

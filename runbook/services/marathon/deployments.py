@@ -189,15 +189,21 @@ class DeployedApp(AppStep[tuple[App | None, list[AppDifference]]]):
 
 
 @dataclass(frozen=True)
-class ScaledApp(AppStep[int | None]):
-    """An existing app with this number of instances, all of which run."""
+class NamedAppStep(AppStep[State]):
+    """A step for the app with the name or id `app`, whatever its definition is."""
 
     app: str
-    instances: int
 
     @property
     def name(self) -> str:
         return app_id(self.app)
+
+
+@dataclass(frozen=True)
+class ScaledApp(NamedAppStep[int | None]):
+    """An existing app with this number of instances, all of which run."""
+
+    instances: int
 
     @property
     def label(self) -> str:
@@ -218,14 +224,8 @@ class ScaledApp(AppStep[int | None]):
 
 
 @dataclass(frozen=True)
-class AbsentApp(AppStep[App | None]):
+class AbsentApp(NamedAppStep[App | None]):
     """An app that should not exist, nor any of its tasks. Its deletion is behind the gate `delete-app`."""
-
-    app: str
-
-    @property
-    def name(self) -> str:
-        return app_id(self.app)
 
     def read(self, client: Marathon) -> App | None:
         return client.find(self.name)

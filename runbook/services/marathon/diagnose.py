@@ -24,7 +24,7 @@ from runbook.errors import AppLocked, ServiceError
 from runbook.findings import Finding, Findings
 from runbook.services.common.known_failures import KnownFailure, find_failures
 from runbook.services.common.typed_table import Schema, typed_table
-from runbook.services.marathon.apps import App, app_id
+from runbook.services.marathon.apps import App, app_id, docker_of, port_mappings_of
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.tables import Task, seconds, task_state
 from runbook.services.mesos.checks import masters_of
@@ -280,10 +280,8 @@ def fit_table(app: App, slaves: pd.DataFrame, tasks: Iterable[Task] = ()) -> pd.
 
 def host_ports(app: App) -> list[int]:
     """Return the ports that a task needs on its slave, one for each port mapping or definition; 0 means any port."""
-    container = app.get("container") or {}
-    docker = container.get("docker") or {}
-    mappings = container.get("portMappings") or docker.get("portMappings")
-    if mappings is not None and (docker.get("network") == "BRIDGE" or app.get("networks")):
+    mappings = port_mappings_of(app)
+    if mappings is not None and (docker_of(app).get("network") == "BRIDGE" or app.get("networks")):
         ports = [mapping.get("hostPort", 0) for mapping in mappings]
         return [int(port) for port in ports if port is not None]
     if app.get("portDefinitions") is not None:

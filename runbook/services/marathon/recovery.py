@@ -26,7 +26,7 @@ from runbook.errors import StepFailed
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
 from runbook.remote.shell import facts, quote
-from runbook.services.marathon.apps import App, app_of_task
+from runbook.services.marathon.apps import App, app_of_task, docker_of
 from runbook.services.marathon.tables import Task, is_instance, runs, seconds, task_place, task_state
 from runbook.services.mesos.checks import Registrations
 from runbook.services.mesos.client import State
@@ -60,7 +60,7 @@ class CrashDrill:
         if not running:
             return None
         task = max(running, key=lambda task: str(task["startedAt"]))
-        if not app.get("cmd") or (app.get("container") or {}).get("docker"):
+        if not app.get("cmd") or docker_of(app):
             raise StepFailed(f"{app['id']} runs in a container", "choose an app that runs a command on its host")
         if task["host"] not in names:
             raise StepFailed(f"{task['id']} runs on {task['host']}, which is not in the parameters", "add that host")

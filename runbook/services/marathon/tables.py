@@ -14,6 +14,7 @@ import pandas as pd
 
 from runbook.errors import NotFound
 from runbook.services.common.typed_table import Schema, typed_table
+from runbook.services.marathon.apps import image_of
 from runbook.services.marathon.client import Marathon
 from runbook.site import Site
 
@@ -55,7 +56,7 @@ def apps_table(apps: Iterable[Mapping[str, Any]]) -> pd.DataFrame:
             "healthy": app.get("tasksHealthy") if app.get("healthChecks") else None,
             "cpus": app.get("cpus"),
             "mem": app.get("mem"),
-            "image": ((app.get("container") or {}).get("docker") or {}).get("image"),
+            "image": image_of(app) or None,
             "cmd": app.get("cmd"),
             "deployment": ", ".join(deployment["id"] for deployment in app.get("deployments", ())) or None,
             "last_failure": _failure(app.get("lastTaskFailure")),

@@ -24,7 +24,7 @@ from runbook.remote.checks import NOT_ANSWERING, CheckOutcome
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.probes import values
 from runbook.remote.shell import quote
-from runbook.services.marathon.apps import App, app_id
+from runbook.services.marathon.apps import App, app_id, docker_of, volumes_of
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.tables import STARTED, tasks_of
 from runbook.services.mysql.client import MySqlCatalog, MySqlServer, MySqlSession
@@ -173,7 +173,7 @@ def unrequested_options(output: Output, app: App) -> Iterator[tuple[str, tuple[s
     """Yield each option of `docker run` in which a container differs from its app, with (actual, expected) value."""
     shown = {key: json.loads(line) for key in ("host", "networks") for line in values(output.stdout, key)}
     host: Mapping[str, Any] = shown.get("host") or {}
-    docker = app["container"]["docker"]
+    docker = docker_of(app)
     requested = {str(parameter["key"]) for parameter in docker.get("parameters") or ()}
     requested |= {"privileged", "security-opt"} if docker.get("privileged") else set()
     requested |= {"network"} if docker.get("network", "HOST") != "BRIDGE" else set()
@@ -186,7 +186,7 @@ def unrequested_options(output: Output, app: App) -> Iterator[tuple[str, tuple[s
     policy = (host.get("RestartPolicy") or {}).get("Name") or "no"
     if policy != "no" and "restart" not in requested:
         yield "restart", (policy, "no")
-    volumes = {str(volume.get("hostPath")) for volume in app["container"].get("volumes") or ()}
+    volumes = {str(volume.get("hostPath")) for volume in volumes_of(app)}
     for bind in host.get("Binds") or ():
         outside, inside = bind.split(":")[:2]
         if outside not in volumes and inside != SANDBOX and not {"volume", "v"} & requested:

@@ -20,7 +20,7 @@ from runbook.errors import RunbookError, ServiceError
 from runbook.findings import Finding, Severity
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
-from runbook.services.marathon.apps import App, app_id
+from runbook.services.marathon.apps import App, app_id, image_of, tied_to, volumes_of
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.diagnose import fit_table
 from runbook.services.mesos.checks import masters_of
@@ -178,7 +178,7 @@ class Prerequisites:
             app["id"]
             for app in self.apps or ()
             if app["id"] != own
-            and _tied_to(app) in ("", address)
+            and tied_to(app) in ("", address)
             and any(overlap(path, mysql.volume) for path in _writable(app))
         ]
         if others:
@@ -246,7 +246,7 @@ class Prerequisites:
         if before != after:
             text = f"the server moves from {before or 'the data inside its container'} to the data at {after}"
             return Severity.WARNING, text, "compare the two first"
-        old, new = ((app["container"].get("docker") or {}).get("image") for app in (self._deployed, desired))
+        old, new = image_of(self._deployed), image_of(desired)
         if old != new:
             text = f"{new} takes over the data of {old}, and {old} may not be able to read it afterwards"
             return Severity.WARNING, text, "make a backup first (mysqldump --all-databases)"
@@ -345,15 +345,9 @@ class Prerequisites:
         return slaves
 
 
-def _tied_to(app: App) -> str:
-    """Return the hostname of the slave that an app is tied to; empty if any slave may run it."""
-    constraints = (constraint for constraint in app.get("constraints") or () if len(constraint) > 2)
-    return next((value for field, operator, value in constraints if (field, operator) == ("hostname", "CLUSTER")), "")
-
-
 def _writable(app: App) -> Iterator[str]:
     """Return the directories of the host that an app may write to."""
-    for volume in (app.get("container") or {}).get("volumes") or ():
+    for volume in volumes_of(app):
         if volume.get("hostPath") and volume.get("mode", "RW") == "RW":
             yield str(volume["hostPath"])
 
@@ -361,4 +355,4 @@ def _writable(app: App) -> Iterator[str]:
 def _place_of_data(app: App) -> str:
     """Return `SLAVE:DIRECTORIES`, where an app may write on a host; empty if all data is in its container."""
     paths = ":".join(_writable(app))
-    return paths and f"{_tied_to(app) or 'any slave'}:{paths}"
+    return paths and f"{tied_to(app) or 'any slave'}:{paths}"
