@@ -10,6 +10,8 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
 from runbook.remote.shell import quote
+from runbook.services.marathon.client import instance_url
+from runbook.services.mesos.client import master_url, slave_url
 from runbook.site import HostParameters, Site
 
 
@@ -152,17 +154,17 @@ ALWAYS: tuple[HostSource, ...] = (
 
 def endpoints(site: Site, host: HostParameters) -> Iterator[tuple[str, str]]:
     """Yield the name and URL of each HTTP endpoint on a host, as far as its roles have any."""
-    mesos, marathon = site.mesos, f"http://{host.address}:{site.marathon.http_port}"
     if "mesos_master" in host.roles:
-        master = f"http://{host.address}:{mesos.master.port}"
+        master = master_url(site, host)
         yield "mesos-master-state", f"{master}/master/state"
         yield "mesos-master-metrics", f"{master}/metrics/snapshot"
         yield "mesos-master-maintenance", f"{master}/master/maintenance/status"
     if "mesos_slave" in host.roles:
-        slave = f"http://{host.address}:{mesos.slave.port}"
+        slave = slave_url(site, host)
         yield "mesos-slave-state", f"{slave}/slave(1)/state"
         yield "mesos-slave-metrics", f"{slave}/metrics/snapshot"
     if "marathon" in host.roles:
+        marathon = instance_url(site, host)
         yield "marathon-info", f"{marathon}/v2/info"
         yield "marathon-apps", f"{marathon}/v2/apps?embed=apps.counts&embed=apps.deployments&embed=apps.lastTaskFailure"
         yield "marathon-tasks", f"{marathon}/v2/tasks"

@@ -17,7 +17,7 @@ from runbook.operations.operation import Operation, completeness
 from runbook.remote.checks import CheckOutcome, CheckResult
 from runbook.remote.modes import Mode
 from runbook.services.marathon.client import Marathon
-from runbook.services.mesos.client import MesosMaster
+from runbook.services.mesos.client import MesosMaster, master_url
 from runbook.services.mesos.maintenance import MachineState
 from runbook.services.zookeeper.marathon import canary
 from runbook.site import HostParameters, Role, Site
@@ -150,7 +150,7 @@ def _reaction(site: Site, scenario: Scenario, observer: Observer) -> CheckOutcom
     hosts = {host.name: host for host in site.hosts}
     for host in scenario.hosts("mesos_slave"):
         leader = hosts[str(leaders["mesos_master"])]  # asked directly: a frozen master would delay the answer
-        with MesosMaster(f"http://{leader.address}:{site.mesos.master.port}") as master:
+        with MesosMaster(master_url(site, leader)) as master:
             if MachineState.ask(master, hosts[host]).slave is not None:
                 return CheckOutcome(False, f"{text}; the slave of {host} is still registered", hint=hint)
         text += f"; the slave of {host} is no longer registered"

@@ -20,6 +20,7 @@ import http.client
 import json
 import re
 import time
+from abc import ABC, abstractmethod
 from collections.abc import Container, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
@@ -94,6 +95,13 @@ class Answer:
                 answer=self,
             ) from error
 
+    def json_or_none(self) -> Any:
+        """Return the parsed body; None if it is not JSON."""
+        try:
+            return _decoded(self.body)
+        except ValueError:
+            return None
+
     def excerpt(self) -> str:
         """Return the beginning of the body on one line, without HTML tags, for messages."""
         text = self.text
@@ -103,7 +111,21 @@ class Answer:
         return f"{line[:_EXCERPT]}…" if len(line) > _EXCERPT else line or "(nothing)"
 
 
-class Endpoint:
+class HttpClient(ABC):
+    """The base class of clients that keep connections open. A `with` block closes them at its end."""
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    @abstractmethod
+    def close(self) -> None:
+        """Close the connections."""
+
+
+class Endpoint(HttpClient):
     """The base URL of one service, and the connections to it.
 
     `url`: `http://host:port`, optionally with a path; credentials in it are used for basic authentication.
@@ -139,12 +161,6 @@ class Endpoint:
 
     def __repr__(self) -> str:
         return f"Endpoint({self.url!r})"
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.close()
 
     def close(self) -> None:
         """Close the connections. Answers that another thread is reading end at once."""
@@ -206,15 +222,13 @@ class Endpoint:
             yield self._lines(response, pause or self.timeouts.read)
 
     @contextmanager
-    def download(
-        self, path: str, *, headers: Mapping[str, str] | None = None, elsewhere: bool = False
-    ) -> Iterator[Iterator[bytes]]:
+    def download(self, path: str, *, elsewhere: bool = False) -> Iterator[Iterator[bytes]]:
         """Yield a large answer in chunks as they arrive.
 
         The total time is unlimited. Redirects and errors as in `request`.
         """
         deadline = time.monotonic() + self.timeouts.whole  # for redirects and errors
-        with self._follow("GET", path, deadline, None, headers=headers, elsewhere=elsewhere) as response:
+        with self._follow("GET", path, deadline, None, elsewhere=elsewhere) as response:
             yield self._chunks(response, self.timeouts.read)
 
     @contextmanager

@@ -24,7 +24,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass
-from typing import Any, Literal, NoReturn, Self
+from typing import Any, Literal, NoReturn
 from urllib.parse import quote
 
 from runbook.concurrency import run_concurrently
@@ -45,7 +45,7 @@ from runbook.errors import (
     UnexpectedAnswer,
 )
 from runbook.secrets import redact
-from runbook.services.common.http import SUCCESS, Answer, Endpoint, Timeouts
+from runbook.services.common.http import SUCCESS, Answer, Endpoint, HttpClient, Timeouts
 from runbook.services.marathon.apps import (
     App,
     AppDifference,
@@ -57,7 +57,7 @@ from runbook.services.marathon.apps import (
     update_of,
     without_fields,
 )
-from runbook.site import Site
+from runbook.site import HostParameters, Site
 
 Json = dict[str, Any]
 
@@ -109,7 +109,12 @@ class InstanceView:
     problem: str | None = None
 
 
-class Marathon:
+def instance_url(site: Site, host: HostParameters) -> str:
+    """Return the base URL of the instance on a host."""
+    return f"http://{host.address}:{site.marathon.http_port}"
+
+
+class Marathon(HttpClient):
     """A client for all instances of one Marathon. `instances` maps their names in messages to `http://host:port`."""
 
     def __init__(self, instances: Mapping[str, str], *, timeouts: Timeouts = TIMEOUTS) -> None:
@@ -123,19 +128,12 @@ class Marathon:
     @classmethod
     def of(cls, site: Site) -> Marathon:
         """Return the client for the Marathon of a site."""
-        port = site.marathon.http_port
-        return cls({host.name: f"http://{host.address}:{port}" for host in site.having("marathon")})
+        return cls({host.name: instance_url(site, host) for host in site.having("marathon")})
 
     @property
     def url(self) -> str:
         """The base URL of the instance that answered last."""
         return self.instances[self._preferred].url
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.close()
 
     def close(self) -> None:
         """Close the connections. A stream of events that another thread is reading ends."""
@@ -256,30 +254,28 @@ class Marathon:
         if not found:
             return AppChange.unchanged(current)
         desired = without_fields(desired, ["instances"]) if keep_instances else desired
-        return self._change(name, "changed", "PUT", update_of(desired, found), force)
+        return self._change(name, self._send("PUT", _path(name), update_of(desired, found), force=force))
 
     def scale(self, name: str, instances: int, *, force: bool = False) -> AppChange:
         """Set the number of instances of an app. Raises NotFound."""
         current = self.app(name)
         if current["instances"] == instances:
             return AppChange.unchanged(current)
-        return self._change(name, "changed", "PUT", {"instances": instances}, force)
+        return self._change(name, self._send("PUT", _path(name), {"instances": instances}, force=force))
 
     def set_image(self, name: str, image: str) -> AppChange:
         """Change the Docker image of an app, and nothing else. Raises NotFound."""
         container = self.app(name)["container"]
         body = {"container": {**container, "docker": {**container["docker"], "image": image}}}
-        return self._change(name, "changed", "PUT", body, None)
+        return self._change(name, self._send("PUT", _path(name), body))
 
     def deploy_unchanged(self, name: str) -> AppChange:
         """Send an update without any field. Its deployment has nothing to do and ends at once."""
-        return self._change(name, "changed", "PUT", {}, None)
+        return self._change(name, self._send("PUT", _path(name), {}))
 
-    def restart(self, name: str, *, force: bool = False) -> AppChange:
+    def restart(self, name: str) -> AppChange:
         """Replace all tasks of an app, as its upgrade strategy allows."""
-        answer = self._send("POST", f"{_path(name)}/restart", force=force)
-        restarted = self._object(answer, "deploymentId", "version")
-        return AppChange(app_id(name), "changed", restarted["deploymentId"], restarted["version"])
+        return self._change(name, self._send("POST", f"{_path(name)}/restart", force=False))
 
     def kill_task(self, name: str, task: str) -> None:
         """End one task of an app, which Marathon then replaces. Raises NotFound if there is no such task."""
@@ -287,9 +283,7 @@ class Marathon:
 
     def kill_and_scale(self, name: str, tasks: Sequence[str]) -> AppChange:
         """End tasks of an app, given by their ids, and reduce its instances by their number."""
-        answer = self._send("POST", "/v2/tasks/delete", {"ids": list(tasks)}, scale=True)
-        scaled = self._object(answer, "deploymentId", "version")
-        return AppChange(app_id(name), "changed", scaled["deploymentId"], scaled["version"])
+        return self._change(name, self._send("POST", "/v2/tasks/delete", {"ids": list(tasks)}, scale=True))
 
     def abdicate(self) -> None:
         """Make the leader give up its leadership. Tasks continue to run."""
@@ -302,13 +296,12 @@ class Marathon:
 
     def delete(self, name: str, *, force: bool = False) -> AppChange:
         """Delete an app and end all its tasks."""
-        return self._change(name, "deleted", "DELETE", None, force)
+        return self._change(name, self._send("DELETE", _path(name), force=force), "deleted")
 
-    def _change(
-        self, name: str, outcome: Literal["changed", "deleted"], method: str, body: object, force: bool | None
-    ) -> AppChange:
-        answer = self._object(self._send(method, _path(name), body, force=force), "deploymentId", "version")
-        return AppChange(app_id(name), outcome, answer["deploymentId"], answer["version"])
+    def _change(self, name: str, answer: Answer, outcome: Literal["changed", "deleted"] = "changed") -> AppChange:
+        """Return the result of a request that started a deployment."""
+        started = self._object(answer, "deploymentId", "version")
+        return AppChange(app_id(name), outcome, started["deploymentId"], started["version"])
 
     # requests
 
@@ -484,10 +477,7 @@ def _detail(detail: Any) -> str:
 
 def _json(answer: Answer) -> Json | None:
     """Return the JSON object in the body of an answer; None if there is none or it is empty."""
-    try:
-        content = json.loads(answer.body)
-    except ValueError:
-        return None
+    content = answer.json_or_none()
     return content if isinstance(content, dict) and content else None
 
 

@@ -22,7 +22,7 @@ from runbook.findings import Finding, Severity
 from runbook.remote.checks import CheckOutcome
 from runbook.services.common.addresses import ip_of
 from runbook.services.common.zookeeper_session import session
-from runbook.services.mesos.client import Masters, MesosMaster, State
+from runbook.services.mesos.client import Masters, MesosMaster, State, master_url
 from runbook.services.mesos.election import Election, MasterView, address_of, judge_masters, read_election
 from runbook.services.mesos.flags import flag_differences, master_flags
 from runbook.services.mesos.tables import slaves_table
@@ -33,8 +33,7 @@ from runbook.wording import plural
 
 def masters_of(site: Site) -> Masters:
     """Return clients for all masters of a site. Each client has the name of its host."""
-    port = site.mesos.master.port
-    return Masters(MesosMaster(f"http://{host.address}:{port}", name=host.name) for host in site.having("mesos_master"))
+    return Masters(MesosMaster(master_url(site, host), name=host.name) for host in site.having("mesos_master"))
 
 
 def _addresses(site: Site, role: Role, port: int) -> dict[str, str]:

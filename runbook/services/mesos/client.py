@@ -16,47 +16,44 @@ Source: recorded from Mesos 0.28.0; 'HTTP Endpoints' of Mesos' documentation; `s
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import Any, Self
+from typing import Any
 from urllib.parse import urljoin, urlsplit
 
 from runbook.concurrency import run_concurrently
 from runbook.errors import NoLeader, NotReady, RunbookError, ServiceError, UnexpectedAnswer
-from runbook.services.common.http import Answer, Endpoint, Timeouts
+from runbook.services.common.http import Answer, Endpoint, HttpClient, Timeouts
 from runbook.services.mesos.election import MasterView, address_of, uptime_of
+from runbook.site import HostParameters, Site
 
 State = Mapping[str, Any]
 """The JSON object that `/state` returns, as described in the documentation of Mesos."""
 
 
-class _Daemon:
+def master_url(site: Site, host: HostParameters) -> str:
+    """Return the base URL of the master on a host."""
+    return f"http://{host.address}:{site.mesos.master.port}"
+
+
+def slave_url(site: Site, host: HostParameters) -> str:
+    """Return the base URL of the slave on a host."""
+    return f"http://{host.address}:{site.mesos.slave.port}"
+
+
+class _Daemon(HttpClient):
     """The base class of the clients for a master and a slave.
 
-    `url`: `http://host:port`. `name`: the name of the host in messages (default: `host:port`). `auth`: user and
-    password.
+    `url`: `http://host:port`. `name`: the name of the host in messages (default: `host:port`).
     """
 
     KIND = "mesos"
 
-    def __init__(
-        self,
-        url: str,
-        *,
-        name: str | None = None,
-        timeouts: Timeouts | None = None,
-        auth: tuple[str, str] | None = None,
-    ) -> None:
+    def __init__(self, url: str, *, name: str | None = None, timeouts: Timeouts | None = None) -> None:
         self.name = name or urlsplit(url).netloc.rpartition("@")[2]
         service = f"{self.KIND} on {name}" if name else self.KIND
-        self.endpoint = Endpoint(url, name=service, timeouts=timeouts, auth=auth)
+        self.endpoint = Endpoint(url, name=service, timeouts=timeouts)
 
     def __repr__(self) -> str:
         return f"{type(self).__name__}({self.endpoint.url!r})"
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.close()
 
     def close(self) -> None:
         """Close the connections."""
@@ -159,17 +156,11 @@ class MesosMaster(_Daemon):
         return _redirect_address(self.endpoint.get("/master/redirect", expect={307}))
 
 
-class Masters:
+class Masters(HttpClient):
     """Clients for all masters of a site."""
 
     def __init__(self, masters: Iterable[MesosMaster]) -> None:
         self.masters = tuple(masters)
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.close()
 
     def close(self) -> None:
         """Close the connections."""

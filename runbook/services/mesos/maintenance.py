@@ -25,7 +25,7 @@ from runbook.remote.diff import before_after
 from runbook.remote.step import Change
 from runbook.services.common.addresses import ip_of
 from runbook.services.mesos.checks import Registrations
-from runbook.services.mesos.client import Masters, MesosMaster, MesosSlave
+from runbook.services.mesos.client import Masters, MesosMaster, MesosSlave, slave_url
 from runbook.site import HostParameters, Site
 from runbook.steps.api import ApiStep
 from runbook.wording import first, plural
@@ -146,7 +146,7 @@ def is_idle(site: Site, masters: Masters, host: HostParameters) -> CheckOutcome:
         state = entry.get("drain_info", {}).get("state", "still registered")
         return CheckOutcome(state == "DRAINED", f"{entry['id']} is {state}", hint=hint)
     # The leader removes the slave at once; the slave exits when its executors have ended.
-    with MesosSlave(f"http://{host.address}:{site.mesos.slave.port}", name=host.name) as slave:
+    with MesosSlave(slave_url(site, host), name=host.name) as slave:
         try:
             executors = sum(len(framework["executors"]) for framework in slave.state()["frameworks"])
         except EndpointUnreachable:

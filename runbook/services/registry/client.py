@@ -21,7 +21,6 @@ Source: 'Docker Registry HTTP API V2' and `registry/handlers` of distribution; r
 from __future__ import annotations
 
 import hashlib
-import json
 import threading
 import time
 from collections.abc import Callable, Container, Iterable, Iterator
@@ -29,7 +28,7 @@ from concurrent.futures import Future
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, Generic, NoReturn, Self, TypeVar
+from typing import Any, Generic, NoReturn, TypeVar
 from urllib.parse import urlencode, urljoin, urlsplit
 
 from requests.utils import parse_header_links
@@ -47,7 +46,7 @@ from runbook.errors import (
     UnexpectedAnswer,
 )
 from runbook.secrets import Secret
-from runbook.services.common.http import SUCCESS, Answer, Endpoint, Query, Timeouts
+from runbook.services.common.http import SUCCESS, Answer, Endpoint, HttpClient, Query, Timeouts
 from runbook.services.registry.auth import RegistryAuth
 from runbook.services.registry.errors import registry_error
 from runbook.services.registry.manifests import ACCEPT, ImageConfig, Manifest, manifest_digest
@@ -70,7 +69,7 @@ Item = TypeVar("Item")
 Result = TypeVar("Result")
 
 
-class Registry:
+class Registry(HttpClient):
     """Client for one registry. Thread-safe.
 
     `url` is `http://host:port` or `https://host:port`. `auth` is user and password, which are sent only if the registry
@@ -96,27 +95,21 @@ class Registry:
         self._configs = _Cache[ImageConfig]()
 
     @classmethod
-    def of(cls, site: Site, *, timeouts: Timeouts | None = None) -> Registry:
+    def of(cls, site: Site) -> Registry:
         """Return a client for the registry of a site. Raises SecretError and CertificateRefused."""
         address = site.registry_address
         if address is None:
             raise ValueError("no host of the site has the role registry")
         settings = site.registry
         if settings.security == "insecure" or settings.tls is None:
-            return cls(f"http://{address}", timeouts=timeouts)
+            return cls(f"http://{address}")
         auth = None
         if settings.user is not None and settings.password is not None:
             auth = settings.user, settings.password.resolve()
-        return cls(f"https://{address}", auth=auth, ca=settings.tls.ca, timeouts=timeouts)
+        return cls(f"https://{address}", auth=auth, ca=settings.tls.ca)
 
     def __repr__(self) -> str:
         return f"Registry({self.endpoint.url!r})"
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.close()
 
     def close(self) -> None:
         """Close the connections."""
@@ -133,7 +126,7 @@ class Registry:
         Raises RegistryTooOld (version 1), CredentialsRefused, TlsMismatch, CertificateRefused, …
         """
         answer = self._request("GET", "/v2/")
-        if "docker-distribution-api-version" not in answer.headers and not isinstance(_json(answer), dict):
+        if "docker-distribution-api-version" not in answer.headers and not isinstance(answer.json_or_none(), dict):
             raise _not_a_registry(answer)
 
     # reading
@@ -419,10 +412,10 @@ class Registry:
         answer = error.answer
         if not isinstance(answer, Answer) or answer.status != 404:
             return False
-        if "docker-distribution-api-version" in answer.headers or _json(answer):
+        if "docker-distribution-api-version" in answer.headers or answer.json_or_none():
             return False
         ping = self.endpoint.get("/v1/_ping", expect=range(100, 600))
-        return ping.status == 200 and _json(ping) is not None
+        return ping.status == 200 and ping.json_or_none() is not None
 
     def _pages(self, answer: Answer) -> Iterator[Answer]:
         """Yield an answer and all following pages, according to the Link header of each page."""
@@ -564,13 +557,6 @@ def _verify_blob(pieces: Iterator[bytes], digest: str, url: str) -> Iterator[byt
             f"{url}: the content has the digest {algorithm}:{actual.hexdigest()}",
             "the storage of the registry or a proxy damages content: check its disk, then push the image again",
         )
-
-
-def _json(answer: Answer) -> Any:
-    try:
-        return json.loads(answer.body)
-    except ValueError:
-        return None
 
 
 def _not_a_registry(answer: Answer) -> UnexpectedAnswer:
