@@ -13,7 +13,6 @@ Sources: the Engine API's 'Inspect a container'; `docker update --restart` (1.11
 
 from __future__ import annotations
 
-import base64
 import json
 import re
 import shlex
@@ -29,6 +28,7 @@ from runbook.remote.step import Change, Step
 from runbook.secrets import Secret
 from runbook.steps.container_drift import DockerDefaults, unrequested, variables
 from runbook.steps.images import ASK_DOCKER, NO_DOCKER, once_docker_answers, repository
+from runbook.steps.outputs import decoded
 from runbook.steps.services import STEADY
 
 RECREATE = "recreate-container"
@@ -406,7 +406,7 @@ def _defaults(state: str) -> DockerDefaults:
     return DockerDefaults(
         present.get("log_driver", "json-file"),
         present.get("runtime", "runc"),
-        base64.b64decode(present.get("daemon", "")).decode("utf-8", "replace"),
+        decoded(present.get("daemon", "")),
         "proxies" in present,
     )
 

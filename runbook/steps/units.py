@@ -10,7 +10,6 @@ options'.
 
 from __future__ import annotations
 
-import base64
 import re
 import shlex
 from collections.abc import Iterator, Sequence
@@ -22,6 +21,7 @@ from runbook.remote.probes import values
 from runbook.remote.shell import Facts, facts, quote
 from runbook.remote.step import Change, StateStep, Step, check_name, check_path
 from runbook.secrets import MASK, SECRET_WORDS, mask_arguments
+from runbook.steps.outputs import decoded
 
 
 def _any_case(word: str) -> str:
@@ -100,10 +100,7 @@ class UnitFile:
     def read(cls, output: str, kind: str) -> list[UnitFile]:
         """Return the files of one kind from the output of the probe, with secrets masked."""
         fields = (line.split(" ", 2) for line in values(output, kind))
-        return [
-            cls(path, mask_arguments(base64.b64decode(text).decode("utf-8", "replace")), owned == "yes")
-            for owned, text, path in fields
-        ]
+        return [cls(path, mask_arguments(decoded(text)), owned == "yes") for owned, text, path in fields]
 
     @property
     def added(self) -> str:
@@ -295,7 +292,7 @@ def other_command(state: str) -> tuple[list[str], list[str]] | None:
 
 def _variables(present: Facts, files: Sequence[str]) -> dict[str, str]:
     """Return the environment variables that a unit and its environment files (in Base64) set."""
-    texts = [present.get("unit_Environment", ""), *(base64.b64decode(f).decode("utf-8", "replace") for f in files)]
+    texts = [present.get("unit_Environment", ""), *(decoded(f) for f in files)]
     lines = (line for text in texts for line in text.splitlines() if not line.lstrip().startswith(("#", ";")))
     return dict(word.split("=", 1) for line in lines for word in _split(line) if "=" in word)
 

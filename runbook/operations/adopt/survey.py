@@ -5,7 +5,6 @@ The probes of the daemons are those of the steps that configure them, so that th
 
 from __future__ import annotations
 
-import base64
 import json
 import re
 from collections.abc import Iterator, Mapping
@@ -28,6 +27,7 @@ from runbook.services.zookeeper.config import PROCESS, SETTING
 from runbook.services.zookeeper.steps import RunningMember
 from runbook.site import Site
 from runbook.steps.images import ASK_DOCKER
+from runbook.steps.outputs import decoded, failure_of
 
 PACKAGES = ("mesos", "marathon", "docker-engine", "docker-ce", "docker", "docker-io")
 """The packages whose versions are read. The first of Docker's that is installed counts."""
@@ -173,7 +173,7 @@ class HostSurvey:
     def rules(self) -> Mapping[str, str]:
         """The files of rsyslog with rules for Mesos: their content by path."""
         pairs = (_pair(line) for line in values(self.output, "rules"))
-        return {path: base64.b64decode(content).decode("utf-8", "replace") for content, path in pairs}
+        return {path: decoded(content) for content, path in pairs}
 
     @cached_property
     def containers(self) -> tuple[Mapping[str, Any], ...]:
@@ -212,7 +212,7 @@ def survey(hosts: Hosts) -> dict[str, HostSurvey | str]:
             daemons = {name: DaemonSurvey.read(step, states[name][host.name].stdout) for name, step in steps.items()}
             found[host.address] = HostSurvey(host.address, output.stdout, daemons, containers[host.name].stdout)
         else:
-            found[host.address] = str(output.error or output.stderr.strip() or f"exit status {output.status}")
+            found[host.address] = str(output.error or failure_of(output))
     return found
 
 

@@ -19,6 +19,7 @@ from runbook.remote.shell import facts, quote
 from runbook.services.overview.host_report import required_space
 from runbook.services.registry.steps import FILES
 from runbook.site import Site
+from runbook.steps.outputs import failure_of
 from runbook.views.headroom import Gauge
 from runbook.wording import size
 
@@ -93,7 +94,7 @@ def _usage(output: Output, kind: str) -> dict[str, tuple[int, int]]:
 def judge(host: str, output: Output, limits: Thresholds, baseline: Baseline, time: float) -> Iterator[Finding | Gauge]:
     """Yield the findings about one host, and its measured values. `time` is when it was asked."""
     if not output.ok:
-        evidence = output.error.message if output.error else output.stderr.strip()
+        evidence = failure_of(output)
         hint = (output.error.hint if output.error else "") or "check that the host is up: ping, then its console"
         yield Finding(host, "the host does not answer over SSH", evidence, hint)
         return

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -12,6 +11,7 @@ from typing import Any
 from runbook.errors import RunbookError, ServiceError
 from runbook.findings import Finding, Severity
 from runbook.operations.cluster_check.thresholds import Thresholds
+from runbook.services.common.versions import version_numbers
 from runbook.services.marathon.client import InstanceView, Marathon
 from runbook.services.mesos.checks import Registrations, masters_of
 from runbook.services.mesos.client import State
@@ -218,15 +218,15 @@ def versions(members: Mapping[str, str], numbers: SchedulerNumbers, docker: Mapp
     yield from _same("Marathon", marathons, Severity.PROBLEM, hint)
     yield from _same("Docker", docker, Severity.WARNING, "set docker.version, and run chapter 5")
     if numbers.slaves is not None and masters:
-        oldest, newest = min(masters.values(), key=_number), max(masters.values(), key=_number)
+        oldest, newest = min(masters.values(), key=version_numbers), max(masters.values(), key=version_numbers)
         for host, entry in numbers.slaves.entries.items():
             version = str(entry.get("version", oldest))
-            if _number(version) > _number(oldest):
+            if version_numbers(version) > version_numbers(oldest):
                 evidence = f"the slave has {version}, a master {oldest}"
                 yield Finding(
                     host, "a slave is newer than a master", evidence, "upgrade the masters first: run chapter 2"
                 )
-            elif _number(version) < (1,) and _number(newest) >= (1, 1):
+            elif version_numbers(version) < (1,) and version_numbers(newest) >= (1, 1):
                 evidence = f"the slave has {version}, a master {newest}, which supports slaves from 1.0 on"
                 yield Finding(host, "a slave is too old for a master", evidence, "upgrade the slave: run chapter 3")
 
@@ -238,7 +238,3 @@ def _same(what: str, found: Mapping[str, str], severity: Severity, hint: str) ->
     if len(hosts) > 1:
         evidence = "; ".join(f"{version} on {first(names, 5)}" for version, names in hosts.items())
         yield Finding("", f"the versions of {what} differ", evidence, hint, severity)
-
-
-def _number(version: str) -> tuple[int, ...]:
-    return tuple(int(part) for part in re.findall(r"\d+", version)[:3])

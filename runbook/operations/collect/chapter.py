@@ -25,6 +25,7 @@ from runbook.remote.hosts import Output
 from runbook.remote.probes import skew
 from runbook.remote.shell import facts
 from runbook.site import HostParameters
+from runbook.steps.outputs import failure_of
 from runbook.views.tables import Table
 from runbook.wording import size
 
@@ -156,7 +157,7 @@ class CollectDiagnostics(Chapter):
 
 
 def _unreachable(host: str, output: Output) -> Collected:
-    error = output.error.message if output.error else output.stderr.strip() or f"exit status {output.status}"
+    error = failure_of(output)
     hint = (output.error.hint if output.error else "") or "log in on its console"
     return Collected(host, [Finding(host, "nothing was collected from the host", error, hint)], error=error)
 

@@ -17,6 +17,7 @@ from runbook.remote.probes import values
 from runbook.remote.shell import quote
 from runbook.services.common.known_failures import KnownFailure, find_failures
 from runbook.services.common.typed_table import whole_numbers
+from runbook.steps.outputs import failure_of
 from runbook.views.tables import Table
 
 RECENT = "3 min ago"
@@ -181,4 +182,4 @@ journalctl -q -o cat --no-pager --since {since} _SYSTEMD_UNIT={unit} + SYSLOG_ID
 
 def _reason(output: Output) -> str:
     """Return why a host shows no log."""
-    return output.error.message if output.error else output.stderr.strip() or "nothing yet"
+    return failure_of(output, "nothing yet")

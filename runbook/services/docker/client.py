@@ -9,7 +9,6 @@ Variables'; Mesos, src/docker/docker.hpp (DOCKER_NAME_PREFIX).
 
 from __future__ import annotations
 
-import base64
 import json
 import re
 from collections.abc import Mapping
@@ -22,6 +21,7 @@ from runbook.remote.hosts import Hosts, Output
 from runbook.remote.probes import INSPECT_EACH, values
 from runbook.remote.shell import facts, quote
 from runbook.secrets import mask_arguments
+from runbook.steps.outputs import decoded
 
 SETTINGS = "/etc/docker/daemon.json"
 NOT_INSTALLED = "not installed"
@@ -115,11 +115,6 @@ esac
 :
 """
 """The sh text whose output `DaemonState.read` reads; text after it may use `$unit` and the function `content`."""
-
-
-def decoded(text: str) -> str:
-    """Return the text that a probe printed in Base64."""
-    return base64.b64decode(text).decode("utf-8", "replace")
 
 
 def arguments_of(found: Mapping[str, str]) -> tuple[str, ...]:

@@ -34,6 +34,7 @@ from runbook import secrets
 from runbook.errors import AppInvalid, ParameterError, Problem
 from runbook.paths import read_regular
 from runbook.secrets import MASK, Secret, SecretReference
+from runbook.services.common.versions import version_numbers
 from runbook.site import Site, environment_problems, with_absolute_references
 from runbook.site.yaml_source import LARGEST_FILE, ParameterFile
 
@@ -471,10 +472,9 @@ def without_fields(app: App, names: Iterable[str]) -> App:
     return kept
 
 
-def minor_version(version: str) -> tuple[int, int]:
+def minor_version(version: str) -> tuple[int, ...]:
     """Return the major and minor number of a version of Marathon or its package; (1, 1) if the text has none."""
-    match = re.match(r"(\d+)\.(\d+)", version)
-    return (int(match[1]), int(match[2])) if match else (1, 1)
+    return version_numbers(version)[:2] or (1, 1)
 
 
 def _nearest(version: str) -> tuple[str, ...]:

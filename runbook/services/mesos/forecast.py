@@ -14,8 +14,6 @@ its log.
 
 from __future__ import annotations
 
-import base64
-import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
@@ -27,6 +25,7 @@ from runbook.remote.hosts import Hosts, Output
 from runbook.remote.probes import values
 from runbook.remote.shell import Facts, facts, quote
 from runbook.services.common.addresses import ip_of
+from runbook.services.common.versions import version_numbers
 from runbook.services.mesos.checks import Registrations
 from runbook.services.mesos.client import MesosSlave, State
 from runbook.services.mesos.flags import DEFAULT_WORK_DIR, LISTS, SLAVE, same_value, slave_flags
@@ -35,6 +34,7 @@ from runbook.services.mesos.slave_info import Incompatibility, Machine, SlaveInf
 from runbook.services.mesos.steps import slave_service
 from runbook.services.mesos.tables import tasks_table
 from runbook.site import HostParameters, Site
+from runbook.steps.outputs import decoded, failure_of
 from runbook.views.tables import Table
 
 ID_SURVIVES_BOOT = (1, 4)
@@ -196,7 +196,7 @@ def forecast_host(
     answer. `tasks`: the tasks on each slave, by slave id (`running_tasks`); None if no master leads.
     """
     if not output.ok:
-        return Forecast(host.name, problem=output.error.message if output.error else output.stderr.strip())
+        return Forecast(host.name, problem=failure_of(output))
     current = facts(output.stdout)
     docker, work_dir = "docker" in current, current["work_dir"]
     files, joined = _files(output.stdout)
@@ -211,7 +211,7 @@ def forecast_host(
         or slave_service(site, host).plan(output.stdout) is not None
     )
     slave_id = current["latest"]
-    if current["booted"] != current["boot"] and _version(site) < ID_SURVIVES_BOOT:
+    if current["booted"] != current["boot"] and version_numbers(site.mesos.version) < ID_SURVIVES_BOOT:
         slave_id = ""  # after a reboot it registers under a new id in any case
     if not slave_id:
         return Forecast(host.name, "", restarts, work_dir=work_dir, docker=docker, tasks=())
@@ -227,12 +227,12 @@ def forecast_host(
 
 def _files(output: str) -> tuple[dict[str, str], set[str]]:
     """Return the flags set in /etc/mesos-slave, and the names of those that are joined from a directory of files."""
-    files = {name: _decoded(text) for name, text in (line.split(" ", 1) for line in values(output, "flag"))}
+    files = {name: decoded(text).strip() for name, text in (line.split(" ", 1) for line in values(output, "flag"))}
     entries: dict[str, list[str]] = {}
     for line in values(output, "entry"):
         name, entry, text = line.split(" ", 2)
         if name in LISTS:
-            entries.setdefault(name, []).append(f"{entry}:{_decoded(text)}")
+            entries.setdefault(name, []).append(f"{entry}:{decoded(text).strip()}")
     return files | {name: ";".join(parts) for name, parts in entries.items()}, set(entries)
 
 
@@ -242,17 +242,9 @@ def _registration(
     """Return the settings with which a slave registered, and their source; `(None, "")` if they are unknown."""
     if state is not None and state.get("id") == slave_id:
         return SlaveInfo.of_state(state), "the slave"
-    refusal = SlaveInfo.of_log(_decoded(current.get("refusal", "")))
+    refusal = SlaveInfo.of_log(decoded(current.get("refusal", "")))
     if refusal is not None and refusal[0].id == slave_id:
         return refusal[0], "its refusal to start"
     if float(current["touched_at"]) < float(current["registered_at"]):
         return replace(SlaveInfo.desired(files, machine), id=slave_id), "its files, older than its registration"
     return None, ""
-
-
-def _version(site: Site) -> tuple[int, ...]:
-    return tuple(int(part) for part in re.findall(r"\d+", site.mesos.version)[:2])
-
-
-def _decoded(text: str) -> str:
-    return base64.b64decode(text).decode("utf-8", "replace").strip()

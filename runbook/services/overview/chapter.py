@@ -17,6 +17,7 @@ from runbook.remote.probes import values
 from runbook.remote.shell import facts, quote
 from runbook.services.overview import leftovers, preflight
 from runbook.site import Site
+from runbook.steps.outputs import failure_of
 from runbook.views.tables import Table
 from runbook.views.topology import Topology
 
@@ -123,8 +124,7 @@ class Overview(Chapter):
                 own = [address for address in addresses if not address.startswith("127.")]
                 rows.append((host.name, host.address, ", ".join(own), name, agreement(host.address, own)))
             else:
-                message = output.error.message if output.error else output.stderr.strip()
-                rows.append((host.name, host.address, "", "", f"unreachable: {message}"))
+                rows.append((host.name, host.address, "", "", f"unreachable: {failure_of(output)}"))
         frame = pd.DataFrame(rows, columns=["host", "in the parameters", "on the host", "hostname", "state"])
         return Table(frame, "addresses (IPv4)", states=("state",))
 

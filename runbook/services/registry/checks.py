@@ -33,6 +33,7 @@ from runbook.services.registry.names import image_reference
 from runbook.services.registry.steps import credentials
 from runbook.services.registry.trust import Trust
 from runbook.site import Site
+from runbook.steps.outputs import decoded, failure_of
 from runbook.wording import plural, size
 
 PREFERRED = "userland"
@@ -449,10 +450,10 @@ def _commands(output: Output) -> list[DockerCommand]:
     commands = []
     for line in values(output.stdout, "command"):
         name, status, content = line.split(" ", 2)
-        commands.append(DockerCommand(name, int(status), base64.b64decode(content).decode("utf-8", "replace")))
+        commands.append(DockerCommand(name, int(status), decoded(content)))
     return commands
 
 
 def _no_output(output: Output) -> str:
     """Return why a host printed no result."""
-    return output.error.message if output.error else output.stderr.strip() or "the script printed nothing"
+    return failure_of(output, "the script printed nothing")

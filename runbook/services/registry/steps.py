@@ -29,6 +29,7 @@ from runbook.remote.shell import Facts, facts, quote
 from runbook.remote.step import Change, Step
 from runbook.secrets import Secret
 from runbook.services.common.daemon import PackagedDaemon
+from runbook.services.common.versions import version_numbers
 from runbook.services.docker import steps as docker_steps
 from runbook.services.docker.client import SETTINGS
 from runbook.services.registry.certificate import Certificate
@@ -43,7 +44,6 @@ from runbook.services.registry.trust import (
     reported_registries,
     same_host,
     trusts,
-    version_of,
 )
 from runbook.site import Site
 from runbook.steps import Absent, Directory, EditedFile, File
@@ -308,7 +308,7 @@ def _insecure_registries(address: str, trust: Trust, *, insecure: bool) -> tuple
     kept, except one in the runbook's own drop-in with the same host and another port: that is the registry's earlier
     address.
     """
-    bom = version_of(trust.version) >= _BOM
+    bom = version_numbers(trust.version) >= _BOM
     without_dropin = () if trust.added is None else (Absent(DROPIN),)
     others = [entry for entry in trust.added or () if not same_host(entry, address)]
     if trust.flags:  # use the command line, and remove the key from daemon.json

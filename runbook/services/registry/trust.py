@@ -29,10 +29,12 @@ from runbook.hashing import sha256
 from runbook.remote.hosts import Hosts
 from runbook.remote.probes import values
 from runbook.remote.shell import facts, quote
+from runbook.services.common.versions import version_numbers
 from runbook.services.docker import client as docker
-from runbook.services.docker.client import SETTINGS, DaemonState, decoded
+from runbook.services.docker.client import SETTINGS, DaemonState
 from runbook.services.docker.steps import REGISTRY_DROP_IN
 from runbook.site import Site
+from runbook.steps.outputs import decoded
 from runbook.views.tables import Table
 
 KEY = "insecure-registries"
@@ -103,7 +105,7 @@ class Trust(DaemonState):
     @property
     def reloads(self) -> bool:
         """Whether the daemon reloads daemon.json without a restart, and reports the result."""
-        return self.reported is not None and version_of(self.version) >= RELOADS
+        return self.reported is not None and version_numbers(self.version) >= RELOADS
 
     @property
     def effective(self) -> tuple[str, ...]:
@@ -203,12 +205,6 @@ def trusts(entries: Iterable[str], address: str) -> bool:
 def same_host(entry: str, address: str) -> bool:
     """Return whether an entry has the registry's host but another port."""
     return entry != address and entry.rpartition(":")[0] == address.rpartition(":")[0]
-
-
-def version_of(text: str) -> tuple[int, ...]:
-    """Return the first two numbers of a version, or () if there are none."""
-    match = re.match(r"\D*(\d+)\.(\d+)", text)
-    return (int(match[1]), int(match[2])) if match else ()
 
 
 def reported_registries(text: str) -> tuple[str, ...] | None:

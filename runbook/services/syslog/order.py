@@ -11,7 +11,6 @@ rsyslog.conf(5).
 
 from __future__ import annotations
 
-import base64
 import fnmatch
 import operator
 import re
@@ -22,6 +21,7 @@ from typing import ClassVar
 from runbook.remote.probes import values
 from runbook.remote.shell import quote
 from runbook.remote.step import Change, check_path
+from runbook.steps.outputs import decoded
 from runbook.steps.units import ReportOnlyStep
 
 MAIN = "/etc/rsyslog.conf"
@@ -278,7 +278,7 @@ done
         files: dict[str, str] = {}
         for line in values(state, "file"):
             path, _, content = line.partition(" ")
-            files[path] = base64.b64decode(content).decode("utf-8", "replace")
+            files[path] = decoded(content)
         if MAIN not in files:
             return None  # rsyslog is not installed, which the step for its service reports
         earlier = self._earlier_rules(files)

@@ -1,0 +1,11 @@
+"""Versions of programs and packages, such as `0.28.1-2.0.20.centos701406`, which do not follow PEP 440."""
+
+from __future__ import annotations
+
+import re
+
+
+def version_numbers(text: str) -> tuple[int, ...]:
+    """Return the major, minor and, if there is one, patch number of a version; () if the text has no version."""
+    match = re.search(r"\d+(?:\.\d+){1,2}", text)
+    return tuple(map(int, match[0].split("."))) if match else ()
