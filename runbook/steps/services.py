@@ -8,6 +8,7 @@ from typing import ClassVar
 
 from runbook.errors import StepFailed
 from runbook.remote.diff import Differences, before_after
+from runbook.remote.probes import values
 from runbook.remote.queries import Queries, Query
 from runbook.remote.shell import Facts, facts, quote
 from runbook.remote.step import Change, StateStep, check_name, check_path
@@ -70,10 +71,8 @@ def newer(
     now = float(present["now"])
     began = started + (now - float(present["uptime"]) if since_boot else 0.0)
     newer = [path for path in paths if path in pending]
-    for line in state.split("\n"):
-        if not line.startswith("watched="):
-            continue
-        modified, path = line.removeprefix("watched=").split(" ", 1)
+    for line in values(state, "watched"):
+        modified, path = line.split(" ", 1)
         if float(modified) > now + 1:
             raise StepFailed(
                 f"{path} is dated {float(modified) - now:.0f} s in the future: {name} may or may not run with it",
@@ -357,7 +356,7 @@ class CommandService(StateStep):
         return Change(action, before_after(differences), actions=(action,))
 
     def script(self, change: Change) -> str:
-        values = {
+        fields = {
             "name": quote(self.name),
             "pid_file": quote(self.pid_file),
             "timeout": self.timeout,
@@ -371,5 +370,5 @@ class CommandService(StateStep):
             self.functions
             + _AWAIT.format(rounds=self.timeout * 5)
             + _steady()
-            + "".join(actions[action].format(**values) for action in change.actions)
+            + "".join(actions[action].format(**fields) for action in change.actions)
         )

@@ -12,13 +12,13 @@ from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from runbook.errors import StepFailed
 from runbook.remote.diff import Differences, unified_diff
 from runbook.remote.probes import values
-from runbook.remote.shell import Facts, facts, quote
+from runbook.remote.shell import facts, quote
 from runbook.remote.step import Change, StateStep, Step, check_name, check_path
 from runbook.secrets import MASK, SECRET_WORDS, mask_arguments
 from runbook.steps.outputs import decoded
@@ -275,13 +275,8 @@ def other_command(state: str) -> tuple[list[str], list[str]] | None:
     running = values(state, "runs")
     if match is None or not running:
         return None
-    variables = _variables(present, values(state, "unit_file"))
-    given: list[str] = []
-    for word in match[1].split():
-        if whole := re.fullmatch(r"\$(\w+)", word):
-            given += _split(variables.get(whole[1], ""))
-        else:
-            given.append(re.sub(r"\$\{(\w+)\}", lambda name: variables.get(name[1], ""), word))
+    texts = [present.get("unit_Environment", ""), *map(decoded, values(state, "unit_file"))]
+    given = expanded(match[1].split(), assignments("\n".join(texts).splitlines()))
     if given[0].rpartition("/")[2] in _SHELLS:
         return None
     options, desired = _options(running), _options(given)
@@ -290,11 +285,21 @@ def other_command(state: str) -> tuple[list[str], list[str]] | None:
     return options, desired
 
 
-def _variables(present: Facts, files: Sequence[str]) -> dict[str, str]:
-    """Return the environment variables that a unit and its environment files (in Base64) set."""
-    texts = [present.get("unit_Environment", ""), *(decoded(f) for f in files)]
-    lines = (line for text in texts for line in text.splitlines() if not line.lstrip().startswith(("#", ";")))
-    return dict(word.split("=", 1) for line in lines for word in _split(line) if "=" in word)
+def assignments(lines: Iterable[str]) -> dict[str, str]:
+    """Parse variables as systemd does in Environment= and in an EnvironmentFile."""
+    words = (word for line in lines if not line.lstrip().startswith(("#", ";")) for word in split_words(line))
+    return dict(word.split("=", 1) for word in words if re.match(r"\w+=", word))
+
+
+def expanded(command: Iterable[str], variables: Mapping[str, str]) -> list[str]:
+    """Replace variables in the words of a command as systemd does: `$X` is split into words, `${X}` is not."""
+    words: list[str] = []
+    for word in command:
+        if whole := re.fullmatch(r"\$(\w+)", word):
+            words += split_words(variables.get(whole[1], ""))
+        else:
+            words.append(re.sub(r"\$\{(\w+)\}", lambda name: variables.get(name[1], ""), word))
+    return words
 
 
 def _options(words: Sequence[str]) -> list[str]:
@@ -303,7 +308,8 @@ def _options(words: Sequence[str]) -> list[str]:
     return " ".join(words[first:]).split()
 
 
-def _split(line: str) -> list[str]:
+def split_words(line: str) -> list[str]:
+    """Split a line of a unit at blanks outside of quotes."""
     try:
         return shlex.split(line)
     except ValueError:  # an unclosed quotation mark

@@ -112,7 +112,7 @@ class PackagedDaemon(Service):
         change = super().plan(state, pending)
         if change is None or "restart" not in change.actions:
             return change
-        started = _started(facts(state))
+        started = started_at(facts(state))
         waiting = [path for changed, path in self.foreign_drop_ins(state) if started is not None and changed > started]
         consequence = f"the restart activates {', '.join(waiting)}, which the runbook did not write"
         return _activating(change, [f"drop-in: {path}" for path in waiting], consequence)
@@ -128,7 +128,7 @@ class PackagedDaemon(Service):
 
     def _stale(self, present: Facts, state: str, pending: frozenset[str]) -> list[str]:
         reasons = super()._stale(present, state, pending)
-        started = _started(present)
+        started = started_at(present)
         if "installed" in present and started is not None and int(present["installed"]) > started:
             reasons.append(f"package {self.package}")
         return reasons
@@ -142,7 +142,7 @@ done
 """
 
 
-def _started(state: Facts) -> float | None:
+def started_at(state: Facts) -> float | None:
     """Return when the service's process started (seconds since 1970, by the host's clock); None if none runs."""
     if not {"ticks", "uptime"} <= state.keys():
         return None

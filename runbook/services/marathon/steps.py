@@ -14,8 +14,6 @@ read the directory).
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-
 from runbook.remote.step import Step
 from runbook.services.common.addresses import ip_of
 from runbook.services.common.daemon import ConfiguredDaemon
@@ -24,6 +22,7 @@ from runbook.services.common.flags import FlagSource, ForeignFlags
 from runbook.services.marathon.apps import minor_version
 from runbook.site import HostParameters, Site
 from runbook.steps import Absent, Directory, File, Lines, Rpm
+from runbook.steps.files import shell_variables
 from runbook.steps.units import PackagedUnit, SafePaths
 
 PROGRAM = "marathon"
@@ -58,13 +57,14 @@ def settings(site: Site, host: HostParameters) -> tuple[Step, ...]:
     flags = {"master": site.mesos_zk, "zk": site.marathon_zk, "hostname": host.address}
     if not reads_directory(site):
         flags |= {"http_port": str(marathon.http_port), "mesos_user": "root"}
-        return (_variables({f"MARATHON_{name.upper()}": value for name, value in flags.items()} | libprocess),)
+        variables = {f"MARATHON_{name.upper()}": value for name, value in flags.items()}
+        return (shell_variables(DEFAULTS, variables | libprocess),)
     port = f"{CONF}/http_port"
     return (
         Directory(CONF),
         *(File(f"{CONF}/{name}", f"{value}\n") for name, value in flags.items()),
         Absent(port) if marathon.http_port == PORT else File(port, f"{marathon.http_port}\n"),
-        _variables(libprocess),
+        shell_variables(DEFAULTS, libprocess),
         FlagDirectory(flag_source(site), known=FLAGS, written=_WRITTEN),
     )
 
@@ -72,12 +72,6 @@ def settings(site: Site, host: HostParameters) -> tuple[Step, ...]:
 def reads_directory(site: Site) -> bool:
     """Whether the package turns the files in /etc/marathon/conf into flags, as versions up to 1.4 do."""
     return minor_version(site.marathon.version) < (1, 5)
-
-
-def _variables(variables: Mapping[str, str]) -> Lines:
-    """Return the step that sets variables in /etc/default/marathon, and removes those with an empty value."""
-    lines = ((rf"\s*(export\s+)?{name}=", f"{name}={value}" if value else "") for name, value in variables.items())
-    return Lines(DEFAULTS, tuple(lines))
 
 
 def flag_source(site: Site) -> FlagSource:

@@ -29,6 +29,7 @@ from runbook.services.common.flags import ForeignFlags
 from runbook.services.mesos.flags import LISTS, MASTER, SLAVE, ListFlag, flag_source, slave_flags
 from runbook.site import HostParameters, MesosMasterParameters, MesosSlaveParameters, Site
 from runbook.steps import Absent, File, Lines, Package, Service
+from runbook.steps.files import shell_variables
 from runbook.steps.units import PackagedUnit, SafePaths
 
 ROLES = {MASTER: "mesos_master", SLAVE: "mesos_slave"}
@@ -98,12 +99,8 @@ def _service(
 
 
 def _defaults(name: str, **variables: str) -> Lines:
-    """Return the step that sets variables in `/etc/default/NAME`.
-
-    Values must already be quoted for bash, which reads the file.
-    """
-    lines = ((rf"\s*(export\s+)?{variable}=", f"{variable}={value}") for variable, value in variables.items())
-    return Lines(f"/etc/default/{name}", tuple(lines))
+    """Return the step that sets variables in `/etc/default/NAME`."""
+    return shell_variables(f"/etc/default/{name}", variables)
 
 
 def off(program: str, consequence: str) -> tuple[Step, ...]:

@@ -28,7 +28,7 @@ from runbook.remote.modes import Mode
 from runbook.remote.shell import Facts, facts, quote
 from runbook.remote.step import Change, Step
 from runbook.secrets import Secret
-from runbook.services.common.daemon import PackagedDaemon
+from runbook.services.common.daemon import PackagedDaemon, started_at
 from runbook.services.common.versions import version_numbers
 from runbook.services.docker import steps as docker_steps
 from runbook.services.docker.client import SETTINGS
@@ -415,10 +415,9 @@ class DockerWithTrust(PackagedDaemon):
 
     def _removed(self, present: Facts) -> list[str]:
         """Return daemon.json if it was removed after the start of a daemon that does not report its registries."""
-        if not (self.secure and {"removed", "ticks"} <= present.keys()):
+        started = started_at(present)
+        if not self.secure or "removed" not in present or started is None:
             return []
-        age = float(present["uptime"]) - int(present["ticks"]) / int(present["hertz"])
-        started = float(present["now"]) - age
         return [f"{SETTINGS} (a file was removed from its directory)"] if float(present["removed"]) > started else []
 
     def _can_reload(self, pending: frozenset[str]) -> bool:

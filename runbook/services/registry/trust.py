@@ -17,7 +17,6 @@ from __future__ import annotations
 
 import ipaddress
 import re
-import shlex
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import PurePosixPath
@@ -35,6 +34,7 @@ from runbook.services.docker.client import SETTINGS, DaemonState
 from runbook.services.docker.steps import REGISTRY_DROP_IN
 from runbook.site import Site
 from runbook.steps.outputs import decoded
+from runbook.steps.units import assignments, expanded, split_words
 from runbook.views.tables import Table
 
 KEY = "insecure-registries"
@@ -149,28 +149,19 @@ class DockerUnit:
             starts = _settings(text, "ExecStart")
             command = starts[-1] if starts else command
             overridden_by = path if any(starts) and PurePosixPath(path).name > own_name else overridden_by
-            variables |= _variables(_settings(text, "Environment"))
+            variables |= assignments(_settings(text, "Environment"))
         for line in values(output, "environment"):
             content, _, path = line.partition(" ")
             files.append((path, decoded(content)))
-            variables |= _variables(files[-1][1].splitlines())
+            variables |= assignments(files[-1][1].splitlines())
         sources = tuple(path for path, text in files if FLAG in _uncommented(text))
-        own_flags = None if own is None else _variables(_settings(own[1], "Environment")).get(VARIABLE, "")
+        own_flags = None if own is None else assignments(_settings(own[1], "Environment")).get(VARIABLE, "")
         return cls(command, variables, sources, own_flags, overridden_by)
 
     @property
     def words(self) -> tuple[str, ...]:
-        """The words of the command, with variables replaced as systemd does.
-
-        `$X` is split into words; `${X}` stays within its word.
-        """
-        words: list[str] = []
-        for word in _split(self.command):
-            if whole := re.fullmatch(r"\$(\w+)", word):
-                words += self.variables.get(whole[1], "").split()
-            else:
-                words.append(re.sub(r"\$\{(\w+)\}", lambda match: self.variables.get(match[1], ""), word))
-        return tuple(words)
+        """The words of the command, with variables replaced as systemd does."""
+        return tuple(expanded(split_words(self.command), self.variables))
 
 
 def insecure_flags(words: Sequence[str]) -> tuple[str, ...]:
@@ -325,16 +316,3 @@ def _settings(text: str, name: str) -> list[str]:
         if section == "Service" and equals and key.strip() == name:
             found.append(value.strip())
     return found
-
-
-def _variables(lines: Iterable[str]) -> dict[str, str]:
-    """Parse assignments as systemd does in Environment= and in an EnvironmentFile."""
-    words = (word for line in lines if not line.lstrip().startswith(("#", ";")) for word in _split(line))
-    return dict(word.split("=", 1) for word in words if re.match(r"\w+=", word))
-
-
-def _split(text: str) -> list[str]:
-    try:
-        return shlex.split(text)
-    except ValueError:  # an unclosed quotation
-        return text.split()
