@@ -31,6 +31,9 @@ from runbook.steps.images import ASK_DOCKER, NO_DOCKER, once_docker_answers, rep
 from runbook.steps.outputs import decoded
 from runbook.steps.services import STEADY
 
+TASK_PREFIX = "mesos-"
+"""The name prefix of the containers in which a slave runs tasks, as the document's `docker ps` shows (5.3)."""
+
 RECREATE = "recreate-container"
 """The gate before a container is stopped and recreated."""
 
@@ -64,8 +67,8 @@ class Published:
 
     @property
     def is_task(self) -> bool:
-        """Whether the container is a Mesos task: slaves give their containers names that begin with `mesos-`."""
-        return self.name.startswith("mesos-")
+        """Whether the container is a Mesos task."""
+        return self.name.startswith(TASK_PREFIX)
 
     def same_image(self, tag: str, image_id: str = "", own_id: str = "") -> bool:
         """Return whether the container's image is that of `tag`, in any version, or has the id `image_id`.

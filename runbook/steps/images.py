@@ -24,6 +24,7 @@ from runbook.remote.diff import before_after
 from runbook.remote.queries import Queries, Query
 from runbook.remote.shell import Facts, facts, quote
 from runbook.remote.step import Change, Step, Upload, artifact_path
+from runbook.site import ImageParameters
 
 ASK_DOCKER = """\
 command -v docker >/dev/null 2>&1 || { echo 'silent=it is not installed'; exit 0; }
@@ -120,6 +121,11 @@ class Image(Step):
             raise ValueError(f"{self.tag!r} has no explicit tag: write NAME:TAG, and not `latest`")
         if not re.fullmatch("[0-9a-f]{64}", self.sha256):
             raise ValueError(f"{self.sha256!r} is not a SHA-256 in lower-case hex")
+
+    @classmethod
+    def of(cls, declared: ImageParameters) -> Image:
+        """Return the step for an image of the parameters."""
+        return cls(declared.tag, declared.file, declared.sha256)
 
     @property
     def touches(self) -> frozenset[str]:

@@ -6,8 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from runbook.chapter import NOTEBOOK
-from runbook.errors import ParameterError, Problem
+from runbook.operations.arguments import Validation
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -33,13 +32,9 @@ class Thresholds:
     @classmethod
     def of(cls, values: Mapping[str, Any]) -> Thresholds:
         """Return the thresholds with these values. Raises ParameterError for one that is not a number from 0."""
-        problems = [
-            Problem(
-                NOTEBOOK, 0, name, f"{value!r} is not a number from 0", "write a number, for instance -p znodes=5000"
-            )
-            for name, value in values.items()
-            if isinstance(value, bool) or not isinstance(value, int | float) or not value >= 0
-        ]
-        if problems:
-            raise ParameterError(problems)
+        with Validation() as validation:
+            for name, value in values.items():
+                if isinstance(value, bool) or not isinstance(value, int | float) or not value >= 0:
+                    hint = "write a number, for instance -p znodes=5000"
+                    validation.refuse(name, f"{value!r} is not a number from 0", hint)
         return cls(**values)

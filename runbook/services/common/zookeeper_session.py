@@ -5,11 +5,11 @@ from __future__ import annotations
 import logging
 import socket
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any
 
 from kazoo.client import KazooClient
-from kazoo.exceptions import KazooException, NoAuthError
+from kazoo.exceptions import KazooException, NoAuthError, NoNodeError
 from kazoo.handlers.threading import KazooTimeoutError, SequentialThreadingHandler
 
 from runbook.concurrency import run_concurrently
@@ -66,3 +66,13 @@ def session(members: str, timeout: float = 10.0) -> Iterator[KazooClient]:
     finally:
         client.stop()
         client.close()
+
+
+def read_children(zookeeper: KazooClient, path: str) -> dict[str, bytes]:
+    """Return the data of each child of `path`, by name. Znodes that are missing or disappear are left out."""
+    children: dict[str, bytes] = {}
+    with suppress(NoNodeError):
+        for name in zookeeper.get_children(path):
+            with suppress(NoNodeError):
+                children[name] = zookeeper.get(f"{path}/{name}")[0]
+    return children

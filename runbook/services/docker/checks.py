@@ -24,10 +24,9 @@ from runbook.services.marathon.apps import docker_of
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.tables import runs
 from runbook.site import HostParameters, Site
+from runbook.steps.containers import TASK_PREFIX
 from runbook.wording import plural
 
-TASK = "mesos-"
-"""The name prefix of the containers in which a slave runs tasks, as the document's `docker ps` shows (5.3)."""
 RETURNING = frozenset({"always", "unless-stopped"})
 """The restart policies with which a running container starts again after a restart of Docker."""
 TIME = re.compile(r"^\d\d:\d\d:\d\d$", re.MULTILINE)
@@ -99,7 +98,7 @@ class DockerSnapshot:
         if missing := [c for c in before.containers if c.restart in RETURNING and c.name not in names]:
             text = f"{', '.join(map(str, missing))} did not come back on {host.name}"
             return CheckOutcome(False, text, hint="see `docker ps -a` and `docker logs` there")
-        ended = [container.name for container in before.stopped if container.name.startswith(TASK)]
+        ended = [container.name for container in before.stopped if container.name.startswith(TASK_PREFIX)]
         if self.tasks.problem and ended:
             text = f"{', '.join(ended)} ended on {host.name}, and it is unknown how many tasks should run"
             hint = "restore Marathon (chapter 4), then rerun this for the remaining hosts"

@@ -92,8 +92,7 @@ def findings(host: str, output: Output) -> Iterator[Finding]:
         yield Finding(
             host, "Docker does not answer", present["docker"], "read its log: journalctl -u docker; run section 5.2"
         )
-    for found in find_failures(values(output.stdout, "line"), KNOWN):
-        yield Finding(host, found.failure.cause, found.last, found.failure.hint)
+    yield from (logged.finding(host) for logged in find_failures(values(output.stdout, "line"), KNOWN))
     yield from _out_of_memory(host, output.stdout)
     yield from _storage(host, output.stdout)
 

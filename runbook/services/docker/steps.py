@@ -188,4 +188,4 @@ def _roles(site: Site, key: str, tag: str) -> set[Role]:
 
 def image_steps(site: Site, host: HostParameters) -> tuple[Image, ...]:
     """Return the steps that load the images that a host needs."""
-    return tuple(Image(image.tag, image.file, image.sha256) for image in needed_images(site, host).values())
+    return tuple(Image.of(image) for image in needed_images(site, host).values())

@@ -16,6 +16,7 @@ from runbook.remote.shell import facts
 from runbook.services.docker.client import NOT_INSTALLED, PS, REQUIRE_DOCKER, EngineInfo, failure, read_containers
 from runbook.services.docker.steps import UNIT, needed_images, packaged_unit
 from runbook.site import HostParameters, ImageParameters, Site
+from runbook.steps.containers import TASK_PREFIX
 from runbook.steps.images import archived_id, by_tag_only, familiar
 from runbook.steps.units import PackagedUnit, UnitFile
 from runbook.views.tables import Table, blank_missing
@@ -157,7 +158,7 @@ def containers_table(hosts: Hosts, tasks: pd.DataFrame | None) -> Table:
 
 def _container_state(name: str, task: str | None, states: Mapping[Hashable, str] | None) -> str:
     if task is None:
-        return "⚠ named by Mesos, but without a task" if name.startswith("mesos-") else "– not started by Mesos"
+        return "⚠ named by Mesos, but without a task" if name.startswith(TASK_PREFIX) else "– not started by Mesos"
     if states is None:
         return "– started by Mesos; Marathon does not answer"
     return f"✓ {states[task]}" if task in states else "– of another app, or of a task that has ended"

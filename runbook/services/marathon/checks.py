@@ -25,7 +25,7 @@ from runbook.findings import Finding, Findings
 from runbook.remote.checks import CheckOutcome
 from runbook.secrets import mask_arguments
 from runbook.services.common.http import Endpoint, Timeouts
-from runbook.services.common.zookeeper_session import session
+from runbook.services.common.zookeeper_session import read_children, session
 from runbook.services.marathon.apps import app_id
 from runbook.services.marathon.client import InstanceView, Marathon
 from runbook.services.marathon.diagnose import explain_app, slaves_of
@@ -39,14 +39,12 @@ from runbook.views.tables import Table
 from runbook.wording import plural
 
 
-def _without_hint(finding: Finding) -> str:
-    return ": ".join(filter(None, [finding.subject, finding.cause, finding.evidence]))
-
-
 def _outcome(findings: Sequence[Finding], table: pd.DataFrame, *, evaluated: bool = True) -> CheckOutcome:
     """Return the outcome of a claim that these findings refute."""
     hints = dict.fromkeys(finding.hint for finding in findings)
-    return CheckOutcome(False, "; ".join(map(_without_hint, findings)), table, "; ".join(hints), evaluated=evaluated)
+    return CheckOutcome(
+        False, "; ".join(finding.summary for finding in findings), table, "; ".join(hints), evaluated=evaluated
+    )
 
 
 # the instances
@@ -75,18 +73,9 @@ class MarathonMember:
 
 def members_of(site: Site) -> tuple[MarathonMember, ...]:
     """Return the members of the election, the leader first. Raises ServiceError if ZooKeeper does not answer."""
-    members = []
     with session(site.zookeeper_hosts) as zookeeper:
-        directory = f"{site.marathon.zk_path}/leader"
-        try:
-            names = zookeeper.get_children(directory)
-        except NoNodeError:
-            return ()
-        for name in names:
-            try:
-                members.append(MarathonMember.parse(name, zookeeper.get(f"{directory}/{name}")[0]))
-            except NoNodeError:
-                continue  # its session ended meanwhile
+        znodes = read_children(zookeeper, f"{site.marathon.zk_path}/leader")
+    members = (MarathonMember.parse(name, data) for name, data in znodes.items())
     return tuple(sorted(filter(None, members)))
 
 
@@ -414,7 +403,7 @@ def answers(site: Site, name: str, text: str) -> CheckOutcome:
         findings = explain_app(marathon, name, lambda: slaves_of(site)) if missing else Findings(name, ())
     wrong = [place for place, reply in replies if text not in reply]
     parts = [f"{len(replies)} of {plural(app['instances'], 'instance')} running"] if missing else []
-    parts += map(_without_hint, findings)
+    parts += [finding.summary for finding in findings]
     if wrong:
         parts.append(f"{', '.join(wrong)} did not answer '{text}'")
     elif replies:

@@ -15,7 +15,6 @@ Sources: Marathon's 'Task Environment Variables' (MESOS_TASK_ID) and task ids; p
 
 from __future__ import annotations
 
-import hashlib
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
@@ -23,6 +22,7 @@ from datetime import UTC, datetime
 import pandas as pd
 
 from runbook.errors import StepFailed
+from runbook.hashing import sha256
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
 from runbook.remote.shell import facts, quote
@@ -92,7 +92,7 @@ class CrashDrill:
         in its environment, and must survive to report the end of the task.
         """
         lines = (f"{shell}\0-c\0{self.app['cmd']}\0" for shell in ("sh", "/bin/sh"))
-        digests = "|".join(hashlib.sha256(line.encode()).hexdigest() for line in lines)
+        digests = "|".join(sha256(line.encode()) for line in lines)
         return _CRASH.format(task=quote(f"MESOS_TASK_ID={self.task['id']}"), digests=digests)
 
     def replaced(self, app: App, pid: int) -> CheckOutcome:

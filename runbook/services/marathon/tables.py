@@ -13,15 +13,13 @@ from typing import Any
 import pandas as pd
 
 from runbook.errors import NotFound
-from runbook.services.common.typed_table import Schema, typed_table
+from runbook.services.common.typed_table import TIME, Schema, typed_table
 from runbook.services.marathon.apps import image_of
 from runbook.services.marathon.client import Marathon
 from runbook.site import Site
 
 Task = Mapping[str, Any]
 """A task in the form of Marathon's API."""
-
-_TIME = "datetime64[ns, UTC]"
 
 APPS: Schema = {
     "app": "string",
@@ -42,7 +40,7 @@ TASKS: Schema = {
     "host": "string",
     "ports": "string",
     "state": "string",  # by `task_state`
-    "started": _TIME,
+    "started": TIME,
 }
 
 

@@ -14,7 +14,6 @@ ZooKeeper); `src/master/detector.cpp`, `src/master/registrar.hpp`.
 
 from __future__ import annotations
 
-import contextlib
 import json
 import re
 import socket
@@ -26,10 +25,10 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from kazoo.client import KazooClient
-from kazoo.exceptions import NoNodeError
 
 from runbook.errors import RunbookError, UnexpectedAnswer
 from runbook.findings import Finding, Severity
+from runbook.services.common.zookeeper_session import read_children
 
 _MASTER = re.compile(r"json\.info_\d{10}")
 _REPLICA = re.compile(r"\d{10}")
@@ -112,17 +111,7 @@ class Election:
 
 def read_election(zookeeper: KazooClient, path: str = "/mesos") -> Election:
     """Read the znodes of the election below `path`, as in `zk://…/mesos`. If it does not exist, the result is empty."""
-    return Election.parse(_children(zookeeper, path), _children(zookeeper, f"{path}/log_replicas"))
-
-
-def _children(zookeeper: KazooClient, path: str) -> dict[str, bytes]:
-    """Return the data of each child of `path`, by name. Children that disappear before they are read are left out."""
-    children: dict[str, bytes] = {}
-    with contextlib.suppress(NoNodeError):
-        for name in zookeeper.get_children(path):
-            with contextlib.suppress(NoNodeError):
-                children[name] = zookeeper.get(f"{path}/{name}")[0]
-    return children
+    return Election.parse(read_children(zookeeper, path), read_children(zookeeper, f"{path}/log_replicas"))
 
 
 # masters

@@ -23,8 +23,7 @@ from runbook.services.common.known_failures import KnownFailure, find_failures
 from runbook.services.marathon.apps import app_id
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.diagnose import explain as explain_app
-from runbook.services.mesos.checks import masters_of
-from runbook.services.mesos.tables import slaves_table
+from runbook.services.marathon.diagnose import slaves_of
 from runbook.services.mysql.checks import Placement, configured_at
 from runbook.services.mysql.client import Account
 from runbook.services.mysql.host import DataHost, MySqlContainer
@@ -153,8 +152,7 @@ def _unhealthy(hosts: Hosts) -> list[Finding]:
         if app is None:
             name = app_id(site.mysql.app)
             return [Finding("", "MySQL is not deployed", f"Marathon has no app {name}", "deploy it (section 6.2)")]
-        with masters_of(site) as masters:
-            causes = explain_app(app, queue, slaves_table(masters.state()))
+        causes = explain_app(app, queue, slaves_of(site))
     except ServiceError as error:
         return [of_error("", error)]
     names = site.names

@@ -22,10 +22,9 @@ from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
 from runbook.services.marathon.apps import App, app_id, image_of, tied_to, volumes_of
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.diagnose import fit_table
-from runbook.services.mesos.checks import masters_of
+from runbook.services.marathon.diagnose import fit_table, slaves_of
 from runbook.services.mesos.forecast import slave_states
-from runbook.services.mesos.tables import SCALARS, slaves_table
+from runbook.services.mesos.tables import SCALARS
 from runbook.services.mysql.host import DataHost, MySqlContainer, overlap
 from runbook.services.mysql.steps import data_host, mysql_app
 from runbook.site import MYSQL_DOES_NOT_START, Site
@@ -80,8 +79,7 @@ class Prerequisites:
         errors: list[RunbookError] = [host.problem] if host.problem else []
         slaves = apps = None
         try:
-            with masters_of(site) as masters:
-                slaves = slaves_table(masters.state())
+            slaves = slaves_of(site)
         except ServiceError as error:
             errors.append(error)
         try:

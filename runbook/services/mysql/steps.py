@@ -127,7 +127,7 @@ def preparation(site: Site) -> tuple[Step, ...]:
     passwords = {ROOT_PASSWORD: site.mysql.root_password, PASSWORD: site.mysql.password}
     directory = secrets_directory(site)
     return (
-        Image(image.tag, image.file, image.sha256),
+        Image.of(image),
         DataDirectory(site.mysql.volume, mode="0700"),
         ContainerDirectory(site.mysql.volume),
         Directory(DIRECTORY, mode="0700"),

@@ -18,6 +18,7 @@ from runbook.remote.probes import values
 from runbook.remote.shell import Facts, facts, quote
 from runbook.services.mesos.flags import DEFAULT_WORK_DIR, SLAVE
 from runbook.site import ROLES, HostParameters, Site
+from runbook.steps.containers import TASK_PREFIX
 from runbook.steps.images import familiar, repository
 from runbook.steps.outputs import failure_of
 from runbook.views.tables import Table
@@ -186,7 +187,7 @@ def _containers(site: Site, host: HostParameters, text: str) -> Iterator[ManualL
         name, image, ports, status = line.split("\t")
         replaced = name.removesuffix(".replaced") in managed and name not in managed
         known = repository(familiar(image)) in repositories or repository(image).rpartition("/")[2] == "registry"
-        if name in managed or name.startswith("mesos-") or not (known or replaced):
+        if name in managed or name.startswith(TASK_PREFIX) or not (known or replaced):
             continue
         section = "7.3" if repository(image).endswith("registry") else "8.2"
         running = status.startswith(("Up", "Restarting"))

@@ -16,6 +16,7 @@ from runbook.remote.probes import LISTENERS, Listener, listeners, values
 from runbook.remote.shell import facts, quote
 from runbook.secrets import redact
 from runbook.site import HostParameters
+from runbook.steps.container_drift import variables
 from runbook.steps.containers import PUBLISHED, Published, published, way_out
 from runbook.steps.images import ASK_DOCKER
 
@@ -89,8 +90,7 @@ class ContainerReport:
     @property
     def environment(self) -> dict[str, str]:
         """The environment variables of the container, including those of the image."""
-        pairs = self.inspected.get("Config", {}).get("Env") or ()
-        return dict(pair.split("=", 1) for pair in pairs if "=" in pair)
+        return variables(self.inspected.get("Config", {}))
 
     def published(self, container_port: int) -> tuple[int, ...]:
         """Return the ports of the host at which a TCP port of the container is published."""

@@ -85,8 +85,7 @@ _BOM = (23, 0)
 
 def image(site: Site) -> Image:
     """Return the step for the registry's image, from its archive (7.1). Raises ParameterError if it is not declared."""
-    declared = site.image(site.registry.image)
-    return Image(declared.tag, declared.file, declared.sha256)
+    return Image.of(site.image(site.registry.image))
 
 
 @dataclass(frozen=True)

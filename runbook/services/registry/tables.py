@@ -15,20 +15,19 @@ import humanize
 import pandas as pd
 
 from runbook.errors import DigestMismatch, NotFound, UnexpectedAnswer
-from runbook.services.common.typed_table import Schema, typed_table
+from runbook.services.common.typed_table import SPAN, TIME, Schema, typed_table
 from runbook.services.registry.client import Registry
 from runbook.services.registry.manifests import Descriptor, ImageConfig, Manifest
 from runbook.views.tables import blank_missing
 from runbook.wording import size
 
-_TIME = "datetime64[ns, UTC]"
 _DAMAGED = (NotFound, DigestMismatch, UnexpectedAnswer)
 """Errors that concern one image. Any other error means that the registry cannot be read."""
 
 REPOSITORIES: Schema = {
     "repository": "string",
     "tags": "Int64",
-    "newest": _TIME,  # creation time of the newest image
+    "newest": TIME,  # creation time of the newest image
     "size": "Int64",  # shared content counted once
 }
 
@@ -39,8 +38,8 @@ TAGS: Schema = {
     "platforms": "string",
     "size": "Int64",  # <NA> for schema 1 and lost images
     "layers": "Int64",
-    "created": _TIME,
-    "age": "timedelta64[ns]",
+    "created": TIME,
+    "age": SPAN,
     "shared_with": "string",  # tags with the same digest, which are deleted together
     "problem": "string",
 }

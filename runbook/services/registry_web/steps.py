@@ -33,8 +33,7 @@ DEFAULT: Address = ("localhost", 5000)
 
 def image(site: Site) -> Image:
     """Return the step for the image, from its archive (8.1)."""
-    declared = site.image(site.registry_web.image)
-    return Image(declared.tag, declared.file, declared.sha256)
+    return Image.of(site.image(site.registry_web.image))
 
 
 def container(site: Site) -> Container:
