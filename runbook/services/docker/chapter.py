@@ -13,8 +13,9 @@ from runbook.errors import ApplyFailed, CheckFailed, ServiceError
 from runbook.findings import Findings
 from runbook.remote.checks import CheckOutcome, CheckResult
 from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Mode, Status
-from runbook.remote.results import ApplyResult, StepResult
+from runbook.remote.modes import Mode
+from runbook.remote.results import ApplyResult
+from runbook.services.common.sections import skipped
 from runbook.services.docker import checks, client, diagnose, steps, tables
 from runbook.services.marathon.apps import App, app_id, app_of
 from runbook.services.marathon.deployments import DeployedApp
@@ -124,8 +125,7 @@ class DockerHosts(Chapter):
         """5.3: deploy the document's app and wait until its instances run. Raises ApplyFailed."""
         if self._has_marathon:
             return DeployedApp(self.site, self._app).run(self.mode)
-        skipped = StepResult(DeployedApp.service, f"app {app_id(self.APP)}", Status.SKIPPED, NO_MARATHON).record()
-        return ApplyResult(skipped.step, self.mode, (skipped,))
+        return skipped(self.mode, DeployedApp.service, f"app {app_id(self.APP)}", NO_MARATHON)
 
     @section("5.3 running", "Every instance has its container")
     def running(self) -> CheckResult:

@@ -14,12 +14,13 @@ from runbook.errors import ApplyFailed, CheckFailed, DeploymentFailed, GateRefus
 from runbook.findings import Findings
 from runbook.remote.checks import CheckOutcome, CheckResult
 from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Mode, Status
-from runbook.remote.results import ApplyResult, StepResult
+from runbook.remote.modes import Mode
+from runbook.remote.results import ApplyResult
 from runbook.remote.shell import facts, quote
 from runbook.remote.step import Step
 from runbook.remote.targets import NOT_SELECTED
 from runbook.services.common import logs
+from runbook.services.common.sections import if_available, skipped, unavailable
 from runbook.services.marathon import checks, steps
 from runbook.services.marathon.apps import App, app_from_file, app_id, app_of
 from runbook.services.marathon.checks import Instances, MarathonFramework, StoredState
@@ -125,10 +126,7 @@ class MarathonChapter(Chapter):
     @section("4.2 state", "The instances")
     def instances(self) -> Table:
         """4.2: the current state of every instance."""
-        try:
-            return self._instances().table()
-        except ServiceError as error:
-            return self._unknown(error)
+        return if_available(self.mode, lambda: self._instances().table())
 
     @section("4.2 framework", "Mesos has registered the framework")
     def registered(self) -> CheckResult:
@@ -171,7 +169,7 @@ class MarathonChapter(Chapter):
             with Marathon.of(self.site) as marathon:
                 frame = apps_table(marathon.apps())
         except ServiceError as error:
-            return self._unknown(error)
+            return unavailable(self.mode, error)
         declared = frame["app"].isin([app_id(name) for name in (*self.site.apps, self.site.mysql.app)])
         frame["parameters"] = declared.map({True: "✓", False: "⚠ not in the parameters"})
         others = f", {(~declared).sum()} not in the parameters" if not declared.all() else ""
@@ -279,17 +277,8 @@ class MarathonChapter(Chapter):
         try:
             return tasks_of(self.site, name)
         except ServiceError as error:
-            display(self._unknown(error))
+            display(unavailable(self.mode, error))
             return tasks_table([])
-
-    def _unknown(self, error: ServiceError) -> Table:
-        """Return a table with the message of `error`: before the first rollout, services normally do not answer.
-
-        In apply mode, raise `error` instead.
-        """
-        if self.mode is Mode.APPLY:
-            raise error
-        return Table(pd.DataFrame([(error.message,)], columns=["unknown"]))
 
     def _losses(self, silent: Sequence[str]) -> CheckOutcome:
         registrations = Registrations.ask(self.site)
@@ -299,8 +288,7 @@ class MarathonChapter(Chapter):
             return HostLosses.of(self.site, registrations, marathon.apps(), marathon.tasks(), silent).outcome()
 
     def _skipped(self, name: str, reason: str) -> ApplyResult:
-        result = StepResult(DeployedApp.service, f"crash of {app_id(name)}", Status.SKIPPED, reason).record()
-        return ApplyResult(result.step, self.mode, (result,))
+        return skipped(self.mode, DeployedApp.service, f"crash of {app_id(name)}", reason)
 
     def _diagnose(self, section: str, error: ApplyFailed | CheckFailed) -> Findings | None:
         """Return findings from the logs if a section of 4.2 failed; None for any other section."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from typing import ClassVar
 
 import pandas as pd
@@ -19,6 +19,7 @@ from runbook.remote.shell import facts, quote
 from runbook.remote.step import Step
 from runbook.services.common import logs
 from runbook.services.common.daemon import AllowUnitStart
+from runbook.services.common.sections import if_available, unavailable
 from runbook.services.mesos import forecast, slaves, steps
 from runbook.services.mesos.checks import MasterEnsemble, Registrations, masters_complete, masters_of
 from runbook.services.mesos.diagnose import ELECTION, KNOWN, REGISTRATION
@@ -73,18 +74,6 @@ class MesosChapter(Chapter):
             hosts = hosts.only(*error.result.failed_hosts(f"service {self.program}"))
         return logs.explain(hosts, self.program, KNOWN)
 
-    def _table(self, make: Callable[[], Table]) -> Table:
-        """Return the table that `make` creates from the state of the leader.
-
-        If `make` raises a RunbookError, `plan` and `verify` mode return a table with the error; `apply` mode raises it.
-        """
-        try:
-            return make()
-        except RunbookError as error:
-            if self.mode is Mode.APPLY:
-                raise
-            return _unavailable(error)
-
 
 _VERSIONS = """\
 v=$(rpm -q --qf '%{{VERSION}}-%{{RELEASE}}' {package} 2>/dev/null) || exit 0
@@ -96,10 +85,6 @@ for u in mesos-master mesos-slave; do
 done
 echo "units=${{units# }}"
 """
-
-
-def _unavailable(error: RunbookError) -> Table:
-    return Table(pd.DataFrame([(str(error),)], columns=["not available"]))
 
 
 class MesosMasters(MesosChapter):
@@ -151,9 +136,7 @@ class MesosMasters(MesosChapter):
         try:
             ensemble = MasterEnsemble.ask(self.site)
         except RunbookError as error:
-            if self.mode is Mode.APPLY:
-                raise
-            display(_unavailable(error))
+            display(unavailable(self.mode, error))
             ensemble = None
         leaderless = ensemble is not None and ensemble.leader is None
         return self.members.rolling(
@@ -245,13 +228,15 @@ class MesosMasters(MesosChapter):
     @section("2.3 state", "State of the masters")
     def masters(self) -> Table:
         """Return a table of all masters: role, address, version, election, uptime and log replica."""
-        return self._table(lambda: MasterEnsemble.ask(self.site).table())
+        return if_available(self.mode, lambda: MasterEnsemble.ask(self.site).table())
 
     @section("2.3 resources", "Resources of the cluster")
     def resources(self) -> Table:
         """Return the CPUs, memory, disk and ports of all active slaves, summed from the state of the leader."""
         with masters_of(self.site) as masters:
-            return self._table(lambda: _formatted(resources_table(masters.state()), "resources of the active slaves"))
+            return if_available(
+                self.mode, lambda: _formatted(resources_table(masters.state()), "resources of the active slaves")
+            )
 
     @section("2.3 metrics", "Metrics of the leader")
     def metrics(self) -> Table:
@@ -262,7 +247,7 @@ class MesosMasters(MesosChapter):
             return _formatted(metrics_table(leader.metrics()).dropna(subset="value"), f"metrics of {leader.name}")
 
         with masters_of(self.site) as masters:
-            return self._table(table)
+            return if_available(self.mode, table)
 
 
 def _formatted(frame: pd.DataFrame, caption: str) -> Table:

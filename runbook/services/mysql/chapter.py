@@ -15,10 +15,11 @@ from runbook.errors import ApplyFailed, CheckFailed, GateRefused, RunbookError
 from runbook.findings import Findings
 from runbook.remote.checks import CheckOutcome, CheckResult, check
 from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Mode, Status
-from runbook.remote.results import ApplyResult, StepResult
+from runbook.remote.modes import Mode
+from runbook.remote.results import ApplyResult
 from runbook.remote.shell import quote
 from runbook.remote.targets import NOT_SELECTED
+from runbook.services.common.sections import if_available, skipped
 from runbook.services.docker.steps import UPLOAD_DEADLINE
 from runbook.services.marathon.deployments import DeployedApp
 from runbook.services.marathon.recovery import KILL
@@ -99,19 +100,19 @@ class MySql(Chapter):
     @section("6.4.1 databases", "show databases")
     def databases(self) -> Table:
         """6.4.1: show the databases that each client sees."""
-        return self._table(lambda: tables.databases_table(self._clients()))
+        return if_available(self.mode, lambda: tables.databases_table(self._clients()))
 
     @section("6.4.1 tables", "show tables")
     def tables(self) -> Table:
         """6.4.1: show the tables of the server's own database and of the one in the parameters, as root sees them."""
-        return self._table(
-            lambda: tables.tables_table(self._from_here(Placement.find(self.site), Account.root(self.site)))
+        return if_available(
+            self.mode, lambda: tables.tables_table(self._from_here(Placement.find(self.site), Account.root(self.site)))
         )
 
     @section("6.4.2", "External clients")
     def external_client(self) -> Table:
         """6.4.2: show the settings that an external client needs."""
-        return self._table(lambda: tables.connection_table(self.site, Placement.find(self.site)))
+        return if_available(self.mode, lambda: tables.connection_table(self.site, Placement.find(self.site)))
 
     @section("6.4 durability", "The data outlives the container")
     def outlives_its_container(self, again: bool = False) -> CheckResult | ApplyResult | Table:
@@ -121,7 +122,7 @@ class MySql(Chapter):
         refused gate skips the test. Modes `plan` and `verify` only show the rows. Raises CheckFailed.
         """
         if self.mode is not Mode.APPLY:
-            return self._table(lambda: tables.proofs_table(self._rows(Placement.find(self.site))))
+            return if_available(self.mode, lambda: tables.proofs_table(self._rows(Placement.find(self.site))))
         place = Placement.find(self.site)
         if not again:
             row = checks.earlier_proof(self._rows(place), place.task, checks.configured_at(self.site))
@@ -133,15 +134,13 @@ class MySql(Chapter):
             columns=["host", "task", "container", "status"],
         )
         if not self.hosts().targets.include(place.host):
-            skipped = StepResult(place.host, "docker kill of MySQL", Status.SKIPPED, NOT_SELECTED).record()
-            return ApplyResult("docker kill", self.mode, (skipped,))
+            return skipped(self.mode, place.host, "docker kill of MySQL", NOT_SELECTED)
         question = f"docker kill on {place.host}: MySQL is unavailable until Marathon has restarted it"
         try:
             self.hosts().approval.ask(KILL, question, evidence)
         except GateRefused:
             summary = f"gate '{KILL}' was not approved: nothing was written or killed"
-            skipped = StepResult(place.host, "docker kill of MySQL", Status.SKIPPED, summary).record()
-            return ApplyResult("docker kill", self.mode, (skipped,))
+            return skipped(self.mode, place.host, "docker kill of MySQL", summary)
         return self._kill(replace(place, container=container.short), container.id)
 
     @section("6.4 diagnosis", "Why it does not run or refuses clients")
@@ -161,15 +160,6 @@ class MySql(Chapter):
     @property
     def _data_host(self) -> Hosts:
         return self.hosts().only(self._host_name)
-
-    def _table(self, make: Callable[[], Table]) -> Table:
-        """Return the table that `make` creates. An error is raised in apply mode, and otherwise shown as the table."""
-        try:
-            return make()
-        except RunbookError as error:
-            if self.mode is Mode.APPLY:
-                raise
-            return Table(pd.DataFrame({"not available": [error.message]}))
 
     def _clients(self) -> list[ClientAnswer]:
         """Query the server with each client. Raises NotReady if no task runs."""
