@@ -19,6 +19,7 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.services.marathon.apps import App
 from runbook.services.marathon.client import Marathon
+from runbook.services.marathon.steps import PORT
 from runbook.site import Site
 
 ENTRIES = ("apps", "artifacts", "images")
@@ -114,7 +115,7 @@ def _removed(data: Section, problem: Problem) -> bool:
 def _apps(found: Discovery) -> tuple[Sequence[App], list[str]]:
     """Return the apps of Marathon, or none and the reason."""
     instances = {
-        host.login: f"http://{host.login}:{host.daemon('marathon').flag('http_port') or 8080}"
+        host.login: f"http://{host.login}:{host.daemon('marathon').flag('http_port') or PORT}"
         for host in found.surveys
         if host.daemon("marathon").running
     }

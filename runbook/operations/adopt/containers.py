@@ -11,7 +11,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from runbook.operations.adopt.survey import HostSurvey
-from runbook.services.registry.steps import STORAGE
+from runbook.remote.shell import facts
+from runbook.services.registry.steps import DELETE_ENABLED, STORAGE
 from runbook.steps.container_drift import variables
 from runbook.steps.images import familiar, repository
 
@@ -28,13 +29,13 @@ def registry(survey: HostSurvey) -> Parameters | None:
         tls = "REGISTRY_HTTP_TLS_CERTIFICATE" in environment
         parameters = _published(container, 5000) | {
             "data_dir": mounts.get(STORAGE),
-            "delete_enabled": environment.get("REGISTRY_STORAGE_DELETE_ENABLED") == "true",
+            "delete_enabled": environment.get(DELETE_ENABLED) == "true",
             "security": "tls" if tls else "insecure",
         }
         if tls:
             parameters["tls"] = {name: f"certificates/{name}.pem" for name in ("certificate", "key", "ca")}
         if environment.get("REGISTRY_AUTH") == "htpasswd":
-            user = next((line[14:] for line in survey.docker_output.splitlines() if line[:14] == "registry_user="), "")
+            user = facts(survey.docker_output).get("registry_user", "")
             parameters |= {"user": user, "password": "env:RUNBOOK_REGISTRY_PASSWORD"}
         return parameters
     return None

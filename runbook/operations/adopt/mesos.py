@@ -14,9 +14,7 @@ from runbook.operations.adopt.draft import Draft, Section, is_even
 from runbook.operations.adopt.survey import HostSurvey
 from runbook.services.mesos.flags import DEFAULT_WORK_DIR, MASTER, SLAVE
 from runbook.services.mesos.resources import Value, parse_attributes, parse_resources, show
-
-PORTS = "[31000-32000]"
-"""The ports that a slave offers if its flag `resources` names none."""
+from runbook.services.mesos.slave_info import DEFAULT_PORT, DEFAULT_PORTS
 
 
 def mesos(draft: Draft) -> Section:
@@ -52,7 +50,7 @@ def _slave(draft: Draft, slaves: Mapping[str, HostSurvey]) -> Section:
         return draft.common(f"mesos.slave.{name}", _flags(slaves, SLAVE, name, default))
 
     return {
-        "port": int(flag("port", "5051") or 0),
+        "port": int(flag("port", str(DEFAULT_PORT)) or 0),
         "work_dir": flag("work_dir", DEFAULT_WORK_DIR),
         "containerizers": flag("containerizers", "mesos"),
         "executor_registration_timeout": flag("executor_registration_timeout", "1mins"),
@@ -81,7 +79,7 @@ def _resources(draft: Draft, slaves: Mapping[str, HostSurvey]) -> Section:
         except ValueError as error:
             draft.findings.append(Finding(host, "invalid resources or attributes", str(error), "correct the flag"))
             continue
-        ports[host] = str(offered.pop(("ports", "*"), PORTS))
+        ports[host] = str(offered.pop(("ports", "*"), DEFAULT_PORTS))
         for name, values in amounts.items():
             values[host] = offered.pop((name, "*"), None)
         if offered:

@@ -11,7 +11,7 @@ from runbook.findings import Finding, Severity
 from runbook.operations.adopt import containers
 from runbook.operations.adopt.draft import Draft
 from runbook.remote.hosts import Hosts
-from runbook.services.mesos.flags import DEFAULT_WORK_DIR, SLAVE
+from runbook.services.mesos.flags import DEFAULT_WORK_DIR, SLAVE, runs_docker
 from runbook.services.overview import leftovers
 from runbook.site import Site
 
@@ -26,7 +26,7 @@ def _mistakes(draft: Draft) -> Iterator[tuple[str, str, str, str]]:
     for host, survey in draft.having("mesos_slave").items():
         slave = survey.daemon(SLAVE)
         containerizers = slave.flag("containerizers") or "mesos"
-        if "docker" not in containerizers.split(","):
+        if not runs_docker(containerizers):
             hint = "set mesos.slave.containerizers: docker,mesos, and run chapter 3"
             yield host, "5: the slave runs no Docker tasks", f"its containerizers are {containerizers}", hint
         if (slave.flag("work_dir") or DEFAULT_WORK_DIR) == DEFAULT_WORK_DIR:

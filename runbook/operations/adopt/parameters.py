@@ -12,6 +12,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from runbook.findings import Finding, Severity
+from runbook.images import UNKNOWN_SHA256
 from runbook.operations.adopt import apps, containers
 from runbook.operations.adopt.discovery import Access, Discovery, marathon_path
 from runbook.operations.adopt.draft import Draft, Location, Section, cluster_hosts, without_defaults
@@ -20,12 +21,11 @@ from runbook.operations.adopt.mesos import mesos
 from runbook.operations.adopt.survey import HostSurvey
 from runbook.secrets import located_references
 from runbook.services.marathon.apps import App
+from runbook.services.marathon.steps import PORT
+from runbook.services.mesos.flags import runs_docker
 from runbook.site import ROLES
 from runbook.site.ports import PortRanges
 from runbook.site.schema import SiteParameters
-
-UNKNOWN_SUM = "0" * 64
-"""Stands for an unknown SHA-256. A file with another sum is never copied to a host."""
 
 
 def parameters(found: Discovery, access: Access, name: str, running: Sequence[App]) -> Draft:
@@ -87,13 +87,13 @@ def _marathon(result: Draft) -> Section:
     )
     if version is None:
         return {}
-    ports = {host: daemon.flag("http_port") or "8080" for host, daemon in daemons.items()}
+    ports = {host: daemon.flag("http_port") or str(PORT) for host, daemon in daemons.items()}
     libprocess = {host: daemon.variable("LIBPROCESS_PORT") for host, daemon in daemons.items()}
     port = result.common("marathon.libprocess_port", libprocess)
     result.data["artifacts"] = {"marathon": _artifact(result, hosts, version)}
     return {
         "version": version,
-        "http_port": int(result.common("marathon.http_port", ports) or 8080),
+        "http_port": int(result.common("marathon.http_port", ports) or PORT),
         "zk_path": marathon_path(hosts.values()),
         "libprocess_port": int(port) if port else None,
         "allowed_flags": result.foreign("marathon"),
@@ -111,7 +111,7 @@ def _artifact(result: Draft, hosts: Mapping[str, HostSurvey], version: str) -> S
     result.notes["artifacts", "marathon", "sha256"] = (
         "unknown: to install it elsewhere, put the file there, and its sum"
     )
-    return {"file": f"packages/marathon-{version}.x86_64.rpm", "sha256": UNKNOWN_SUM}
+    return {"file": f"packages/marathon-{version}.x86_64.rpm", "sha256": UNKNOWN_SHA256}
 
 
 def _docker(result: Draft) -> Section:
@@ -129,7 +129,7 @@ def _docker(result: Draft) -> Section:
 
 def _docker_for_slaves(result: Draft) -> None:
     """Give the role docker to slaves that are configured for Docker tasks, as the parameters require."""
-    if "docker" not in (_value(result.data, "mesos.slave.containerizers") or "").split(","):
+    if not runs_docker(_value(result.data, "mesos.slave.containerizers")):
         return
     for entry in result.data["hosts"]:
         if "mesos_slave" in entry["roles"] and "docker" not in entry["roles"]:
@@ -156,7 +156,7 @@ def _images(result: Draft, images: Mapping[str, str]) -> Section:
             hint = f"give the image a tag with its version on the hosts, and add images.{key} with that tag"
             result.findings.append(Finding("", "7.1: an image without a version", f"{key}: {tag}", hint))
             continue
-        declared[key] = {"tag": tag, "file": f"images/{key}.tar", "sha256": UNKNOWN_SUM}
+        declared[key] = {"tag": tag, "file": f"images/{key}.tar", "sha256": UNKNOWN_SHA256}
         result.notes["images", key, "sha256"] = "unknown: `runbook images save` creates the archive and prints its sum"
     return declared
 

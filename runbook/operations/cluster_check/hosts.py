@@ -17,7 +17,7 @@ from runbook.remote.hosts import Output
 from runbook.remote.probes import skew, timed, values
 from runbook.remote.shell import facts, quote
 from runbook.services.overview.host_report import required_space
-from runbook.services.registry.steps import FILES
+from runbook.services.registry.steps import CERTIFICATE_FILE
 from runbook.site import Site
 from runbook.steps.outputs import failure_of
 from runbook.views.headroom import Gauge
@@ -53,7 +53,7 @@ def question(site: Site) -> str:
         _QUESTION.format(
             paths=" ".join(map(quote, paths)),
             logs=" ".join(map(quote, logs)),
-            certificate=quote(f"{FILES}/certificate.pem"),
+            certificate=quote(CERTIFICATE_FILE),
         )
     )
 

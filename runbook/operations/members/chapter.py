@@ -20,7 +20,7 @@ from runbook.services.mesos.chapter import MesosMasters, MesosSlaves
 from runbook.services.mesos.checks import MasterEnsemble, masters_of
 from runbook.services.mesos.flags import SLAVE
 from runbook.services.mesos.maintenance import MachineState, MaintenanceMode
-from runbook.services.mesos.steps import QUORUM, quorum_consequence
+from runbook.services.mesos.steps import QUORUM, quorum_consequence, replicated_log
 from runbook.services.registry.chapter import RegistryChapter
 from runbook.services.zookeeper.chapter import ZooKeeper
 from runbook.services.zookeeper.marathon import canary
@@ -75,9 +75,8 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
         joining, leaving = change.joining("mesos_master"), change.leaving("mesos_master")
         if joining:
             announced = MasterEnsemble.ask(self.site).answering
-            steps.require_empty(
-                self._on(host for host in joining if host.name not in announced), steps.replicated_log(self.site)
-            )
+            unstarted = self._on(host for host in joining if host.name not in announced)
+            steps.require_empty(unstarted, replicated_log(self.site.mesos.master.work_dir))
             self._include(MesosMasters, self.site, joining).install()  # before a master is given up for them
         if joining and not leaving:
             self._count_voters(change.previous.having("mesos_master"), self.site.quorum)

@@ -9,6 +9,7 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.shell import quote
 from runbook.remote.step import Step
 from runbook.services.mesos.flags import MASTER
+from runbook.services.mesos.steps import QUORUM_FILE, replicated_log
 from runbook.services.zookeeper import steps as zookeeper
 from runbook.site import Site
 from runbook.steps import Absent, Command, Service
@@ -17,11 +18,6 @@ from runbook.steps import Absent, Command, Service
 def zookeeper_data(site: Site) -> str:
     """Return the directory with the snapshots of a member."""
     return f"{site.zookeeper.data_dir}/version-2"
-
-
-def replicated_log(site: Site) -> str:
-    """Return the directory with the log replica of a master."""
-    return f"{site.mesos.master.work_dir}/replicated_log"
 
 
 def retired_member(site: Site, record: str) -> tuple[Step, ...]:
@@ -33,7 +29,7 @@ def retired_member(site: Site, record: str) -> tuple[Step, ...]:
 def fenced_master(site: Site, record: str) -> tuple[Step, ...]:
     """Return the steps that stop a master for good: it does not start without a quorum, even by hand."""
     stopped = Service(MASTER, running=False, enabled=False)
-    return stopped, Absent(f"/etc/{MASTER}/quorum"), _set_aside(replicated_log(site), record)
+    return stopped, Absent(QUORUM_FILE), _set_aside(replicated_log(site.mesos.master.work_dir), record)
 
 
 def _set_aside(path: str, record: str) -> Step:

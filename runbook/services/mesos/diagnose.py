@@ -8,7 +8,7 @@ from datetime import timedelta
 
 from runbook.services.common.known_failures import KnownFailure
 from runbook.services.common.logs import Milestones
-from runbook.services.mesos.flags import DEFAULT_WORK_DIR
+from runbook.services.mesos.flags import DEFAULT_WORK_DIR, runs_docker
 from runbook.site.ports import PortRanges
 
 _RECORDED = "recorded from Mesos 0.28.0"
@@ -177,7 +177,7 @@ def slave_warnings(flags: Mapping[str, str], *, ports: PortRanges, open_ports: P
     firewall of the site accepts. Sources: `KNOWN`, and the document's 3.3.
     """
     timeout = flags.get("executor_registration_timeout", "1mins")
-    if "docker" not in flags.get("containerizers", "mesos").split(","):
+    if not runs_docker(flags.get("containerizers")):
         yield "it runs no Docker tasks (--containerizers): write docker,mesos to /etc/mesos-slave/containerizers"
     elif duration(timeout) < timedelta(minutes=5):
         yield (

@@ -107,6 +107,11 @@ def running_slave_flags(site: Site, host: HostParameters) -> dict[str, str]:
 # differences
 
 
+def runs_docker(containerizers: str | None) -> bool:
+    """Return whether a slave with this value of `--containerizers` runs Docker tasks. Without the flag it does not."""
+    return "docker" in (containerizers or "").split(",")
+
+
 def same_value(flag: str, value: str | None, other: str | None) -> bool:
     """Return whether Mesos treats two values of a flag as equal. An invalid value is equal to nothing."""
     value, other = value or "", other or ""

@@ -16,7 +16,7 @@ from runbook.services.common.daemon import AllowUnitStart
 from runbook.services.mesos import steps
 from runbook.services.mesos.checks import MasterEnsemble, Registrations
 from runbook.services.mesos.diagnose import REGISTRATION, slave_warnings
-from runbook.services.mesos.flags import SLAVE, flag_differences, running_slave_flags
+from runbook.services.mesos.flags import SLAVE, flag_differences, running_slave_flags, runs_docker
 from runbook.services.mesos.forecast import Forecast, forecasts, slave_states
 from runbook.services.mesos.reset import ResetSlaveMetadata
 from runbook.site import HostParameters, Site
@@ -110,7 +110,7 @@ def _warnings(site: Site, flags: Mapping[str, str], ports: PortRanges) -> Iterat
     A missing containerizer `docker` gets a warning of its own, because it is missing until chapter 5 installs Docker.
     """
     containerizers = site.mesos.slave.containerizers
-    if "docker" in containerizers.split(",") and "docker" not in flags.get("containerizers", "mesos").split(","):
+    if runs_docker(containerizers) and not runs_docker(flags.get("containerizers")):
         yield "it runs no Docker tasks yet: chapter 5 installs Docker and adds that containerizer"
         flags = {**flags, "containerizers": containerizers}
     yield from slave_warnings(flags, ports=ports, open_ports=site.open_ports)

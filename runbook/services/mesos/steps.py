@@ -35,6 +35,7 @@ from runbook.steps.units import PackagedUnit, SafePaths
 ROLES = {MASTER: "mesos_master", SLAVE: "mesos_slave"}
 """The role of the hosts that run each program."""
 
+QUORUM_FILE = f"/etc/{MASTER}/quorum"
 QUORUM = "change-quorum"
 """The gate for changing the quorum of masters that have already run."""
 
@@ -129,9 +130,14 @@ def without_master(host: HostParameters) -> tuple[Step, ...]:
 # 2.2.3 to 2.2.5: a master
 
 
+def replicated_log(work_dir: str) -> str:
+    """Return the directory with the log replica of a master."""
+    return f"{work_dir}/replicated_log"
+
+
 def quorum(site: Site) -> Step:
     """Return the step for /etc/mesos-master/quorum: more than half of the masters (2.2.3)."""
-    return Quorum(f"/etc/{MASTER}/quorum", f"{site.quorum}\n", work_dir=site.mesos.master.work_dir)
+    return Quorum(QUORUM_FILE, f"{site.quorum}\n", work_dir=site.mesos.master.work_dir)
 
 
 def quorum_consequence(before: int, after: int) -> str:
@@ -172,7 +178,7 @@ class Quorum(File):
     work_dir: str = field(kw_only=True)
 
     def probe(self) -> str:
-        log = quote(f"{self.work_dir}/replicated_log")
+        log = quote(replicated_log(self.work_dir))
         return (
             f"{super().probe()}if [ -d {log} ]; then echo ran=yes; else echo ran=no; fi\n"
             f"pid=$(systemctl show -p MainPID {MASTER} 2>/dev/null | sed -n 's/^MainPID=//p')\n"
@@ -200,7 +206,7 @@ class WorkDir(File):
     """
 
     def probe(self) -> str:
-        desired = quote(f"{self._bytes.decode().strip()}/replicated_log")
+        desired = quote(replicated_log(self._bytes.decode().strip()))
         return (
             f'{super().probe()}has=$(head -n 1 {quote(self.path)} 2>/dev/null)\necho "has=$has"\n'
             f'if [ -n "$has" ] && [ -d "$has/replicated_log" ] && ! [ -d {desired} ]; then echo moves=yes; '

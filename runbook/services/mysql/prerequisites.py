@@ -23,6 +23,7 @@ from runbook.remote.hosts import Hosts
 from runbook.services.marathon.apps import App, app_id, image_of, tied_to, volumes_of
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.diagnose import fit_table, slaves_of
+from runbook.services.mesos.flags import runs_docker
 from runbook.services.mesos.forecast import slave_states
 from runbook.services.mesos.tables import SCALARS
 from runbook.services.mysql.host import DataHost, MySqlContainer, overlap
@@ -281,7 +282,7 @@ class Prerequisites:
 
     def _containerizer(self) -> _Result:
         containerizers = self._flags.get("containerizers", "mesos")
-        if "docker" not in containerizers.split(","):
+        if not runs_docker(containerizers):
             return Severity.PROBLEM, f"containerizers={containerizers}", "set it to docker,mesos with chapter 5"
         return _ok(f"containerizers={containerizers}")
 

@@ -14,7 +14,7 @@ from runbook.services.registry import trust
 from runbook.services.registry.certificate import Certificate
 from runbook.services.registry.client import Registry
 from runbook.services.registry.container import ContainerReport, inspect
-from runbook.services.registry.steps import READ_ONLY
+from runbook.services.registry.steps import DELETE_ENABLED, READ_ONLY
 from runbook.services.registry.trust import Trust
 from runbook.site import Site
 
@@ -198,7 +198,7 @@ def container_findings(site: Site, report: ContainerReport) -> Iterator[Finding]
     if "true" in report.environment.get(READ_ONLY, ""):
         evidence = f"{READ_ONLY}={report.environment[READ_ONLY]}"
         yield Finding(host, "the registry is read-only", evidence, "run section 7.3: it makes the registry writable")
-    if settings.delete_enabled and report.environment.get("REGISTRY_STORAGE_DELETE_ENABLED") != "true":
+    if settings.delete_enabled and report.environment.get(DELETE_ENABLED) != "true":
         yield Finding(
             host,
             "the registry refuses deletions with 405 (section 7.5.2)",

@@ -61,11 +61,13 @@ CONFIG = "/etc/docker/registry/config.yml"
 """The configuration of the registry, in the container."""
 FILES = "/etc/registry"
 """The directory of certificate, key and htpasswd, on the host and in the container."""
+CERTIFICATE_FILE = f"{FILES}/certificate.pem"
+DELETE_ENABLED = "REGISTRY_STORAGE_DELETE_ENABLED"
 READ_ONLY = "REGISTRY_STORAGE_MAINTENANCE_READONLY"
 """The variable for read-only mode. Its value is JSON: with ..._READONLY_ENABLED=true the registry does not start."""
 
 _TLS = {
-    "REGISTRY_HTTP_TLS_CERTIFICATE": f"{FILES}/certificate.pem",
+    "REGISTRY_HTTP_TLS_CERTIFICATE": CERTIFICATE_FILE,
     "REGISTRY_HTTP_TLS_KEY": f"{FILES}/key.pem",
 }
 _USERS = {
@@ -112,7 +114,7 @@ def container(site: Site, *, read_only: bool = False, gate: str | None = RECREAT
     container needs, or None.
     """
     settings = site.registry
-    environment: dict[str, str | Secret] = {"REGISTRY_STORAGE_DELETE_ENABLED": str(settings.delete_enabled).lower()}
+    environment: dict[str, str | Secret] = {DELETE_ENABLED: str(settings.delete_enabled).lower()}
     volumes = {settings.data_dir: STORAGE}
     if settings.security == "tls":
         environment |= _TLS | (_USERS if settings.user is not None else {})
@@ -144,7 +146,7 @@ def _files(site: Site, certificate: Certificate) -> tuple[Step, ...]:
     login = credentials(site)
     return (
         Directory(FILES, mode="0700"),
-        File(f"{FILES}/certificate.pem", certificate.chain),
+        File(CERTIFICATE_FILE, certificate.chain),
         File(f"{FILES}/key.pem", certificate.key, mode="0600", secret=True),
         *((Htpasswd(f"{FILES}/htpasswd", *login),) if login else ()),
     )
