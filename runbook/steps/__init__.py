@@ -4,7 +4,7 @@ Steps need POSIX sh and coreutils on the host, and the tool that manages the thi
 """
 
 from runbook.steps.command import Command
-from runbook.steps.files import Absent, Directory, EditedFile, File, Line, Lines
+from runbook.steps.files import Absent, Directory, EditedFile, File, Lines
 from runbook.steps.packages import Package, Rpm
 from runbook.steps.services import CommandService, Service
 
@@ -15,7 +15,6 @@ __all__ = [
     "Directory",
     "EditedFile",
     "File",
-    "Line",
     "Lines",
     "Package",
     "Rpm",

@@ -347,14 +347,6 @@ def shell_variables(path: str, variables: Mapping[str, str]) -> Lines:
     return Lines(path, tuple(lines))
 
 
-def Line(path: str, line: str, match: str | None = None) -> Lines:
-    """Return the step for one line. `match` is a regular expression for the lines that `line` replaces.
-
-    Without `match`, only lines that equal `line`, apart from blanks at the end, are replaced.
-    """
-    return Lines(path, ((match if match is not None else re.escape(line) + r"\s*$", line),))
-
-
 _PUT_AWAY = """\
 put_away() {{
   b=$RUNBOOK_BACKUP

@@ -5,6 +5,7 @@ from __future__ import annotations
 import grp
 import os
 import pwd
+import re
 import shutil
 import subprocess
 from dataclasses import dataclass, field
@@ -12,6 +13,7 @@ from pathlib import Path
 
 from runbook.remote.shell import Frame, Piece, TranscriptReader, compose, new_marker
 from runbook.remote.step import Change, Step, state_path
+from runbook.steps import Lines
 
 ME = pwd.getpwuid(os.getuid()).pw_name
 MY_GROUP = grp.getgrgid(os.getgid()).gr_name
@@ -21,6 +23,11 @@ SHELLS = {"dash": ["dash"], "bash": ["bash", "--posix"]}
 if "RUNBOOK_OLD_BASH" in os.environ:  # a bash 4.2, which is CentOS 7's /bin/sh and which no package contains
     SHELLS["old bash"] = [os.environ["RUNBOOK_OLD_BASH"], "--posix"]
 PRESENT = [name for name, words in SHELLS.items() if shutil.which(words[0])]
+
+
+def one_line(path: str, line: str, match: str | None = None) -> Lines:
+    """Return the step for one line, which replaces the lines that `match` matches."""
+    return Lines(path, ((match or re.escape(line) + r"\s*$", line),))
 
 
 def write_program(directory: Path, name: str, text: str) -> None:

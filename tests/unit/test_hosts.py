@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 from fleet import Fleet, deadline_at, keep_state_at_home, running, within
+from local_host import one_line
 from sshserver import Faults, SshServer
 
 from runbook import events, secrets
@@ -26,7 +27,7 @@ from runbook.remote.results import ApplyResult
 from runbook.remote.step import Change, Step
 from runbook.remote.targets import Limit, Targets
 from runbook.site import HostParameters
-from runbook.steps import Command, File, Line, Package, Rpm, Service
+from runbook.steps import Command, File, Package, Rpm, Service
 
 OK, CHANGED, WOULD = Status.OK, Status.CHANGED, Status.WOULD_CHANGE
 FAILED, SKIPPED, UNREACHABLE = Status.FAILED, Status.SKIPPED, Status.UNREACHABLE
@@ -121,7 +122,7 @@ def test_hosts_without_steps_are_not_connected(fleet: Fleet) -> None:
 
 def test_two_steps_with_one_label_are_refused(fleet: Fleet) -> None:
     with fleet.hosts() as hosts, pytest.raises(ValueError, match="more than one step is called 'lines in /etc/x'"):
-        hosts.apply([once("command"), Line("/etc/x", "a"), Line("/etc/x", "b")])
+        hosts.apply([once("command"), one_line("/etc/x", "a"), one_line("/etc/x", "b")])
     assert fleet["node1"].connections == 0
 
 
@@ -423,7 +424,7 @@ def with_package(fleet: Fleet) -> list[Step]:
         File(f"{home}/before", "a\n"),
         Package("rehearsal"),
         File(f"{home}/etc/conf", "ours\n"),
-        Line(f"{home}/etc/conf.d", "a=1"),
+        one_line(f"{home}/etc/conf.d", "a=1"),
     ]
 
 
@@ -481,7 +482,7 @@ def test_a_pending_file_restarts_its_service_in_a_plan_only(fleet: Fleet, mode: 
 
 def test_a_line_depends_on_the_file_before_it(fleet: Fleet) -> None:
     home = fleet["node1"].home
-    steps = [File(f"{home}/conf", "a=1\n"), Line(f"{home}/conf", "b=1", match="b=")]
+    steps = [File(f"{home}/conf", "a=1\n"), one_line(f"{home}/conf", "b=1", match="b=")]
     with fleet.hosts(Mode.PLAN) as hosts:
         summary = hosts.only("node1").apply(steps).results[1].summary
     assert summary == f"unknown until 'file {home}/conf' is applied (currently: create)"

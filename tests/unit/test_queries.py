@@ -8,12 +8,12 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 import pytest
-from local_host import LocalHost
+from local_host import LocalHost, one_line
 
 from runbook.remote.queries import setups
 from runbook.remote.shell import Piece
 from runbook.remote.step import Step
-from runbook.steps import File, Line, Package, Service
+from runbook.steps import File, Package, Service
 from runbook.steps.images import Image
 
 Calls = Callable[..., list[str]]
@@ -79,7 +79,7 @@ def test_files_cost_one_stat_and_one_hash(calls: Calls, tmp_path: Path) -> None:
     os.mkfifo(tmp_path / "fifo")
     (tmp_path / "link").symlink_to("a")
     others = [File(str(tmp_path / name), "") for name in ("fifo", "link", "absent", "bin")]
-    steps = [*others, *files(tmp_path, "a", "aa", "b.conf"), Line(str(tmp_path / "a"), "x")]
+    steps = [*others, *files(tmp_path, "a", "aa", "b.conf"), one_line(str(tmp_path / "a"), "x")]
     assert calls(steps, **real("stat", "sha256sum")) == ["stat", "sha256sum"]
 
 

@@ -15,13 +15,13 @@ from pathlib import Path
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from local_host import ME, MY_GROUP, LocalHost
+from local_host import ME, MY_GROUP, LocalHost, one_line
 
 from runbook.errors import StepFailed
 from runbook.hashing import sha256
 from runbook.remote.shell import Piece
 from runbook.remote.step import Step
-from runbook.steps import Directory, File, Line, Lines, files
+from runbook.steps import Directory, File, Lines, files
 
 ROOT = os.getuid() == 0
 MINE = {"owner": ME, "group": MY_GROUP}
@@ -281,7 +281,7 @@ def labels(host: LocalHost, tmp_path: Path, program: Program) -> Callable[[Path]
 
 
 def steps_of(path: Path) -> list[Step]:
-    return [File(str(path), "new\n", **MINE), Line(str(path), "new")]
+    return [File(str(path), "new\n", **MINE), one_line(str(path), "new")]
 
 
 @pytest.mark.parametrize("kind", [0, 1])
@@ -398,7 +398,7 @@ def test_a_line_is_appended_once(host: LocalHost, tree: Path) -> None:
     path = tree / "hosts"
     path.write_text("127.0.0.1 localhost")
     for expected in ("edit", None):
-        change = host.apply(Line(str(path), "10.0.0.1 node1"))
+        change = host.apply(one_line(str(path), "10.0.0.1 node1"))
         assert (change.summary if change else None) == expected
     assert path.read_text() == "127.0.0.1 localhost\n10.0.0.1 node1\n"
 
@@ -408,7 +408,7 @@ def test_lines_keep_an_owner_without_a_name(host: LocalHost, tree: Path) -> None
     path = tree / "file"
     path.write_text("a=1\n")
     os.chown(path, 12345, 54321)
-    host.apply(Line(str(path), "a=2", match="a="))
+    host.apply(one_line(str(path), "a=2", match="a="))
     assert (path.stat().st_uid, path.stat().st_gid, path.read_text()) == (12345, 54321, "a=2\n")
 
 
@@ -416,12 +416,12 @@ def test_a_file_that_is_too_large_to_edit_is_refused(host: LocalHost, tree: Path
     path = tree / "file"
     path.write_bytes(b"x" * (cap + 1))
     with pytest.raises(StepFailed, match="larger than"):
-        host.plan(Line(str(path), "a"))
+        host.plan(one_line(str(path), "a"))
     path.write_bytes(b"x" * (cap - 2))
     with pytest.raises(StepFailed, match="larger than"):
-        host.plan(Line(str(path), "a"))
+        host.plan(one_line(str(path), "a"))
     path.write_bytes(b"x" * (cap - 3))
-    host.apply(Line(str(path), "a"))
+    host.apply(one_line(str(path), "a"))
     assert path.stat().st_size == cap
 
 
