@@ -56,7 +56,7 @@ class Operation(Chapter):
 
 
 def completeness(site: Site, roles: Collection[Role] = tuple(ROLES)) -> CheckOutcome:
-    """Check that every ZooKeeper, master, slave and Marathon takes part, as far as in `roles`. Raises ServiceError."""
+    """Check that every ZooKeeper, master, slave and Marathon with one of `roles` works. Raises ServiceError."""
     claims: dict[Role, Callable[[], CheckOutcome]] = {
         "zookeeper": lambda: Ensemble.ask(site).complete(),
         "mesos_master": lambda: MasterEnsemble.ask(site).complete(),

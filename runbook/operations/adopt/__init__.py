@@ -3,12 +3,15 @@
 survey       what is read on a host: one probe for the host, and one for each system on it
 discovery    all hosts of a cluster, beginning with any of them
 parameters   the values of the parameters, from what the hosts reported
+draft        the parameters while they are being read
+ensemble     the section `zookeeper`
+mesos        the section `mesos`
 apps         Marathon's apps, the app of MySQL, and the secrets in their environment
 containers   the registry and its web UI
 mistakes     mistakes of the source document in a cluster that was set up as it describes
 differences  what `verify` would report with these parameters
 writing      the commented file
-adoption     all of it
+adoption     the whole procedure
 """
 
 from runbook.operations.adopt.adoption import Adoption, adopt

@@ -48,19 +48,19 @@ def adopt(addresses: Sequence[str], access: Access, path: Path) -> Adoption:
     `path` is the place of the parameter file; its name is that of the cluster. Raises HostUnreachable if none of the
     hosts answers, RunbookError if they run nothing, and ParameterError if they cannot be described as a cluster.
     """
-    found = discover(addresses, access)
-    if not found.surveys:
-        reasons = "\n".join(f"{address}: {reason}" for address, reason in found.unreachable.items())
+    discovery = discover(addresses, access)
+    if not discovery.surveys:
+        reasons = "\n".join(f"{address}: {reason}" for address, reason in discovery.unreachable.items())
         raise HostUnreachable(
             f"no host answered\n{reasons}", "correct the addresses, or --user, --key and --known-hosts"
         )
-    apps, problems = _apps(found)
-    draft = parameters(found, access, path.stem, apps)
+    apps, problems = _apps(discovery)
+    draft = parameters(discovery, access, path.stem, apps)
     if not draft.hosts:
         message = f"{', '.join(addresses)}: neither ZooKeeper nor Mesos, Marathon or Docker runs there"
         raise RunbookError(message, "name a host of the cluster")
     text, site = accepted(draft, path)
-    findings = [*_unanswered(found, problems), *draft.findings]
+    findings = [*_unanswered(discovery, problems), *draft.findings]
     silent = {host.name for host in draft.hosts if host.survey is None}
     with Hosts.of(site, mode=Mode.VERIFY) as hosts:
         answering = hosts.only(*(host.name for host in site.hosts if host.name not in silent))
@@ -68,7 +68,7 @@ def adopt(addresses: Sequence[str], access: Access, path: Path) -> Adoption:
         findings += [*mistakes(draft), *left_behind(site, answering)]
     findings += _missing(site)
     return Adoption(
-        text, site, Findings(f"{site.name}: differences and mistakes", tuple(findings)), not found.unreachable
+        text, site, Findings(f"{site.name}: differences and mistakes", tuple(findings)), not discovery.unreachable
     )
 
 
@@ -112,11 +112,11 @@ def _removed(data: Section, problem: Problem) -> bool:
             return False
 
 
-def _apps(found: Discovery) -> tuple[Sequence[App], list[str]]:
+def _apps(discovery: Discovery) -> tuple[Sequence[App], list[str]]:
     """Return the apps of Marathon, or none and the reason."""
     instances = {
         host.login: f"http://{host.login}:{host.daemon('marathon').flag('http_port') or PORT}"
-        for host in found.surveys
+        for host in discovery.surveys
         if host.daemon("marathon").running
     }
     if not instances:
@@ -128,11 +128,11 @@ def _apps(found: Discovery) -> tuple[Sequence[App], list[str]]:
         return (), [error.message]
 
 
-def _unanswered(found: Discovery, problems: Sequence[str]) -> Iterator[Finding]:
-    for address, reason in found.unreachable.items():
+def _unanswered(discovery: Discovery, problems: Sequence[str]) -> Iterator[Finding]:
+    for address, reason in discovery.unreachable.items():
         hint = "make it reachable, then run `adopt` again: its roles are those that other hosts report"
         yield Finding(address, "the host did not answer", reason, hint)
-    for problem in (*found.problems, *problems):
+    for problem in (*discovery.problems, *problems):
         hint = "let this machine reach the service, then run `adopt` again: hosts or apps may be missing"
         yield Finding("", "a service did not answer", problem, hint)
 

@@ -85,7 +85,7 @@ class Discovery:
     unreachable: dict[str, str] = field(default_factory=dict)
     announced: dict[str, set[Role]] = field(default_factory=dict)
     problems: dict[str, None] = field(default_factory=dict)
-    """Why a service did not name its hosts."""
+    """The errors of services that could not be asked for their hosts."""
 
     def host(self, address: str) -> HostSurvey | None:
         """Return the survey of the host with this address or name."""
@@ -96,26 +96,26 @@ class Discovery:
         for address in addresses:
             self.announced.setdefault(address, set()).add(role)
 
-    def left(self) -> list[str]:
+    def unsurveyed(self) -> list[str]:
         """Return the announced addresses at which no host was asked yet."""
         return [address for address in self.announced if not self.host(address) and address not in self.unreachable]
 
 
 def discover(addresses: Sequence[str], access: Access) -> Discovery:
     """Survey the hosts at `addresses`, and all other hosts of their cluster. Raises nothing for a host that fails."""
-    found, waiting = Discovery(), list(dict.fromkeys(addresses))
+    discovery, waiting = Discovery(), list(dict.fromkeys(addresses))
     while waiting:
         with Hosts.of(access.site(waiting)) as hosts:
             for address, result in survey(hosts).items():
                 if isinstance(result, str):
-                    found.unreachable[address] = result
-                elif found.host(address) is None:
-                    found.surveys.append(result)
-        found.announce(members(found.surveys), "zookeeper")
-        if not (waiting := found.left()):
-            _ask_services(found, access)
-            waiting = found.left()
-    return found
+                    discovery.unreachable[address] = result
+                elif discovery.host(address) is None:
+                    discovery.surveys.append(result)
+        discovery.announce(members(discovery.surveys), "zookeeper")
+        if not (waiting := discovery.unsurveyed()):
+            _ask_services(discovery, access)
+            waiting = discovery.unsurveyed()
+    return discovery
 
 
 def members(surveys: Iterable[HostSurvey]) -> Iterator[str]:
@@ -130,29 +130,29 @@ def members(surveys: Iterable[HostSurvey]) -> Iterator[str]:
                 yield server.addresses[0][0]
 
 
-def _ask_services(found: Discovery, access: Access) -> None:
+def _ask_services(discovery: Discovery, access: Access) -> None:
     """Announce the masters, slaves and instances of Marathon that ZooKeeper and the leading master name."""
-    ensemble = next((host.ensemble for host in found.surveys if host.ensemble), None)
+    ensemble = next((host.ensemble for host in discovery.surveys if host.ensemble), None)
     if ensemble is None:
         return
     addresses, path = ensemble
     try:
         with session(",".join(addresses)) as zookeeper:
             election = read_election(zookeeper, path)
-        found.announce((_host(master.address) for master in election.masters), "mesos_master")
+        discovery.announce((_host(master.address) for master in election.masters), "mesos_master")
         names, port = zip(*(address.rsplit(":", 1) for address in addresses), strict=True)
         sections: Mapping[str, object] = {
             "zookeeper": {"allow_even": True, "client_port": int(port[0])},
-            "marathon": {"zk_path": marathon_path(found.surveys)},
+            "marathon": {"zk_path": marathon_path(discovery.surveys)},
         }
         instances = members_of(access.site(names, **sections))
-        found.announce((_host(instance.address) for instance in instances), "marathon")
+        discovery.announce((_host(instance.address) for instance in instances), "marathon")
         if election.leader:
             with MesosMaster(f"http://{election.leader.address}") as leader:
                 slaves = leader.state()["slaves"]
-            found.announce((_host(address_of(slave["pid"])) for slave in slaves), "mesos_slave")
+            discovery.announce((_host(address_of(slave["pid"])) for slave in slaves), "mesos_slave")
     except RunbookError as error:
-        found.problems[error.message] = None
+        discovery.problems[error.message] = None
 
 
 def marathon_path(surveys: Iterable[HostSurvey]) -> str:

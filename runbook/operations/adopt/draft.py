@@ -47,8 +47,8 @@ class Draft:
 
     def entry(self, host: str) -> Section:
         """Return the data of a host."""
-        found: Section = next(entry for entry in self.data["hosts"] if entry["name"] == host)
-        return found
+        entry: Section = next(entry for entry in self.data["hosts"] if entry["name"] == host)
+        return entry
 
     def common(self, name: str, values: Mapping[str, Value]) -> Value | None:
         """Return the value of a parameter that most hosts have, and note the hosts with another one.
@@ -78,33 +78,33 @@ class Draft:
 # hosts
 
 
-def cluster_hosts(found: Discovery) -> list[ClusterHost]:
+def cluster_hosts(discovery: Discovery) -> list[ClusterHost]:
     """Return the hosts with a role: first the members of ZooKeeper in the order of /etc/mesos/zk, then the others.
 
     A host that did not answer has the roles that others report for it.
     """
-    order = list(dict.fromkeys((*members(found.surveys), *found.announced)))
+    order = list(dict.fromkeys((*members(discovery.surveys), *discovery.announced)))
     placed: dict[str, HostSurvey | None] = {}
     for address in order:
-        survey = found.host(address)
+        survey = discovery.host(address)
         if survey is None or survey not in placed.values():
             placed[address] = survey
-    placed |= {survey.login: survey for survey in found.surveys if survey not in placed.values()}
+    placed |= {survey.login: survey for survey in discovery.surveys if survey not in placed.values()}
     names = unique_names(survey.hostname.partition(".")[0] if survey else address for address, survey in placed.items())
     hosts = (
-        ClusterHost(name, address, tuple(_roles(found, address, survey)), survey)
+        ClusterHost(name, address, tuple(_roles(discovery, address, survey)), survey)
         for name, (address, survey) in zip(names, placed.items(), strict=True)
     )
     return [host for host in hosts if host.roles]
 
 
-def _roles(found: Discovery, address: str, survey: HostSurvey | None) -> Iterator[Role]:
+def _roles(discovery: Discovery, address: str, survey: HostSurvey | None) -> Iterator[Role]:
     if survey is None:
-        announced = found.announced.get(address, set())
+        announced = discovery.announced.get(address, set())
         yield from (role for role in ROLES if role in announced or (role == "docker" and "mesos_slave" in announced))
         return
     runs: dict[Role, bool] = {
-        "zookeeper": bool(survey.member.pid) or any(map(survey.has, members(found.surveys))),
+        "zookeeper": bool(survey.member.pid) or any(map(survey.has, members(discovery.surveys))),
         "mesos_master": survey.daemon(MASTER).running,
         "mesos_slave": survey.daemon(SLAVE).running,
         "marathon": survey.daemon("marathon").running,
@@ -115,7 +115,7 @@ def _roles(found: Discovery, address: str, survey: HostSurvey | None) -> Iterato
     yield from (role for role in ROLES if runs[role])
 
 
-def is_even(members: int) -> bool:
+def needs_allow_even(members: int) -> bool:
     """Return whether the parameters must accept a number of members with `allow_even`."""
     return members == 1 or (members > 0 and members % 2 == 0)
 

@@ -9,7 +9,7 @@ import posixpath
 import re
 from collections.abc import Mapping
 
-from runbook.operations.adopt.draft import ClusterHost, Draft, Section, is_even
+from runbook.operations.adopt.draft import ClusterHost, Draft, Section, needs_allow_even
 from runbook.operations.adopt.survey import HostSurvey
 from runbook.remote.probes import values
 from runbook.services.zookeeper.config import ServerLine, foreign_properties, foreign_settings
@@ -51,7 +51,7 @@ def zookeeper(draft: Draft) -> Section:
         "client_port": setting("client_port", "clientPort", client_port),
         "quorum_port": quorum_port,
         "election_port": election_port,
-        "allow_even": is_even(voters),
+        "allow_even": needs_allow_even(voters),
         "tick_time": setting("tick_time", "tickTime", 3000),
         "init_limit": setting("init_limit", "initLimit", 10),
         "sync_limit": setting("sync_limit", "syncLimit", 5),

@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Mapping
 
 from runbook.findings import Finding
-from runbook.operations.adopt.draft import Draft, Section, is_even
+from runbook.operations.adopt.draft import Draft, Section, needs_allow_even
 from runbook.operations.adopt.survey import HostSurvey
 from runbook.services.mesos.flags import DEFAULT_WORK_DIR, MASTER, SLAVE
 from runbook.services.mesos.resources import Value, parse_attributes, parse_resources, show
@@ -39,7 +39,7 @@ def _master(draft: Draft, masters: Mapping[str, HostSurvey]) -> Section:
         "port": int(flag("port", "5050") or 0),
         "work_dir": flag("work_dir"),
         "log_dir": flag("log_dir"),
-        "allow_even": is_even(sum("mesos_master" in host.roles for host in draft.hosts)),
+        "allow_even": needs_allow_even(sum("mesos_master" in host.roles for host in draft.hosts)),
         "allowed_flags": draft.foreign(MASTER),
         "allowed_drop_ins": draft.drop_ins(MASTER),
     }

@@ -28,50 +28,50 @@ from runbook.site.ports import PortRanges
 from runbook.site.schema import SiteParameters
 
 
-def parameters(found: Discovery, access: Access, name: str, running: Sequence[App]) -> Draft:
+def parameters(discovery: Discovery, access: Access, name: str, running: Sequence[App]) -> Draft:
     """Return the parameters of the cluster `name`. `running`: the apps as Marathon returned them."""
-    result = Draft(cluster_hosts(found))
-    hosts = [{"name": host.name, "address": host.address, "roles": list(host.roles)} for host in result.hosts]
-    result.data = {"name": name, "ssh": access.parameters, "hosts": hosts}
-    result.data["zookeeper"] = zookeeper(result)
-    result.data["mesos"] = mesos(result)
-    result.data["syslog"] = _syslog(result)
-    result.data["marathon"] = _marathon(result)
-    result.data["docker"] = _docker(result)
-    images = _containers(result)
-    adopted = apps.adopted(running, {host.address: host.name for host in result.hosts if "mesos_slave" in host.roles})
-    result.data |= {"mysql": adopted.mysql, "apps": adopted.apps}
-    result.findings += adopted.findings
-    result.data["images"] = _images(result, images | adopted.images)
-    _docker_for_slaves(result)
-    _ports(result)
-    result.data = without_defaults(result.data)
+    draft = Draft(cluster_hosts(discovery))
+    hosts = [{"name": host.name, "address": host.address, "roles": list(host.roles)} for host in draft.hosts]
+    draft.data = {"name": name, "ssh": access.parameters, "hosts": hosts}
+    draft.data["zookeeper"] = zookeeper(draft)
+    draft.data["mesos"] = mesos(draft)
+    draft.data["syslog"] = _syslog(draft)
+    draft.data["marathon"] = _marathon(draft)
+    draft.data["docker"] = _docker(draft)
+    images = _containers(draft)
+    adopted = apps.adopted(running, {host.address: host.name for host in draft.hosts if "mesos_slave" in host.roles})
+    draft.data |= {"mysql": adopted.mysql, "apps": adopted.apps}
+    draft.findings += adopted.findings
+    draft.data["images"] = _images(draft, images | adopted.images)
+    _docker_for_slaves(draft)
+    _ports(draft)
+    draft.data = without_defaults(draft.data)
     if adopted.mysql:
         defaults = SiteParameters.model_construct().mysql
         passwords = {"password": str(defaults.password), "root_password": str(defaults.root_password)}
-        result.data["mysql"] = result.data.get("mysql", {}) | passwords
-    _note_secrets(result)
-    return result
+        draft.data["mysql"] = draft.data.get("mysql", {}) | passwords
+    _note_secrets(draft)
+    return draft
 
 
-def _note_secrets(result: Draft) -> None:
+def _note_secrets(draft: Draft) -> None:
     """Add a comment to each reference to a secret: how to set its variable."""
     references: dict[Location, str | None] = {
-        (section, name): result.data.get(section, {}).get(name)
+        (section, name): draft.data.get(section, {}).get(name)
         for section, name in (("mysql", "password"), ("mysql", "root_password"), ("registry", "password"))
     }
-    references |= dict(located_references(result.data.get("apps", {}), ("apps",)))
+    references |= dict(located_references(draft.data.get("apps", {}), ("apps",)))
     for place, text in references.items():
         if text:
             variable = text.partition(":")[2]
-            result.notes[place] = f"set it before a rollout: read -rs {variable}; export {variable}"
+            draft.notes[place] = f"set it before a rollout: read -rs {variable}; export {variable}"
 
 
-def _syslog(result: Draft) -> Section:
-    rules = {host: next(iter(survey.rules.items())) for host, survey in result.having().items() if survey.rules}
+def _syslog(draft: Draft) -> Section:
+    rules = {host: next(iter(survey.rules.items())) for host, survey in draft.having().items() if survey.rules}
     if not rules:
         return {}
-    path = result.common("syslog.config", {host: path for host, (path, _) in rules.items()})
+    path = draft.common("syslog.config", {host: path for host, (path, _) in rules.items()})
     text = next(text for own, text in rules.values() if own == path)
     programs = re.findall(r"(?m)^[^#\n]*programname\s*==\s*['\"]([^'\"]+)", text)
     directory = re.search(r"file=\"(/[^\"]+)/[^/\"]+\"", text)
@@ -79,111 +79,111 @@ def _syslog(result: Draft) -> Section:
     return {"config": path, "log_dir": log_dir, "programs": list(dict.fromkeys(programs))}
 
 
-def _marathon(result: Draft) -> Section:
-    hosts = result.having("marathon")
+def _marathon(draft: Draft) -> Section:
+    hosts = draft.having("marathon")
     daemons = {host: survey.daemon("marathon") for host, survey in hosts.items()}
-    version = result.common(
+    version = draft.common(
         "marathon.version", {host: survey.packages.get("marathon") for host, survey in hosts.items()}
     )
     if version is None:
         return {}
     ports = {host: daemon.flag("http_port") or str(PORT) for host, daemon in daemons.items()}
     libprocess = {host: daemon.variable("LIBPROCESS_PORT") for host, daemon in daemons.items()}
-    port = result.common("marathon.libprocess_port", libprocess)
-    result.data["artifacts"] = {"marathon": _artifact(result, hosts, version)}
+    port = draft.common("marathon.libprocess_port", libprocess)
+    draft.data["artifacts"] = {"marathon": _artifact(draft, hosts, version)}
     return {
         "version": version,
-        "http_port": int(result.common("marathon.http_port", ports) or PORT),
+        "http_port": int(draft.common("marathon.http_port", ports) or PORT),
         "zk_path": marathon_path(hosts.values()),
         "libprocess_port": int(port) if port else None,
-        "allowed_flags": result.foreign("marathon"),
-        "allowed_drop_ins": result.drop_ins("marathon"),
+        "allowed_flags": draft.foreign("marathon"),
+        "allowed_drop_ins": draft.drop_ins("marathon"),
     }
 
 
-def _artifact(result: Draft, hosts: Mapping[str, HostSurvey], version: str) -> Section:
+def _artifact(draft: Draft, hosts: Mapping[str, HostSurvey], version: str) -> Section:
     """Return the RPM file of Marathon, which `verify` does not need, with the sum of a copy on a host."""
     for host, survey in hosts.items():
-        for sum, package, other, path in survey.rpms:
+        for sha256, package, other, path in survey.rpms:
             if (package, other) == ("marathon", version):
-                result.notes["artifacts", "marathon", "file"] = f"to install it elsewhere, copy it from {host}:{path}"
-                return {"file": f"packages/{posixpath.basename(path)}", "sha256": sum}
-    result.notes["artifacts", "marathon", "sha256"] = (
-        "unknown: to install it elsewhere, put the file there, and its sum"
+                draft.notes["artifacts", "marathon", "file"] = f"to install it elsewhere, copy it from {host}:{path}"
+                return {"file": f"packages/{posixpath.basename(path)}", "sha256": sha256}
+    draft.notes["artifacts", "marathon", "sha256"] = (
+        "unknown: to install it elsewhere, provide the file and enter its SHA-256"
     )
     return {"file": f"packages/marathon-{version}.x86_64.rpm", "sha256": UNKNOWN_SHA256}
 
 
-def _docker(result: Draft) -> Section:
+def _docker(draft: Draft) -> Section:
     """Return the section `docker`, with the installed version: a later one would restart Docker."""
     installed = {
         host: next((pair for pair in survey.packages.items() if pair[0].startswith("docker")), (None, None))
-        for host, survey in result.having("docker").items()
+        for host, survey in draft.having("docker").items()
     }
     return {
-        "package": result.common("docker.package", {host: package for host, (package, _) in installed.items()}),
-        "version": result.common("docker.version", {host: version for host, (_, version) in installed.items()}),
-        "allowed_drop_ins": result.drop_ins("docker"),
+        "package": draft.common("docker.package", {host: package for host, (package, _) in installed.items()}),
+        "version": draft.common("docker.version", {host: version for host, (_, version) in installed.items()}),
+        "allowed_drop_ins": draft.drop_ins("docker"),
     }
 
 
-def _docker_for_slaves(result: Draft) -> None:
+def _docker_for_slaves(draft: Draft) -> None:
     """Give the role docker to slaves that are configured for Docker tasks, as the parameters require."""
-    if not runs_docker(_value(result.data, "mesos.slave.containerizers")):
+    if not runs_docker(_value(draft.data, "mesos.slave.containerizers")):
         return
-    for entry in result.data["hosts"]:
+    for entry in draft.data["hosts"]:
         if "mesos_slave" in entry["roles"] and "docker" not in entry["roles"]:
             entry["roles"].append("docker")
             evidence = "its slave has the containerizer docker"
-            result.findings.append(Finding(entry["name"], "5.1: Docker does not run", evidence, "run chapter 5"))
+            draft.findings.append(Finding(entry["name"], "5.1: Docker does not run", evidence, "run chapter 5"))
 
 
-def _containers(result: Draft) -> dict[str, str]:
+def _containers(draft: Draft) -> dict[str, str]:
     """Add the registry and its web UI. Return the tags of their images."""
     images = {}
     for role, read in (("registry", containers.registry), ("registry_web", containers.web_ui)):
-        for survey in result.having().values():
-            if role not in result.data and (parameters := read(survey)):
+        for survey in draft.having().values():
+            if role not in draft.data and (parameters := read(survey)):
                 images[role] = parameters.pop("image")
-                result.data[role] = parameters
+                draft.data[role] = parameters
     return images
 
 
-def _images(result: Draft, images: Mapping[str, str]) -> Section:
+def _images(draft: Draft, images: Mapping[str, str]) -> Section:
     declared = {}
     for key, tag in images.items():
         if tag.rpartition("/")[2].partition(":")[2] in ("", "latest"):
             hint = f"give the image a tag with its version on the hosts, and add images.{key} with that tag"
-            result.findings.append(Finding("", "7.1: an image without a version", f"{key}: {tag}", hint))
+            draft.findings.append(Finding("", "7.1: an image without a version", f"{key}: {tag}", hint))
             continue
         declared[key] = {"tag": tag, "file": f"images/{key}.tar", "sha256": UNKNOWN_SHA256}
-        result.notes["images", key, "sha256"] = "unknown: `runbook images save` creates the archive and prints its sum"
+        draft.notes["images", key, "sha256"] = "unknown: `runbook images save` creates the archive and prints its sum"
     return declared
 
 
-def _ports(result: Draft) -> None:
+def _ports(draft: Draft) -> None:
     """Take the ports of services out of those that slaves offer, and extend the open ports to all that are in use."""
     defaults = SiteParameters.model_construct()
     used, public = set(), set()
-    for role in {role for host in result.hosts for role in host.roles}:
+    for role in {role for host in draft.hosts for role in host.roles}:
         for field in ROLES[role].ports:
-            if port := _value(result.data, field) or defaults.value(field):
+            if port := _value(draft.data, field) or defaults.value(field):
                 used.add(port)
                 public |= {port} if field == ROLES[role].public_port else set()
-    slaves = [host.name for host in result.hosts if "mesos_slave" in host.roles]
-    offered = PortRanges.of_mesos(_value(result.data, "mesos.slave.ports"))
+    slaves = [host.name for host in draft.hosts if "mesos_slave" in host.roles]
+    offered = PortRanges.of_mesos(_value(draft.data, "mesos.slave.ports"))
     if taken := sorted(used.intersection(offered)):
         offered -= PortRanges.of(taken)
-        result.data["mesos"]["slave"]["ports"] = str(offered)
+        draft.data["mesos"]["slave"]["ports"] = str(offered)
         evidence = f"{', '.join(map(str, taken))}: Mesos offers ports to tasks without checking whether they are free"
         hint = f"let chapter 3 change the ports of the slaves to {offered}"
-        result.findings.append(Finding(", ".join(slaves), "3.3: slaves offer the ports of services", evidence, hint))
+        draft.findings.append(Finding(", ".join(slaves), "3.3: slaves offer the ports of services", evidence, hint))
     if closed := (PortRanges.of(public) | offered) - defaults.open_ports:
-        result.data["open_ports"] = str(defaults.open_ports | closed)
-        result.notes[("open_ports",)] = "all ports in use: compare them with the firewall"
+        draft.data["open_ports"] = str(defaults.open_ports | closed)
+        draft.notes[("open_ports",)] = "all ports in use: compare them with the firewall"
         evidence = f"{closed}; the document opens {defaults.open_ports} only"
         hint = "make sure that the firewall opens them, or change them"
-        result.findings.append(Finding("", "2.2.5, 3.3: other ports in use", evidence, hint, Severity.WARNING))
+        draft.findings.append(Finding("", "2.2.5, 3.3: other ports in use", evidence, hint, Severity.WARNING))
 
 
 def _value(data: Section, field: str) -> Any:

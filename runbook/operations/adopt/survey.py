@@ -144,7 +144,7 @@ class HostSurvey:
 
     @property
     def hostname(self) -> str:
-        """The name that the host gives itself."""
+        """The output of `uname -n`."""
         return self.facts["hostname"]
 
     def daemon(self, name: str) -> DaemonSurvey:
@@ -166,8 +166,8 @@ class HostSurvey:
         """The RPM files on the host: SHA-256, package, version-release and path."""
         for line in values(self.output, "rpm"):
             match line.split(" ", 3):
-                case [sum, package, version, path]:
-                    yield sum, package, version, path
+                case [sha256, package, version, path]:
+                    yield sha256, package, version, path
 
     @property
     def rules(self) -> Mapping[str, str]:
@@ -201,7 +201,7 @@ def zookeeper_url(text: str) -> tuple[tuple[str, ...], str] | None:
 
 def survey(hosts: Hosts) -> dict[str, HostSurvey | str]:
     """Return the survey of each host by its address, or the reason why there is none. `hosts.site` is preliminary."""
-    found: dict[str, HostSurvey | str] = {}
+    surveys: dict[str, HostSurvey | str] = {}
     reports = hosts.run(HOST)
     steps = daemon_steps(hosts.site)
     states = {name: hosts.run(step.probe()) for name, step in steps.items()}
@@ -210,10 +210,10 @@ def survey(hosts: Hosts) -> dict[str, HostSurvey | str]:
         output = reports[host.name]
         if output.ok:
             daemons = {name: DaemonSurvey.read(step, states[name][host.name].stdout) for name, step in steps.items()}
-            found[host.address] = HostSurvey(host.address, output.stdout, daemons, containers[host.name].stdout)
+            surveys[host.address] = HostSurvey(host.address, output.stdout, daemons, containers[host.name].stdout)
         else:
-            found[host.address] = str(output.error or failure_of(output))
-    return found
+            surveys[host.address] = str(output.error or failure_of(output))
+    return surveys
 
 
 def daemon_steps(site: Site) -> Mapping[str, PackagedDaemon]:

@@ -43,9 +43,9 @@ class ClusterCheck(Chapter):
         """
         judged = self._judged(self._limits)
         self._gauges = [item for item in judged if isinstance(item, Gauge)]
-        found = [item for item in judged if isinstance(item, Finding)]
-        result = Findings(self.site.name, tuple(sorted(found, key=lambda item: ORDER.index(item.severity))))
-        if found and self.mode is Mode.VERIFY:
+        findings = [item for item in judged if isinstance(item, Finding)]
+        result = Findings(self.site.name, tuple(sorted(findings, key=lambda item: ORDER.index(item.severity))))
+        if findings and self.mode is Mode.VERIFY:
             raise DriftFound("\n".join(item.summary for item in result), result.items[0].hint, result=result)
         return result
 

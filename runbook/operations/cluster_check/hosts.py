@@ -106,7 +106,7 @@ def judge(host: str, output: Output, limits: Thresholds, baseline: Baseline, tim
 
 
 def _disks(host: str, output: Output, limits: Thresholds, baseline: Baseline, time: float) -> Iterator[Finding | Gauge]:
-    for kind, unit in zip(_KINDS, ("disk", "inodes"), strict=True):
+    for kind in _KINDS:
         for mount, (used, free) in _usage(output, kind).items():
             share = used / (used + free) if used + free else 1.0
             growth = baseline.growth(host, kind, mount, used, time)
@@ -120,14 +120,13 @@ def _disks(host: str, output: Output, limits: Thresholds, baseline: Baseline, ti
                 severity = Severity.WARNING
                 evidence += f"; full in {days:.0f} days if it grows as since {_moment(baseline.time)}"
             if severity is not Severity.OK:
-                cause = f"{'the disk' if kind == 'disk' else 'a filesystem'} is running out of {_LACKS[kind]}"
-                yield Finding(host, cause, evidence, _MAKE_ROOM, severity)
+                yield Finding(host, _RUNNING_OUT[kind], evidence, _MAKE_ROOM, severity)
             yield Gauge(
-                host, f"{unit} {mount}", evidence.partition(": ")[2], _part(share * 100, limits.disk_percent), severity
+                host, f"{kind} {mount}", evidence.partition(": ")[2], _part(share * 100, limits.disk_percent), severity
             )
 
 
-_LACKS = {"disk": "space", "inodes": "inodes"}
+_RUNNING_OUT = {"disk": "the disk is running out of space", "inodes": "a filesystem is running out of inodes"}
 _MAKE_ROOM = (
     "find what grows: du -xk DIRECTORY | sort -n | tail; remove exited containers and old sandboxes (lower the slave's "
     "gc_delay and docker_remove_delay), rotate logs"

@@ -231,9 +231,9 @@ def versions(members: Mapping[str, str], numbers: SchedulerNumbers, docker: Mapp
                 yield Finding(host, "a slave is too old for a master", evidence, "upgrade the slave: run chapter 3")
 
 
-def _same(what: str, found: Mapping[str, str], severity: Severity, hint: str) -> Iterator[Finding]:
+def _same(what: str, by_host: Mapping[str, str], severity: Severity, hint: str) -> Iterator[Finding]:
     hosts: dict[str, list[str]] = {}
-    for host, version in found.items():
+    for host, version in by_host.items():
         hosts.setdefault(version, []).append(host)
     if len(hosts) > 1:
         evidence = "; ".join(f"{version} on {first(names, 5)}" for version, names in hosts.items())

@@ -11,7 +11,7 @@ from runbook.operations.arguments import Validation
 
 @dataclass(frozen=True, kw_only=True)
 class Thresholds:
-    """At which value something is reported. Units are in the names."""
+    """The values at which the check reports a finding. Units are in the names."""
 
     disk_percent: float = 90  # used part of a filesystem, or of its inodes
     disk_days: float = 14  # days until a filesystem is full, if it grows as since the last check
@@ -27,14 +27,14 @@ class Thresholds:
     task_failures: float = 5  # failed tasks of an app within `task_hours`
     task_hours: float = 24
     deployment_minutes: float = 30  # age of a deployment of Marathon
-    baseline_hours: float = 1  # the least age of the check with which numbers are compared
+    baseline_hours: float = 1  # minimum age of the earlier check with which numbers are compared
 
     @classmethod
     def of(cls, values: Mapping[str, Any]) -> Thresholds:
-        """Return the thresholds with these values. Raises ParameterError for one that is not a number from 0."""
+        """Return the thresholds with these values. Raises ParameterError unless all are numbers of at least 0."""
         with Validation() as validation:
             for name, value in values.items():
                 if isinstance(value, bool) or not isinstance(value, int | float) or not value >= 0:
                     hint = "write a number, for instance -p znodes=5000"
-                    validation.refuse(name, f"{value!r} is not a number from 0", hint)
+                    validation.refuse(name, f"{value!r} is not a number of at least 0", hint)
         return cls(**values)

@@ -22,12 +22,12 @@ from runbook.site import HostParameters, Site
 from runbook.views.headroom import Gauge
 from runbook.wording import plural, size
 
-CONFIRM = "confirm with section 1.3 of chapter 1, which finds the cause"
+DIAGNOSE = "run the diagnosis of ZooKeeper (section 1.3)"
 
 
 @dataclass(frozen=True)
 class MemberNumbers:
-    """The statistics of one member. `ephemerals` is None and `clients` is empty if it does not allow the question."""
+    """The statistics of one member. `ephemerals` is None and `clients` is empty if `mntr` is not allowed."""
 
     stats: ServerStats
     ephemerals: int | None
@@ -89,7 +89,7 @@ def judge(numbers: EnsembleNumbers, limits: Thresholds) -> Iterator[Finding | Ga
             serving[name] = member
             yield from _clients(name, member, limits)
         else:
-            yield Finding(name, "ZooKeeper does not serve", member.message, member.hint or CONFIRM)
+            yield Finding(name, "ZooKeeper does not serve", member.message, member.hint or DIAGNOSE)
     if serving:
         znodes = max(member.stats.znodes for member in serving.values())
         ephemerals = max(member.ephemerals or 0 for member in serving.values())
@@ -99,7 +99,7 @@ def judge(numbers: EnsembleNumbers, limits: Thresholds) -> Iterator[Finding | Ga
     if isinstance(numbers.stored, StoredState):
         yield from _sizes(numbers.stored, limits)
     elif numbers.stored is not None and serving:
-        hint = numbers.stored.hint or CONFIRM
+        hint = numbers.stored.hint or DIAGNOSE
         yield Finding("", "the znodes of Marathon cannot be read", numbers.stored.message, hint, Severity.WARNING)
 
 

@@ -18,7 +18,7 @@ MANIFEST = "manifest.json"
 
 @dataclass
 class Bundle:
-    """A bundle that is being written to `directory`. `notes` has, by file, what is incomplete about it."""
+    """A bundle that is being written to `directory`. `notes`: why a file is incomplete, by its name."""
 
     directory: Path
     notes: dict[str, str] = field(default_factory=dict)

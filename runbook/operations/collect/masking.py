@@ -24,7 +24,7 @@ def masked(name: str, text: str) -> str:
         try:
             data = json.loads(text)
         except ValueError:
-            return "not complete, so that secrets in it cannot be masked: left out\n"
+            return "left out: the JSON is incomplete, so its secrets cannot be masked\n"
         return redact(json.dumps(_masked_data(data), ensure_ascii=False, indent=1)) + "\n"
     return redact(_masked_lines(_PRIVATE_KEY.sub(MASK, text)))
 

@@ -166,7 +166,7 @@ _NO_COMPLAINT = (" - INFO ", " - DEBUG ", "http.cpp", "HTTP GET for")
 
 def incidents(site: Site, host: str, sources: Iterable[SourceOutput], clock: HostClock) -> list[Incident]:
     """Return the known failures in the logs of one host. The same failure in several of its logs is returned once."""
-    found: dict[tuple[str, str], dict[str, Incident]] = {}
+    by_cause: dict[tuple[str, str], dict[str, Incident]] = {}
     paths = {
         "conf": site.zookeeper.conf_dir,
         "data": site.zookeeper.data_dir,
@@ -185,11 +185,11 @@ def incidents(site: Site, host: str, sources: Iterable[SourceOutput], clock: Hos
             if failure is None or (moment := _moment(clock, lines[max(0, position - FRAMES) : position + 1])) is None:
                 continue
             hint = failure.hint.format(**paths) if kind == "zookeeper" else failure.hint
-            files = found.setdefault((kind, failure.cause), {})
+            files = by_cause.setdefault((kind, failure.cause), {})
             incident = files.setdefault(source.name, Incident(host, program, failure, source.name, hint))
             incident.times.append(moment)
             incident.line = line.strip()[:500]
-    fullest = (max(files.values(), key=lambda incident: len(incident.times)) for files in found.values())
+    fullest = (max(files.values(), key=lambda incident: len(incident.times)) for files in by_cause.values())
     return [incident for incident in fullest if len(incident.times) >= incident.failure.at_least]
 
 

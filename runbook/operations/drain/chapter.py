@@ -66,7 +66,9 @@ class SlaveOperation(Operation):
             self._api(MaintenanceMode(host, "draining"), masters)
             if machine.slave is not None and machine.mode != "down":
                 self._move(host, machine.slave["id"], moves, sizes)
-                self._await(f"the tasks have left {host.name}", lambda: _only(site, host, interrupted), 30.0)
+                self._await(
+                    f"the tasks have left {host.name}", lambda: _runs_only_approved(site, host, interrupted), 30.0
+                )
             self._api(MaintenanceMode(host, "down", [move.task for move in interrupted]), masters)
             self._await(f"{host.name} runs no task", lambda: is_idle(site, masters, host), self._deadline)
 
@@ -115,7 +117,7 @@ class SlaveOperation(Operation):
         return CheckOutcome(True, "it runs commands over SSH")
 
 
-def _only(site: Site, host: HostParameters, approved: Sequence[TaskMove]) -> CheckOutcome:
+def _runs_only_approved(site: Site, host: HostParameters, approved: Sequence[TaskMove]) -> CheckOutcome:
     """Check that a slave runs no other tasks than those whose interruption was approved."""
     ids = {move.task for move in approved}
     if others := [move for move in DrainForecast.ask(site).drain(host.name) if move.task not in ids]:

@@ -1,4 +1,4 @@
-"""The way from one set of hosts and roles to another. Nothing here contacts a host."""
+"""The transition from one set of hosts and roles to another. Nothing here contacts a host."""
 
 from __future__ import annotations
 

@@ -71,16 +71,16 @@ class DaemonState:
 
     @classmethod
     def _fields(cls, text: str) -> dict[str, Any]:
-        found = facts(text)
-        if reported := found.get("live"):  # from Docker 1.13 on; daemon.json may have changed since dockerd read it
+        fields = facts(text)
+        if reported := fields.get("live"):  # from Docker 1.13 on; daemon.json may have changed since dockerd read it
             live_restore = reported == "true"
         else:
-            live_restore = "--live-restore" in arguments_of(found) or settings_of(found).get("live-restore") is True
+            live_restore = "--live-restore" in arguments_of(fields) or settings_of(fields).get("live-restore") is True
         containers = (line.split(" ", 2) for line in values(text, "container"))
         return {
-            "installed": found.get("LoadState") == "loaded",
-            "pid": int(found.get("MainPID", "0") or 0) or None,
-            "version": found.get("version", ""),
+            "installed": fields.get("LoadState") == "loaded",
+            "pid": int(fields.get("MainPID", "0") or 0) or None,
+            "version": fields.get("version", ""),
             "live_restore": live_restore,
             "containers": tuple(
                 RunningContainer(name.removeprefix("/"), restart or "no", image) for name, restart, image in containers
@@ -117,23 +117,23 @@ esac
 """The sh text whose output `DaemonState.read` reads; text after it may use `$unit` and the function `content`."""
 
 
-def arguments_of(found: Mapping[str, str]) -> tuple[str, ...]:
+def arguments_of(fields: Mapping[str, str]) -> tuple[str, ...]:
     """Return the command line of the running daemon, from the facts that PROBE printed."""
-    return tuple(decoded(found.get("arguments", "")).split("\0"))
+    return tuple(decoded(fields.get("arguments", "")).split("\0"))
 
 
-def settings_of(found: Mapping[str, str]) -> dict[str, Any]:
+def settings_of(fields: Mapping[str, str]) -> dict[str, Any]:
     """Return the object in daemon.json, from the facts that PROBE printed; empty if there is none."""
-    return json_object(decoded(found.get("settings", "")))
+    return json_object(decoded(fields.get("settings", "")))
 
 
 def json_object(text: str) -> dict[str, Any]:
     """Return the JSON object in `text`, with or without a byte order mark; empty if there is none."""
     try:
-        found = json.loads(text.removeprefix("\ufeff"))
+        content = json.loads(text.removeprefix("\ufeff"))
     except ValueError:
         return {}
-    return found if isinstance(found, dict) else {}
+    return content if isinstance(content, dict) else {}
 
 
 # docker info
@@ -159,22 +159,22 @@ class EngineInfo:
     def read(cls, output: Output) -> EngineInfo:
         """Read the output of INFO."""
         text = output.stdout
-        found: dict[str, str] = {}
+        fields: dict[str, str] = {}
         for name, value in re.findall(r"^\s*([A-Za-z][\w /.-]*?): *(.*?)\s*$", text, re.MULTILINE):
-            found.setdefault(name, value)
-        if not found.get("Server Version"):
+            fields.setdefault(name, value)
+        if not fields.get("Server Version"):
             return cls(problem=failure(replace(output, stderr=output.stderr or text)))
         warnings = re.findall(r"^WARNING: (.*?)\s*$", text, re.MULTILINE)
-        if found.get("Storage Driver") == "devicemapper" and "Data loop file" in found:
+        if fields.get("Storage Driver") == "devicemapper" and "Data loop file" in fields:
             warnings.insert(0, "devicemapper stores in loop files: slow, and they fill up without a warning")
-        backing, cgroup_version = found.get("Backing Filesystem"), found.get("Cgroup Version")
+        backing, cgroup_version = fields.get("Backing Filesystem"), fields.get("Cgroup Version")
         return cls(
-            version=found["Server Version"],
-            storage=found.get("Storage Driver", "unknown") + (f" on {backing}" if backing else ""),
-            cgroups=found.get("Cgroup Driver", "unknown") + (f", v{cgroup_version}" if cgroup_version else ""),
-            root=found.get("Docker Root Dir", "/var/lib/docker"),
-            containers=(f"{found['Running']} of " if "Running" in found else "") + found.get("Containers", ""),
-            images=found.get("Images", ""),
+            version=fields["Server Version"],
+            storage=fields.get("Storage Driver", "unknown") + (f" on {backing}" if backing else ""),
+            cgroups=fields.get("Cgroup Driver", "unknown") + (f", v{cgroup_version}" if cgroup_version else ""),
+            root=fields.get("Docker Root Dir", "/var/lib/docker"),
+            containers=(f"{fields['Running']} of " if "Running" in fields else "") + fields.get("Containers", ""),
+            images=fields.get("Images", ""),
             warnings=tuple(warnings),
         )
 

@@ -173,16 +173,16 @@ class DeployedApp(AppStep[tuple[App | None, list[AppDifference]]]):
         emit(event="note", text=f"{self.label}: {text}")
 
     def plan(self, state: tuple[App | None, list[AppDifference]]) -> Change | None:
-        current, found = state
-        return self.foreseen() if current is None else _change_of(found)
+        current, differences = state
+        return self.foreseen() if current is None else _change_of(differences)
 
     def foreseen(self) -> Change:
         return Change("create", "".join(f"+{name}: {value}\n" for name, value in field_values(self.app).items()))
 
     def validate(self, state: tuple[App | None, list[AppDifference]]) -> None:
-        current, found = state
+        current, differences = state
         if current is not None:
-            update_of(self.app, found)
+            update_of(self.app, differences)
 
     def request(self, client: Marathon) -> AppChange:
         return client.put(self.app, force=self.force, keep_instances=self.keep_instances)
@@ -250,13 +250,13 @@ class AbsentApp(NamedAppStep[App | None]):
             super().verify(client, change, applied)
 
 
-def _change_of(found: Sequence[AppDifference]) -> Change | None:
-    if not found:
+def _change_of(differences: Sequence[AppDifference]) -> Change | None:
+    if not differences:
         return None
-    summary = str(found[0])
-    if len(found) > 1 or len(summary) > LONGEST_SUMMARY:
-        summary = f"change {', '.join(difference.field for difference in found)}"
-    return Change(summary, "".join(difference.diff for difference in found))
+    summary = str(differences[0])
+    if len(differences) > 1 or len(summary) > LONGEST_SUMMARY:
+        summary = f"change {', '.join(difference.field for difference in differences)}"
+    return Change(summary, "".join(difference.diff for difference in differences))
 
 
 # deployments

@@ -204,8 +204,8 @@ class HostLosses:
                 lost[host] = "it does not answer over SSH, though its slave is still registered"
         names = {address.rpartition(":")[0]: host for host, address in registrations.addresses.items()} | site.names
         tasks = list(tasks)
-        found = _lost_tasks(registrations.state, names, list(apps), tasks, lost)
-        return cls(lost, tuple(_with_replacements(found, tasks)), names)
+        losses = _lost_tasks(registrations.state, names, list(apps), tasks, lost)
+        return cls(lost, tuple(_with_replacements(losses, tasks)), names)
 
     def outcome(self) -> CheckOutcome:
         """4.3: every host that runs tasks is available; otherwise the table shows where its tasks run now."""
@@ -253,7 +253,7 @@ def _lost_tasks(
         if (failure := app.get("lastTaskFailure"))
     ]
     places = {failure["slaveId"]: failure["host"] for failure in failures if failure.get("slaveId")}
-    found: dict[str, LostTask] = {}
+    losses: dict[str, LostTask] = {}
     for task in _tasks_in(state):
         gone, live = task["state"] in GONE, task["state"] not in TERMINAL
         app = app_of_task(task["id"])
@@ -264,16 +264,18 @@ def _lost_tasks(
             (host,) = lost  # the only slave that Mesos can have forgotten
         if host is not None and host in lost:
             at = max((float(status["timestamp"]) for status in task.get("statuses") or ()), default=0.0)
-            found[task["id"]] = LostTask(app, task["id"], host, at if gone else None)
+            losses[task["id"]] = LostTask(app, task["id"], host, at if gone else None)
     for failure in failures:
         if failure["state"] in GONE and failure["host"] in lost:
             lost_at = seconds(failure["timestamp"])
-            found.setdefault(failure["taskId"], LostTask(failure["appId"], failure["taskId"], failure["host"], lost_at))
+            losses.setdefault(
+                failure["taskId"], LostTask(failure["appId"], failure["taskId"], failure["host"], lost_at)
+            )
     for task in tasks:  # a newly elected master does not list them until the slave returns
         host = names.get(task["host"], task["host"])
         if host in lost:
-            found.setdefault(task["id"], LostTask(task["appId"], task["id"], host))
-    return sorted(found.values(), key=lambda task: task.at or float("inf"))
+            losses.setdefault(task["id"], LostTask(task["appId"], task["id"], host))
+    return sorted(losses.values(), key=lambda task: task.at or float("inf"))
 
 
 def _tasks_in(state: State) -> Iterator[Task]:

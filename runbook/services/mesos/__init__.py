@@ -4,6 +4,7 @@
   and mesos-slave
 - `slaves`: configure and start slaves; `forecast`: the effect of new settings on them; `slave_info`: the settings that
   Mesos refuses for a registered slave; `reset`: registration under a new id
+- `maintenance`: take a slave out of service, and return it
 - `client`: HTTP clients; `election`: which master leads; `checks`: checks of masters and slaves
 - `tables`: the state of the cluster as DataFrames; `resources`: the values of resources and attributes; `diagnose`:
   known failures

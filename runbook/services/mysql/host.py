@@ -104,14 +104,17 @@ class DataHost:
     def read(cls, output: Output) -> DataHost:
         """Read the output of `probe`."""
         if not output.ok:
-            return cls(problem=output.error or StepFailed(f"the question failed: {output.stderr.strip()}"))
-        try:
-            found = facts(output.stdout)
             return cls(
-                docker=found["docker"] == "yes",
-                image=bool(found["image"]),
-                directory=found["directory"],
-                database=found["database"] == "yes",
+                problem=output.error
+                or StepFailed(f"could not determine the state of the host: {output.stderr.strip()}")
+            )
+        try:
+            present = facts(output.stdout)
+            return cls(
+                docker=present["docker"] == "yes",
+                image=bool(present["image"]),
+                directory=present["directory"],
+                database=present["database"] == "yes",
                 containers=tuple(map(MySqlContainer.read, re.split(r"(?m)^(?=container=)", output.stdout)[1:])),
             )
         except StepFailed as error:
@@ -140,8 +143,7 @@ class DataHost:
 
 def overlap(path: str, other: str) -> bool:
     """Return whether two directories are the same, or one contains the other."""
-    one, two = PurePosixPath(path), PurePosixPath(other)
-    return one.is_relative_to(two) or two.is_relative_to(one)
+    return PurePosixPath(path).is_relative_to(other) or PurePosixPath(other).is_relative_to(path)
 
 
 def probe(site: Site) -> str:
