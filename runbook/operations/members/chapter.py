@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from runbook.chapter import section
+from runbook.errors import StepFailed
 from runbook.operations.arguments import with_former_hosts
 from runbook.operations.drain.chapter import SlaveOperation
 from runbook.operations.members import masters, steps
@@ -32,6 +33,8 @@ from runbook.views.tables import Table
 MEMBERS = "change-members"
 """The gate before hosts get or lose roles."""
 SLAVE_RUNS = f"systemctl is-active {SLAVE} || :"
+STOPPED = ("inactive", "failed", "unknown")
+"""What `systemctl is-active` prints for a stopped unit; systemd 219 prints `unknown` if it is also disabled."""
 
 
 class ChangeMembers(EnsembleOperation, SlaveOperation):
@@ -179,9 +182,13 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
 
     def _remove_slave(self, host: HostParameters) -> None:
         site = self._transition.overlap("mesos_slave")
+        state = self._on([host]).run_checked(SLAVE_RUNS)[host.name].strip()
+        if not state:
+            hint = f"check `systemctl status {SLAVE}` there, then run this again"
+            raise StepFailed(f"{host.name}: could not determine whether {SLAVE} runs", hint)
         with masters_of(site) as clients:
             # A slave that runs may not have registered again yet after the restarts of the masters.
-            if self._on([host]).run_checked(SLAVE_RUNS)[host.name].strip() == "active":
+            if state not in STOPPED:
                 self._await(f"the leader lists {host.name}", lambda: _listed(MachineState.ask(clients.leader(), host)))
                 self._drain(site, host)
             self._on([host]).apply([Service(SLAVE, running=False, enabled=False)])
@@ -191,7 +198,8 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
 
 def _listed(machine: MachineState) -> CheckOutcome:
     if machine.slave is None and machine.mode != "down":
-        return CheckOutcome(False, "its slave runs but is not registered", hint="read mesos-slave.INFO there")
+        hint = "read mesos-slave.INFO there; to remove the slave without a drain, stop it first"
+        return CheckOutcome(False, "its slave runs but is not registered", hint=hint)
     return CheckOutcome(True, f"it is {machine.mode}")
 
 

@@ -1,0 +1,71 @@
+"""A slave that leaves the cluster is stopped without a drain only if it is known not to run."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import pytest
+from mesos_site import site
+
+from runbook.errors import HostUnreachable, StepFailed
+from runbook.operations.members import ChangeMembers
+from runbook.operations.members.transition import Transition
+from runbook.remote.hosts import Hosts, Output
+from runbook.remote.modes import Mode
+from runbook.services.mesos.client import Masters
+from runbook.services.mesos.maintenance import MachineState
+
+Remove = Callable[[Output], None]
+
+
+@pytest.fixture
+def actions(monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    """What is done to the slave, which the leader lists."""
+    actions: list[str] = []
+    monkeypatch.setattr(Masters, "leader", lambda masters: None)
+    monkeypatch.setattr(MachineState, "ask", lambda leader, host: MachineState({"id": "S4"}, (), None, ()))
+    monkeypatch.setattr(ChangeMembers, "_drain", lambda *_: actions.append("drain"))
+    monkeypatch.setattr(Hosts, "apply", lambda *_: actions.append("stop"))
+    return actions
+
+
+@pytest.fixture
+def remove(actions: list[str], monkeypatch: pytest.MonkeyPatch) -> Remove:
+    """Removes the slave node4, on which `systemctl is-active` has the given output."""
+
+    def remove(output: Output) -> None:
+        previous = site(slaves=4)
+        monkeypatch.setattr(Hosts, "run", lambda *_: {"node4": output})
+        with Hosts.of(previous, mode=Mode.APPLY) as hosts:
+            chapter = ChangeMembers.included(hosts)
+            chapter._transition = Transition(previous, site(slaves=3))
+            chapter._remove_slave(previous.hosts[-1])
+
+    return remove
+
+
+@pytest.mark.parametrize("state", ["active", "activating"])
+def test_slave_that_runs_or_restarts_is_drained_first(remove: Remove, actions: list[str], state: str) -> None:
+    remove(Output(f"{state}\n", status=0))
+    assert actions == ["drain", "stop"]
+
+
+@pytest.mark.parametrize("state", ["inactive", "failed", "unknown"])
+def test_stopped_slave_is_not_drained(remove: Remove, actions: list[str], state: str) -> None:
+    remove(Output(f"{state}\n", status=0))
+    assert actions == ["stop"]
+
+
+@pytest.mark.parametrize(
+    ("output", "error"),
+    [
+        (Output(error=HostUnreachable("node4: no route to host")), HostUnreachable),
+        (Output("", "Failed to get D-Bus connection", 0), StepFailed),
+    ],
+)
+def test_slave_in_an_unknown_state_is_left_alone(
+    remove: Remove, actions: list[str], output: Output, error: type[Exception]
+) -> None:
+    with pytest.raises(error, match="node4"):
+        remove(output)
+    assert actions == []
