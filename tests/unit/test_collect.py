@@ -59,6 +59,11 @@ def test_sources_run_at_once_and_are_limited(host: LocalHost) -> None:
     assert "empty.txt" not in outputs
 
 
+def test_source_with_one_overlong_line_is_reported_as_cut(host: LocalHost) -> None:
+    outputs = run(host, HostSource("state.json", "printf '%02000d' 0"))
+    assert outputs["state.json"] == SourceOutput("state.json", "", 2000, 0)
+
+
 def test_hanging_source_does_not_stop_the_others(host: LocalHost) -> None:
     outputs = run(
         host,

@@ -109,5 +109,5 @@ def outputs(stdout: str) -> Iterator[SourceOutput]:
     """Yield the output of each source that printed anything, from the output of `script`."""
     for header, data in re.findall(r"^source=(.+)\n((?:[A-Za-z0-9+/=]+\n)*)", stdout, re.MULTILINE):
         output = SourceOutput.read(header, data)
-        if output.text.strip() or output.timed_out:
+        if output.text.strip() or output.cut or output.timed_out:
             yield output
