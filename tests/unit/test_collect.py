@@ -167,6 +167,11 @@ def test_times_of_all_logs_are_read(line: str) -> None:
     assert moment.replace(microsecond=0) == datetime(2026, 11, 30, 10, tzinfo=UTC)
 
 
+@pytest.mark.parametrize("line", ["0000-00-00 00:00:00 x", "Mon 30 12:00:00 x"])
+def test_invalid_time_counts_as_none(line: str) -> None:
+    assert clock().read(line) is None
+
+
 def test_clocks_are_corrected_and_years_are_found() -> None:
     assert clock(ahead=60).read("W1130 12:01:00.1 1 x") == datetime(2026, 11, 30, 12, tzinfo=UTC)
     assert clock().read("Dec 24 12:00:00 node1 x: y") == datetime(2025, 12, 24, 12, tzinfo=UTC)

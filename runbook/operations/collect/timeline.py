@@ -135,11 +135,14 @@ class HostClock:
     def read(self, line: str) -> datetime | None:
         """Return the time at the beginning of a line in UTC; None if it has none."""
         if match := _ISO.match(line):
-            moment = datetime.fromisoformat(match[0].replace(",", "."))
+            try:
+                moment = datetime.fromisoformat(match[0].replace(",", "."))
+            except ValueError:  # such as 0000-00-00
+                return None
             return (moment if moment.tzinfo else moment.replace(tzinfo=self.zone)).astimezone(UTC) - self.ahead
         if match := _GLOG.match(line):
             month, day, time = int(match[1]), int(match[2]), match[3]
-        elif match := _SYSLOG.match(line):
+        elif (match := _SYSLOG.match(line)) and match[1] in _MONTHS:
             month, day, time = _MONTHS.index(match[1]) // 3 + 1, int(match[2]), match[3]
         else:
             return None
