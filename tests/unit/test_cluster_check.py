@@ -221,6 +221,18 @@ def test_capacity_is_compared_without_the_largest_slave(state: dict[str, Any]) -
     assert causes(scheduling.capacity(state, Thresholds(capacity_percent=130))) == {}
 
 
+def test_large_amounts_are_written_without_an_exponent(state: dict[str, Any]) -> None:
+    state["frameworks"][0]["used_resources"]["mem"] = 65536.0
+    (finding,) = causes(scheduling.capacity(state, LIMITS)).values()
+    assert finding.evidence.startswith("65,536 MB of memory in use")
+
+
+def test_gauge_of_capacity_is_relative_to_its_threshold(state: dict[str, Any]) -> None:
+    items = scheduling.capacity(state, Thresholds(capacity_percent=60))
+    shares = {item.name: item.share for item in items if isinstance(item, Gauge)}
+    assert shares["CPUs"] == pytest.approx(0.5)  # 1.2 of 4
+
+
 def test_resources_reserved_for_a_role_are_not_counted_for_others(state: dict[str, Any]) -> None:
     for slave in state["slaves"]:
         slave["reserved_resources"] = {"batch": {"cpus": 1.5}}

@@ -12,7 +12,7 @@ from cryptography import x509
 
 from runbook.findings import Finding, Severity
 from runbook.operations.cluster_check.baseline import DAY, Baseline
-from runbook.operations.cluster_check.thresholds import Thresholds
+from runbook.operations.cluster_check.thresholds import Thresholds, share_of
 from runbook.remote.hosts import Output
 from runbook.remote.probes import skew, timed, values
 from runbook.remote.shell import facts, quote
@@ -122,7 +122,11 @@ def _disks(host: str, output: Output, limits: Thresholds, baseline: Baseline, ti
             if severity is not Severity.OK:
                 yield Finding(host, _RUNNING_OUT[kind], evidence, _MAKE_ROOM, severity)
             yield Gauge(
-                host, f"{kind} {mount}", evidence.partition(": ")[2], _part(share * 100, limits.disk_percent), severity
+                host,
+                f"{kind} {mount}",
+                evidence.partition(": ")[2],
+                share_of(share * 100, limits.disk_percent),
+                severity,
             )
 
 
@@ -139,7 +143,7 @@ def _clock(host: str, output: Output, limits: Thresholds) -> Iterator[Finding | 
     text = f"{abs(offset):.1f} s {'ahead of' if offset > 0 else 'behind'} this machine" if offset else "no offset"
     if severity is Severity.WARNING:
         yield Finding(host, "the clock is wrong", text, "start chronyd or ntpd, and check its state", severity)
-    yield Gauge(host, "clock", text, _part(abs(offset), limits.clock_seconds), severity)
+    yield Gauge(host, "clock", text, share_of(abs(offset), limits.clock_seconds), severity)
 
 
 def _logs(host: str, output: Output, limits: Thresholds, baseline: Baseline, time: float) -> Iterator[Finding | Gauge]:
@@ -154,7 +158,7 @@ def _logs(host: str, output: Output, limits: Thresholds, baseline: Baseline, tim
             evidence = f"{directory}: {size(kilobytes * 1024)}, grows by {text}"
             hint = "read the newest log there: a daemon that restarts or retries writes most; check logrotate"
             yield Finding(host, "the logs grow fast", evidence, hint, severity)
-        yield Gauge(host, f"log growth {directory}", text, _part(gigabytes, limits.log_gb_per_day), severity)
+        yield Gauge(host, f"log growth {directory}", text, share_of(gigabytes, limits.log_gb_per_day), severity)
 
 
 def _reboot(host: str, output: Output, baseline: Baseline, time: float) -> Iterator[Finding]:
@@ -185,18 +189,13 @@ def _certificates(host: str, output: Output, limits: Thresholds, time: float) ->
             cause = "a certificate has expired" if days <= 0 else "a certificate expires soon"
             hint = "get a new certificate, name it in registry.tls, and run chapter 7"
             yield Finding(host, cause, f"{path} {text}", hint, severity)
-        yield Gauge(host, path, text, _part(limits.certificate_days, max(days, 0.0)), severity)
+        yield Gauge(host, path, text, share_of(limits.certificate_days, max(days, 0.0)), severity)
 
 
 def docker_version(output: Output) -> str | None:
     """Return the version of Docker on a host; None if it is not installed."""
     match = re.match(r"Docker version ([^,\s]+)", facts(output.stdout).get("docker", "")) if output.ok else None
     return match[1] if match else None
-
-
-def _part(value: float, limit: float) -> float:
-    """Return which part of a limit a value is. A limit of 0 is always reached."""
-    return value / limit if limit > 0 else 1.0
 
 
 def _moment(seconds: float) -> str:

@@ -10,12 +10,13 @@ from typing import Any
 
 from runbook.errors import RunbookError, ServiceError
 from runbook.findings import Finding, Severity
-from runbook.operations.cluster_check.thresholds import Thresholds
+from runbook.operations.cluster_check.thresholds import Thresholds, share_of
 from runbook.services.common.versions import version_numbers
 from runbook.services.marathon.client import InstanceView, Marathon
 from runbook.services.mesos.checks import Registrations, masters_of
 from runbook.services.mesos.client import State
 from runbook.services.mesos.election import MasterView
+from runbook.services.mesos.resources import readable
 from runbook.site import Site
 from runbook.site.ports import PortRanges
 from runbook.views.headroom import Gauge
@@ -155,13 +156,14 @@ def _ports(
 def _fits(what: str, used: float, rest: float, lost: str, limits: Thresholds) -> Iterator[Finding | Gauge]:
     if not used:
         return
-    share = used / rest if rest > 0 else float("inf")
-    severity = Severity.WARNING if share * 100 > limits.capacity_percent else Severity.OK
-    evidence = f"{used:,.4g} {what} in use, {max(rest, 0.0):,.4g} without {lost}"
+    percent = used / rest * 100 if rest > 0 else float("inf")
+    severity = Severity.WARNING if percent > limits.capacity_percent else Severity.OK
+    in_use, left = readable(used), readable(max(rest, 0.0))
+    evidence = f"{in_use} {what} in use, {left} without {lost}"
     if severity is Severity.WARNING:
         hint = "add a slave or resources, or scale apps down; until then the loss of that slave leaves tasks waiting"
         yield Finding("", "the tasks do not fit if the largest slave is lost", evidence, hint, severity)
-    yield Gauge("one slave lost", what, f"{used:,.4g} of {max(rest, 0.0):,.4g}", share, severity)
+    yield Gauge("one slave lost", what, f"{in_use} of {left}", share_of(percent, limits.capacity_percent), severity)
 
 
 # tasks and deployments

@@ -38,3 +38,8 @@ class Thresholds:
                     hint = "write a number, for instance -p znodes=5000"
                     validation.refuse(name, f"{value!r} is not a number of at least 0", hint)
         return cls(**values)
+
+
+def share_of(value: float, limit: float) -> float:
+    """Return a value as a fraction of its limit. A limit of 0 is always reached."""
+    return value / limit if limit > 0 else 1.0

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from runbook.concurrency import run_concurrently
 from runbook.errors import RunbookError, ServiceError, UnexpectedAnswer
 from runbook.findings import Finding, Severity
-from runbook.operations.cluster_check.thresholds import Thresholds
+from runbook.operations.cluster_check.thresholds import Thresholds, share_of
 from runbook.services.marathon.checks import StoredState
 from runbook.services.zookeeper.client import ServerStats, four_letter_word, parse_mntr, parse_srvr
 from runbook.site import HostParameters, Site
@@ -112,14 +112,14 @@ def _clients(name: str, member: MemberNumbers, limits: Thresholds) -> Iterator[F
     if severity is Severity.WARNING:
         hint = "find the process on that host that opens them (ss -tnp dport = :2181), or raise maxClientCnxns"
         yield Finding(name, "a client has many connections to ZooKeeper", evidence, hint, severity)
-    yield Gauge(name, "connections per client", evidence, most / max(limits.connections_per_client, 1), severity)
+    yield Gauge(name, "connections per client", evidence, share_of(most, limits.connections_per_client), severity)
 
 
 def _count(what: str, count: int, limit: float, hint: str) -> Iterator[Finding | Gauge]:
     severity = Severity.WARNING if count >= limit else Severity.OK
     if severity is Severity.WARNING:
         yield Finding("", f"ZooKeeper has many {what}", f"{count:,}", hint, severity)
-    yield Gauge("ZooKeeper", what, f"{count:,}", count / max(limit, 1), severity)
+    yield Gauge("ZooKeeper", what, f"{count:,}", share_of(count, limit), severity)
 
 
 def _sizes(stored: StoredState, limits: Thresholds) -> Iterator[Finding | Gauge]:
@@ -133,5 +133,5 @@ def _sizes(stored: StoredState, limits: Thresholds) -> Iterator[Finding | Gauge]
             yield Finding("", "a znode of Marathon is near ZooKeeper's limit", evidence, hint, severity)
         elif position:
             break  # a gauge for every app would hide the others
-        share = count / 1024 / max(limits.znode_warning_kb, 1)
+        share = share_of(count / 1024, limits.znode_warning_kb)
         yield Gauge("Marathon", f"znode {name}", size(count), share, severity)

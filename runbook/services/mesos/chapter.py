@@ -25,6 +25,7 @@ from runbook.services.mesos.checks import MasterEnsemble, Registrations, masters
 from runbook.services.mesos.diagnose import ELECTION, KNOWN, REGISTRATION
 from runbook.services.mesos.flags import DEFAULT_WORK_DIR, MASTER, SLAVE
 from runbook.services.mesos.reset import EndLeftoverTasks
+from runbook.services.mesos.resources import readable
 from runbook.services.mesos.tables import metrics_table, resources_table, slaves_table
 from runbook.services.syslog import steps as syslog
 from runbook.site import HostParameters
@@ -253,7 +254,7 @@ class MesosMasters(MesosChapter):
 def _formatted(frame: pd.DataFrame, caption: str) -> Table:
     """Return `frame` as a table, with numbers written like 20,656,316,416 and 0.25."""
     numbers = frame.select_dtypes("number").columns
-    texts = frame[numbers].map(lambda value: "" if pd.isna(value) else f"{value:,.3f}".rstrip("0").rstrip("."))
+    texts = frame[numbers].map(lambda value: "" if pd.isna(value) else readable(value))
     return Table(frame.astype(object).assign(**{name: texts[name] for name in numbers}), caption)
 
 

@@ -111,6 +111,11 @@ def show(value: Value | str) -> str:
             return str(value)
 
 
+def readable(amount: float) -> str:
+    """Format an amount for tables and messages: 65,536 or 0.25."""
+    return f"{amount:,.3f}".rstrip("0").rstrip(".")
+
+
 def _add(resources: dict[tuple[str, str], Value], key: tuple[str, str], value: Value) -> None:
     match resources.get(key), value:
         case None, _:
