@@ -210,6 +210,14 @@ def test_apps_with_secrets_elsewhere_are_left_out(place: dict[str, Any]) -> None
     assert "a secret in the definition of an app" in causes(result.findings)
 
 
+@pytest.mark.parametrize(
+    ("slaves", "host"), [({}, None), ({"b": "node2"}, None), ({"a": "node1", "b": "node2"}, "node2")]
+)
+def test_host_of_mysql_is_named_unless_default_or_unknown(slaves: dict[str, str], host: str | None) -> None:
+    app = SHOP | {"id": "/mysql", "container": {"docker": {"image": "mysql:5"}}}
+    assert adopted([app | {"constraints": [["hostname", "CLUSTER", "b"]]}], slaves).mysql["host"] == host
+
+
 def test_mysql_as_in_the_document() -> None:
     docker = {"image": "mysql", "network": "BRIDGE", "portMappings": [{"containerPort": 3306, "hostPort": 0}]}
     environment = {"MYSQL_ROOT_PASSWORD": "password", "MYSQL_USER": "test", "MYSQL_DB": "BucketList"}

@@ -13,7 +13,7 @@ from typing import Any
 
 from runbook.findings import Finding, Severity
 from runbook.secrets import is_reference, mask_arguments
-from runbook.services.marathon.apps import STATE, App, docker_of, image_of, port_mappings_of, volumes_of
+from runbook.services.marathon.apps import STATE, App, docker_of, image_of, port_mappings_of, tied_to, volumes_of
 from runbook.services.mysql.steps import DATA
 from runbook.site.rules import is_secret
 from runbook.site.schema import SiteParameters
@@ -153,7 +153,7 @@ def _readable(app: str, place: str, hint: str) -> Finding:
 def _mysql(app: App, slaves: Mapping[str, str]) -> dict[str, Any]:
     environment = app.get("env") or {}
     mapping: App = next(iter(port_mappings_of(app) or ()), {})
-    hosts = [slaves.get(words[-1]) for words in app.get("constraints") or () if words[:2] == ["hostname", "CLUSTER"]]
+    host, default = slaves.get(tied_to(app)), next(iter(slaves.values()), None)
     return {
         "cpus": app["cpus"],
         "mem": app["mem"],
@@ -163,7 +163,7 @@ def _mysql(app: App, slaves: Mapping[str, str]) -> dict[str, Any]:
         "user": environment.get("MYSQL_USER"),
         "database": environment.get("MYSQL_DATABASE") or environment.get("MYSQL_DB"),
         "volume": _volume(app),
-        "host": next((host for host in hosts if host != next(iter(slaves.values()))), None),
+        "host": None if host == default else host,
     }
 
 
