@@ -330,3 +330,7 @@ def test_a_registry_that_stays_read_only_is_reported() -> None:
     ):
         pass
     assert "run section 7.3" in str(failed.value)
+
+
+def test_reason_of_a_refusal_is_escaped_in_html() -> None:
+    assert "&lt;nil&gt;" in Garbage(refused="the dry run failed: <nil>")._repr_html_()

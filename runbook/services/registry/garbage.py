@@ -14,6 +14,7 @@ Sources: 'Garbage collection' of Docker's documentation; `registry/storage/garba
 
 from __future__ import annotations
 
+import html
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
@@ -113,7 +114,7 @@ class Garbage:
         yield self.table if self.blobs else str(self)
 
     def _repr_html_(self) -> str:
-        return self.table._repr_html_() if self.blobs else f"<p>{self}</p>"
+        return self.table._repr_html_() if self.blobs else f"<p>{html.escape(str(self))}</p>"
 
     def __repr__(self) -> str:
         return "\n".join([str(self), *(f"  {blob.digest} {size(blob.bytes)}" for blob in self.blobs)])
