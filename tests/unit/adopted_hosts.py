@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-import base64
 import json
 from collections.abc import Mapping
 from typing import Any
+
+from local_host import encoded
 
 from runbook.operations.adopt.discovery import Access, Discovery, members
 from runbook.operations.adopt.survey import DaemonSurvey, HostSurvey, daemon_steps
@@ -20,10 +21,6 @@ from runbook.site import HostParameters, Site
 
 STEPS = daemon_steps(Access().site(["198.51.100.11"]))
 ACTIVE = "LoadState=loaded\nActiveState=active"
-
-
-def encoded(text: str) -> str:
-    return base64.b64encode(text.encode()).decode()
 
 
 def discovery(site: Site, **changes: Mapping[str, str]) -> Discovery:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import grp
 import os
 import pwd
@@ -23,6 +24,11 @@ SHELLS = {"dash": ["dash"], "bash": ["bash", "--posix"]}
 if "RUNBOOK_OLD_BASH" in os.environ:  # a bash 4.2, which is CentOS 7's /bin/sh and which no package contains
     SHELLS["old bash"] = [os.environ["RUNBOOK_OLD_BASH"], "--posix"]
 PRESENT = [name for name, words in SHELLS.items() if shutil.which(words[0])]
+
+
+def encoded(text: str) -> str:
+    """Return a text as probes print it: in Base64."""
+    return base64.b64encode(text.encode()).decode()
 
 
 def one_line(path: str, line: str, match: str | None = None) -> Lines:

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-import base64
 import json
 from pathlib import Path
 from typing import Any
+
+from local_host import encoded
 
 from runbook.remote.hosts import Output
 from runbook.site import Site
@@ -42,10 +43,6 @@ def site(registry: str = "", images: str = "", directory: Path | None = None) ->
         f'  registry: {{tag: "registry:2.3.0", file: registry.tar, sha256: "{ZERO}"}}\n{images}'
     )
     return Site.parse(text, (directory or Path()) / "test.yml")
-
-
-def encoded(text: str) -> str:
-    return base64.b64encode(text.encode()).decode()
 
 
 def docker_output(

@@ -8,11 +8,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from adopted_hosts import apps, discovery, encoded
+from adopted_hosts import apps, discovery
 from click.testing import CliRunner, Result
 from drift_host import moved
 from fleet import Fleet
-from local_host import LocalHost, write_program
+from local_host import LocalHost, encoded, write_program
 
 from runbook.cli import main
 from runbook.findings import Finding

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 from fake_marathon import marathon_site
 from fake_marathon import parameters as fake_parameters
+from opening import opener
 
 from runbook.errors import AppInvalid
 from runbook.remote.checks import CheckResult
@@ -33,21 +34,10 @@ marathon: {http_port: 5}
 @pytest.fixture
 def open_chapter(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Open]:
     """Opens the chapter on the text of a parameter file. No host runs a container, and nothing is polled."""
-    (tmp_path / "outputs").mkdir()
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.delenv("RUNBOOK_RECORD", raising=False)
     monkeypatch.setattr(Hosts, "run", lambda self, *_, **__: {host.name: Output("", "", 0) for host in self})
     monkeypatch.setattr("runbook.remote.checks.poll", lambda ask, **_: ask())
-    opened = []
-
-    def open_(text: str, mode: str = "plan") -> DockerHosts:
-        (tmp_path / "site.yml").write_text(text)
-        opened.append(DockerHosts.open(tmp_path / "site.yml", mode=mode))
-        return opened[-1]
-
-    yield open_
-    for chapter in opened:
-        chapter.close()
+    with opener(DockerHosts, tmp_path, monkeypatch) as open_:
+        yield open_
 
 
 @pytest.mark.parametrize("mode", ["plan", "apply", "verify"])

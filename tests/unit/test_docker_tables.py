@@ -7,9 +7,9 @@ from pathlib import Path
 import pandas as pd
 import pytest
 from docker_payloads import answer, archive, images_site, recorded
-from local_host import PRESENT
+from local_host import PRESENT, encoded
 from mesos_site import site as mesos_site
-from registry_site import PACKAGED, UNIT, encoded
+from registry_site import PACKAGED, UNIT
 
 from runbook.errors import HostUnreachable
 from runbook.remote.hosts import Hosts, Output

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import base64
 from typing import Any
 
 import pytest
+from local_host import encoded
 from mesos_payloads import payload, text
 from mesos_site import site
 
@@ -23,10 +23,6 @@ ID = "03027f2a-2478-484b-971f-9994934aaeb6-S1"
 """The slave whose refusals were recorded."""
 MACHINE = "2 24683520 67108864 4096"
 """Processors, kB of memory, blocks of the disk and their size: for a slave, 2 CPUs, 23081 MB and 257024 MB."""
-
-
-def encoded(value: str) -> str:
-    return base64.b64encode(value.encode()).decode()
 
 
 def output(

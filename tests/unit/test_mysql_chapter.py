@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
+from opening import opener
 
 from runbook.errors import ParameterError
 from runbook.remote.hosts import Hosts
@@ -30,21 +31,10 @@ def text(*roles: str) -> str:
 @pytest.fixture
 def open_chapter(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Open]:
     """Opens the chapter on the text of a parameter file."""
-    (tmp_path / "outputs").mkdir()
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.delenv("RUNBOOK_RECORD", raising=False)
     monkeypatch.setenv("RUNBOOK_MYSQL_PASSWORD", "otter-over-sand")
     monkeypatch.setenv("RUNBOOK_MYSQL_ROOT_PASSWORD", "heron-under-ice")
-    opened = []
-
-    def open_(text: str, mode: str = "plan") -> MySql:
-        (tmp_path / "site.yml").write_text(text)
-        opened.append(MySql.open(tmp_path / "site.yml", mode=mode))
-        return opened[-1]
-
-    yield open_
-    for chapter in opened:
-        chapter.close()
+    with opener(MySql, tmp_path, monkeypatch) as open_:
+        yield open_
 
 
 @pytest.mark.parametrize(

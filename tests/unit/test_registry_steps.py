@@ -11,8 +11,8 @@ import bcrypt
 import pytest
 from certificates import NOW, Authority, write
 from cryptography.x509.oid import ExtendedKeyUsageOID as Usage
-from local_host import PRESENT, LocalHost
-from registry_site import TLS, encoded, site
+from local_host import PRESENT, LocalHost, encoded
+from registry_site import TLS, site
 
 from runbook.errors import ParameterError, StepFailed
 from runbook.hashing import sha256

@@ -11,7 +11,8 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 import pytest
-from registry_site import ADDRESS, EDITED, PACKAGED, TLS, UNIT, docker_output, encoded, registry_config, site
+from local_host import encoded
+from registry_site import ADDRESS, EDITED, PACKAGED, TLS, UNIT, docker_output, registry_config, site
 
 from runbook.errors import HostUnreachable, StepFailed
 from runbook.hashing import sha256
