@@ -13,7 +13,6 @@ Sources: the Engine API's 'Inspect a container'; `docker update --restart` (1.11
 
 from __future__ import annotations
 
-import base64
 import json
 import re
 import shlex
@@ -29,7 +28,11 @@ from runbook.remote.step import Change, Step
 from runbook.secrets import Secret
 from runbook.steps.container_drift import DockerDefaults, unrequested, variables
 from runbook.steps.images import ASK_DOCKER, NO_DOCKER, once_docker_answers, repository
+from runbook.steps.outputs import decoded
 from runbook.steps.services import STEADY
+
+TASK_PREFIX = "mesos-"
+"""The name prefix of the containers in which a slave runs tasks, as the document's `docker ps` shows (5.3)."""
 
 RECREATE = "recreate-container"
 """The gate before a container is stopped and recreated."""
@@ -64,8 +67,8 @@ class Published:
 
     @property
     def is_task(self) -> bool:
-        """Whether the container is a Mesos task: slaves give their containers names that begin with `mesos-`."""
-        return self.name.startswith("mesos-")
+        """Whether the container is a Mesos task."""
+        return self.name.startswith(TASK_PREFIX)
 
     def same_image(self, tag: str, image_id: str = "", own_id: str = "") -> bool:
         """Return whether the container's image is that of `tag`, in any version, or has the id `image_id`.
@@ -406,7 +409,7 @@ def _defaults(state: str) -> DockerDefaults:
     return DockerDefaults(
         present.get("log_driver", "json-file"),
         present.get("runtime", "runc"),
-        base64.b64decode(present.get("daemon", "")).decode("utf-8", "replace"),
+        decoded(present.get("daemon", "")),
         "proxies" in present,
     )
 

@@ -338,12 +338,13 @@ class Lines(EditedFile):
         return before if after == before + b"\n" else after
 
 
-def Line(path: str, line: str, match: str | None = None) -> Lines:
-    """Return the step for one line. `match` is a regular expression for the lines that `line` replaces.
+def shell_variables(path: str, variables: Mapping[str, str]) -> Lines:
+    """Return the step that sets variables in a file that a shell reads, and removes those with an empty value.
 
-    Without `match`, only lines that equal `line`, apart from blanks at the end, are replaced.
+    Values must already be quoted for the shell.
     """
-    return Lines(path, ((match if match is not None else re.escape(line) + r"\s*$", line),))
+    lines = ((rf"\s*(export\s+)?{name}=", f"{name}={value}" if value else "") for name, value in variables.items())
+    return Lines(path, tuple(lines))
 
 
 _PUT_AWAY = """\

@@ -8,11 +8,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from adopted_hosts import apps, discovery, encoded
+from adopted_hosts import apps, discovery
 from click.testing import CliRunner, Result
 from drift_host import moved
 from fleet import Fleet
-from local_host import LocalHost, write_program
+from local_host import LocalHost, encoded, write_program
 
 from runbook.cli import main
 from runbook.findings import Finding
@@ -208,6 +208,14 @@ def test_apps_with_secrets_elsewhere_are_left_out(place: dict[str, Any]) -> None
     assert "group/shop" not in result.apps
     assert "hunter22" not in str(result)
     assert "a secret in the definition of an app" in causes(result.findings)
+
+
+@pytest.mark.parametrize(
+    ("slaves", "host"), [({}, None), ({"b": "node2"}, None), ({"a": "node1", "b": "node2"}, "node2")]
+)
+def test_host_of_mysql_is_named_unless_default_or_unknown(slaves: dict[str, str], host: str | None) -> None:
+    app = SHOP | {"id": "/mysql", "container": {"docker": {"image": "mysql:5"}}}
+    assert adopted([app | {"constraints": [["hostname", "CLUSTER", "b"]]}], slaves).mysql["host"] == host
 
 
 def test_mysql_as_in_the_document() -> None:

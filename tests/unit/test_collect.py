@@ -59,6 +59,11 @@ def test_sources_run_at_once_and_are_limited(host: LocalHost) -> None:
     assert "empty.txt" not in outputs
 
 
+def test_source_with_one_overlong_line_is_reported_as_cut(host: LocalHost) -> None:
+    outputs = run(host, HostSource("state.json", "printf '%02000d' 0"))
+    assert outputs["state.json"] == SourceOutput("state.json", "", 2000, 0)
+
+
 def test_hanging_source_does_not_stop_the_others(host: LocalHost) -> None:
     outputs = run(
         host,
@@ -160,6 +165,11 @@ def test_times_of_all_logs_are_read(line: str) -> None:
     moment = clock("+0200").read(line)
     assert moment is not None
     assert moment.replace(microsecond=0) == datetime(2026, 11, 30, 10, tzinfo=UTC)
+
+
+@pytest.mark.parametrize("line", ["0000-00-00 00:00:00 x", "Mon 30 12:00:00 x"])
+def test_invalid_time_counts_as_none(line: str) -> None:
+    assert clock().read(line) is None
 
 
 def test_clocks_are_corrected_and_years_are_found() -> None:

@@ -5,7 +5,6 @@ The probes of the daemons are those of the steps that configure them, so that th
 
 from __future__ import annotations
 
-import base64
 import json
 import re
 from collections.abc import Iterator, Mapping
@@ -28,6 +27,7 @@ from runbook.services.zookeeper.config import PROCESS, SETTING
 from runbook.services.zookeeper.steps import RunningMember
 from runbook.site import Site
 from runbook.steps.images import ASK_DOCKER
+from runbook.steps.outputs import decoded, failure_of
 
 PACKAGES = ("mesos", "marathon", "docker-engine", "docker-ce", "docker", "docker-io")
 """The packages whose versions are read. The first of Docker's that is installed counts."""
@@ -144,7 +144,7 @@ class HostSurvey:
 
     @property
     def hostname(self) -> str:
-        """The name that the host gives itself."""
+        """The output of `uname -n`."""
         return self.facts["hostname"]
 
     def daemon(self, name: str) -> DaemonSurvey:
@@ -166,14 +166,14 @@ class HostSurvey:
         """The RPM files on the host: SHA-256, package, version-release and path."""
         for line in values(self.output, "rpm"):
             match line.split(" ", 3):
-                case [sum, package, version, path]:
-                    yield sum, package, version, path
+                case [sha256, package, version, path]:
+                    yield sha256, package, version, path
 
     @property
     def rules(self) -> Mapping[str, str]:
         """The files of rsyslog with rules for Mesos: their content by path."""
         pairs = (_pair(line) for line in values(self.output, "rules"))
-        return {path: base64.b64decode(content).decode("utf-8", "replace") for content, path in pairs}
+        return {path: decoded(content) for content, path in pairs}
 
     @cached_property
     def containers(self) -> tuple[Mapping[str, Any], ...]:
@@ -201,7 +201,7 @@ def zookeeper_url(text: str) -> tuple[tuple[str, ...], str] | None:
 
 def survey(hosts: Hosts) -> dict[str, HostSurvey | str]:
     """Return the survey of each host by its address, or the reason why there is none. `hosts.site` is preliminary."""
-    found: dict[str, HostSurvey | str] = {}
+    surveys: dict[str, HostSurvey | str] = {}
     reports = hosts.run(HOST)
     steps = daemon_steps(hosts.site)
     states = {name: hosts.run(step.probe()) for name, step in steps.items()}
@@ -210,10 +210,10 @@ def survey(hosts: Hosts) -> dict[str, HostSurvey | str]:
         output = reports[host.name]
         if output.ok:
             daemons = {name: DaemonSurvey.read(step, states[name][host.name].stdout) for name, step in steps.items()}
-            found[host.address] = HostSurvey(host.address, output.stdout, daemons, containers[host.name].stdout)
+            surveys[host.address] = HostSurvey(host.address, output.stdout, daemons, containers[host.name].stdout)
         else:
-            found[host.address] = str(output.error or output.stderr.strip() or f"exit status {output.status}")
-    return found
+            surveys[host.address] = str(output.error or failure_of(output))
+    return surveys
 
 
 def daemon_steps(site: Site) -> Mapping[str, PackagedDaemon]:

@@ -12,13 +12,14 @@ from cryptography import x509
 
 from runbook.findings import Finding, Severity
 from runbook.operations.cluster_check.baseline import DAY, Baseline
-from runbook.operations.cluster_check.thresholds import Thresholds
+from runbook.operations.cluster_check.thresholds import Thresholds, share_of
 from runbook.remote.hosts import Output
 from runbook.remote.probes import skew, timed, values
 from runbook.remote.shell import facts, quote
 from runbook.services.overview.host_report import required_space
-from runbook.services.registry.steps import FILES
+from runbook.services.registry.steps import CERTIFICATE_FILE
 from runbook.site import Site
+from runbook.steps.outputs import failure_of
 from runbook.views.headroom import Gauge
 from runbook.wording import size
 
@@ -52,7 +53,7 @@ def question(site: Site) -> str:
         _QUESTION.format(
             paths=" ".join(map(quote, paths)),
             logs=" ".join(map(quote, logs)),
-            certificate=quote(f"{FILES}/certificate.pem"),
+            certificate=quote(CERTIFICATE_FILE),
         )
     )
 
@@ -93,7 +94,7 @@ def _usage(output: Output, kind: str) -> dict[str, tuple[int, int]]:
 def judge(host: str, output: Output, limits: Thresholds, baseline: Baseline, time: float) -> Iterator[Finding | Gauge]:
     """Yield the findings about one host, and its measured values. `time` is when it was asked."""
     if not output.ok:
-        evidence = output.error.message if output.error else output.stderr.strip()
+        evidence = failure_of(output)
         hint = (output.error.hint if output.error else "") or "check that the host is up: ping, then its console"
         yield Finding(host, "the host does not answer over SSH", evidence, hint)
         return
@@ -105,7 +106,7 @@ def judge(host: str, output: Output, limits: Thresholds, baseline: Baseline, tim
 
 
 def _disks(host: str, output: Output, limits: Thresholds, baseline: Baseline, time: float) -> Iterator[Finding | Gauge]:
-    for kind, unit in zip(_KINDS, ("disk", "inodes"), strict=True):
+    for kind in _KINDS:
         for mount, (used, free) in _usage(output, kind).items():
             share = used / (used + free) if used + free else 1.0
             growth = baseline.growth(host, kind, mount, used, time)
@@ -119,14 +120,17 @@ def _disks(host: str, output: Output, limits: Thresholds, baseline: Baseline, ti
                 severity = Severity.WARNING
                 evidence += f"; full in {days:.0f} days if it grows as since {_moment(baseline.time)}"
             if severity is not Severity.OK:
-                cause = f"{'the disk' if kind == 'disk' else 'a filesystem'} is running out of {_LACKS[kind]}"
-                yield Finding(host, cause, evidence, _MAKE_ROOM, severity)
+                yield Finding(host, _RUNNING_OUT[kind], evidence, _MAKE_ROOM, severity)
             yield Gauge(
-                host, f"{unit} {mount}", evidence.partition(": ")[2], _part(share * 100, limits.disk_percent), severity
+                host,
+                f"{kind} {mount}",
+                evidence.partition(": ")[2],
+                share_of(share * 100, limits.disk_percent),
+                severity,
             )
 
 
-_LACKS = {"disk": "space", "inodes": "inodes"}
+_RUNNING_OUT = {"disk": "the disk is running out of space", "inodes": "a filesystem is running out of inodes"}
 _MAKE_ROOM = (
     "find what grows: du -xk DIRECTORY | sort -n | tail; remove exited containers and old sandboxes (lower the slave's "
     "gc_delay and docker_remove_delay), rotate logs"
@@ -139,7 +143,7 @@ def _clock(host: str, output: Output, limits: Thresholds) -> Iterator[Finding | 
     text = f"{abs(offset):.1f} s {'ahead of' if offset > 0 else 'behind'} this machine" if offset else "no offset"
     if severity is Severity.WARNING:
         yield Finding(host, "the clock is wrong", text, "start chronyd or ntpd, and check its state", severity)
-    yield Gauge(host, "clock", text, _part(abs(offset), limits.clock_seconds), severity)
+    yield Gauge(host, "clock", text, share_of(abs(offset), limits.clock_seconds), severity)
 
 
 def _logs(host: str, output: Output, limits: Thresholds, baseline: Baseline, time: float) -> Iterator[Finding | Gauge]:
@@ -154,7 +158,7 @@ def _logs(host: str, output: Output, limits: Thresholds, baseline: Baseline, tim
             evidence = f"{directory}: {size(kilobytes * 1024)}, grows by {text}"
             hint = "read the newest log there: a daemon that restarts or retries writes most; check logrotate"
             yield Finding(host, "the logs grow fast", evidence, hint, severity)
-        yield Gauge(host, f"log growth {directory}", text, _part(gigabytes, limits.log_gb_per_day), severity)
+        yield Gauge(host, f"log growth {directory}", text, share_of(gigabytes, limits.log_gb_per_day), severity)
 
 
 def _reboot(host: str, output: Output, baseline: Baseline, time: float) -> Iterator[Finding]:
@@ -185,18 +189,13 @@ def _certificates(host: str, output: Output, limits: Thresholds, time: float) ->
             cause = "a certificate has expired" if days <= 0 else "a certificate expires soon"
             hint = "get a new certificate, name it in registry.tls, and run chapter 7"
             yield Finding(host, cause, f"{path} {text}", hint, severity)
-        yield Gauge(host, path, text, _part(limits.certificate_days, max(days, 0.0)), severity)
+        yield Gauge(host, path, text, share_of(limits.certificate_days, max(days, 0.0)), severity)
 
 
 def docker_version(output: Output) -> str | None:
     """Return the version of Docker on a host; None if it is not installed."""
     match = re.match(r"Docker version ([^,\s]+)", facts(output.stdout).get("docker", "")) if output.ok else None
     return match[1] if match else None
-
-
-def _part(value: float, limit: float) -> float:
-    """Return which part of a limit a value is. A limit of 0 is always reached."""
-    return value / limit if limit > 0 else 1.0
 
 
 def _moment(seconds: float) -> str:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -11,11 +10,13 @@ from typing import Any
 
 from runbook.errors import RunbookError, ServiceError
 from runbook.findings import Finding, Severity
-from runbook.operations.cluster_check.thresholds import Thresholds
+from runbook.operations.cluster_check.thresholds import Thresholds, share_of
+from runbook.services.common.versions import version_numbers
 from runbook.services.marathon.client import InstanceView, Marathon
 from runbook.services.mesos.checks import Registrations, masters_of
 from runbook.services.mesos.client import State
 from runbook.services.mesos.election import MasterView
+from runbook.services.mesos.resources import readable
 from runbook.site import Site
 from runbook.site.ports import PortRanges
 from runbook.views.headroom import Gauge
@@ -155,13 +156,14 @@ def _ports(
 def _fits(what: str, used: float, rest: float, lost: str, limits: Thresholds) -> Iterator[Finding | Gauge]:
     if not used:
         return
-    share = used / rest if rest > 0 else float("inf")
-    severity = Severity.WARNING if share * 100 > limits.capacity_percent else Severity.OK
-    evidence = f"{used:,.4g} {what} in use, {max(rest, 0.0):,.4g} without {lost}"
+    percent = used / rest * 100 if rest > 0 else float("inf")
+    severity = Severity.WARNING if percent > limits.capacity_percent else Severity.OK
+    in_use, left = readable(used), readable(max(rest, 0.0))
+    evidence = f"{in_use} {what} in use, {left} without {lost}"
     if severity is Severity.WARNING:
         hint = "add a slave or resources, or scale apps down; until then the loss of that slave leaves tasks waiting"
         yield Finding("", "the tasks do not fit if the largest slave is lost", evidence, hint, severity)
-    yield Gauge("one slave lost", what, f"{used:,.4g} of {max(rest, 0.0):,.4g}", share, severity)
+    yield Gauge("one slave lost", what, f"{in_use} of {left}", share_of(percent, limits.capacity_percent), severity)
 
 
 # tasks and deployments
@@ -218,27 +220,23 @@ def versions(members: Mapping[str, str], numbers: SchedulerNumbers, docker: Mapp
     yield from _same("Marathon", marathons, Severity.PROBLEM, hint)
     yield from _same("Docker", docker, Severity.WARNING, "set docker.version, and run chapter 5")
     if numbers.slaves is not None and masters:
-        oldest, newest = min(masters.values(), key=_number), max(masters.values(), key=_number)
+        oldest, newest = min(masters.values(), key=version_numbers), max(masters.values(), key=version_numbers)
         for host, entry in numbers.slaves.entries.items():
             version = str(entry.get("version", oldest))
-            if _number(version) > _number(oldest):
+            if version_numbers(version) > version_numbers(oldest):
                 evidence = f"the slave has {version}, a master {oldest}"
                 yield Finding(
                     host, "a slave is newer than a master", evidence, "upgrade the masters first: run chapter 2"
                 )
-            elif _number(version) < (1,) and _number(newest) >= (1, 1):
+            elif version_numbers(version) < (1,) and version_numbers(newest) >= (1, 1):
                 evidence = f"the slave has {version}, a master {newest}, which supports slaves from 1.0 on"
                 yield Finding(host, "a slave is too old for a master", evidence, "upgrade the slave: run chapter 3")
 
 
-def _same(what: str, found: Mapping[str, str], severity: Severity, hint: str) -> Iterator[Finding]:
+def _same(what: str, by_host: Mapping[str, str], severity: Severity, hint: str) -> Iterator[Finding]:
     hosts: dict[str, list[str]] = {}
-    for host, version in found.items():
+    for host, version in by_host.items():
         hosts.setdefault(version, []).append(host)
     if len(hosts) > 1:
         evidence = "; ".join(f"{version} on {first(names, 5)}" for version, names in hosts.items())
         yield Finding("", f"the versions of {what} differ", evidence, hint, severity)
-
-
-def _number(version: str) -> tuple[int, ...]:
-    return tuple(int(part) for part in re.findall(r"\d+", version)[:3])

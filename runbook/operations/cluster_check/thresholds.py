@@ -6,13 +6,12 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from runbook.chapter import NOTEBOOK
-from runbook.errors import ParameterError, Problem
+from runbook.operations.arguments import Validation
 
 
 @dataclass(frozen=True, kw_only=True)
 class Thresholds:
-    """At which value something is reported. Units are in the names."""
+    """The values at which the check reports a finding. Units are in the names."""
 
     disk_percent: float = 90  # used part of a filesystem, or of its inodes
     disk_days: float = 14  # days until a filesystem is full, if it grows as since the last check
@@ -28,18 +27,19 @@ class Thresholds:
     task_failures: float = 5  # failed tasks of an app within `task_hours`
     task_hours: float = 24
     deployment_minutes: float = 30  # age of a deployment of Marathon
-    baseline_hours: float = 1  # the least age of the check with which numbers are compared
+    baseline_hours: float = 1  # minimum age of the earlier check with which numbers are compared
 
     @classmethod
     def of(cls, values: Mapping[str, Any]) -> Thresholds:
-        """Return the thresholds with these values. Raises ParameterError for one that is not a number from 0."""
-        problems = [
-            Problem(
-                NOTEBOOK, 0, name, f"{value!r} is not a number from 0", "write a number, for instance -p znodes=5000"
-            )
-            for name, value in values.items()
-            if isinstance(value, bool) or not isinstance(value, int | float) or not value >= 0
-        ]
-        if problems:
-            raise ParameterError(problems)
+        """Return the thresholds with these values. Raises ParameterError unless all are numbers of at least 0."""
+        with Validation() as validation:
+            for name, value in values.items():
+                if isinstance(value, bool) or not isinstance(value, int | float) or not value >= 0:
+                    hint = "write a number, for instance -p znodes=5000"
+                    validation.refuse(name, f"{value!r} is not a number of at least 0", hint)
         return cls(**values)
+
+
+def share_of(value: float, limit: float) -> float:
+    """Return a value as a fraction of its limit. A limit of 0 is always reached."""
+    return value / limit if limit > 0 else 1.0

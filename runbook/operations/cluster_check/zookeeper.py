@@ -15,19 +15,19 @@ from dataclasses import dataclass
 from runbook.concurrency import run_concurrently
 from runbook.errors import RunbookError, ServiceError, UnexpectedAnswer
 from runbook.findings import Finding, Severity
-from runbook.operations.cluster_check.thresholds import Thresholds
+from runbook.operations.cluster_check.thresholds import Thresholds, share_of
 from runbook.services.marathon.checks import StoredState
 from runbook.services.zookeeper.client import ServerStats, four_letter_word, parse_mntr, parse_srvr
 from runbook.site import HostParameters, Site
 from runbook.views.headroom import Gauge
 from runbook.wording import plural, size
 
-CONFIRM = "confirm with section 1.3 of chapter 1, which finds the cause"
+DIAGNOSE = "run the diagnosis of ZooKeeper (section 1.3)"
 
 
 @dataclass(frozen=True)
 class MemberNumbers:
-    """The statistics of one member. `ephemerals` is None and `clients` is empty if it does not allow the question."""
+    """The statistics of one member. `ephemerals` is None and `clients` is empty if `mntr` is not allowed."""
 
     stats: ServerStats
     ephemerals: int | None
@@ -89,7 +89,7 @@ def judge(numbers: EnsembleNumbers, limits: Thresholds) -> Iterator[Finding | Ga
             serving[name] = member
             yield from _clients(name, member, limits)
         else:
-            yield Finding(name, "ZooKeeper does not serve", member.message, member.hint or CONFIRM)
+            yield Finding(name, "ZooKeeper does not serve", member.message, member.hint or DIAGNOSE)
     if serving:
         znodes = max(member.stats.znodes for member in serving.values())
         ephemerals = max(member.ephemerals or 0 for member in serving.values())
@@ -99,7 +99,7 @@ def judge(numbers: EnsembleNumbers, limits: Thresholds) -> Iterator[Finding | Ga
     if isinstance(numbers.stored, StoredState):
         yield from _sizes(numbers.stored, limits)
     elif numbers.stored is not None and serving:
-        hint = numbers.stored.hint or CONFIRM
+        hint = numbers.stored.hint or DIAGNOSE
         yield Finding("", "the znodes of Marathon cannot be read", numbers.stored.message, hint, Severity.WARNING)
 
 
@@ -112,14 +112,14 @@ def _clients(name: str, member: MemberNumbers, limits: Thresholds) -> Iterator[F
     if severity is Severity.WARNING:
         hint = "find the process on that host that opens them (ss -tnp dport = :2181), or raise maxClientCnxns"
         yield Finding(name, "a client has many connections to ZooKeeper", evidence, hint, severity)
-    yield Gauge(name, "connections per client", evidence, most / max(limits.connections_per_client, 1), severity)
+    yield Gauge(name, "connections per client", evidence, share_of(most, limits.connections_per_client), severity)
 
 
 def _count(what: str, count: int, limit: float, hint: str) -> Iterator[Finding | Gauge]:
     severity = Severity.WARNING if count >= limit else Severity.OK
     if severity is Severity.WARNING:
         yield Finding("", f"ZooKeeper has many {what}", f"{count:,}", hint, severity)
-    yield Gauge("ZooKeeper", what, f"{count:,}", count / max(limit, 1), severity)
+    yield Gauge("ZooKeeper", what, f"{count:,}", share_of(count, limit), severity)
 
 
 def _sizes(stored: StoredState, limits: Thresholds) -> Iterator[Finding | Gauge]:
@@ -133,5 +133,5 @@ def _sizes(stored: StoredState, limits: Thresholds) -> Iterator[Finding | Gauge]
             yield Finding("", "a znode of Marathon is near ZooKeeper's limit", evidence, hint, severity)
         elif position:
             break  # a gauge for every app would hide the others
-        share = count / 1024 / max(limits.znode_warning_kb, 1)
+        share = share_of(count / 1024, limits.znode_warning_kb)
         yield Gauge("Marathon", f"znode {name}", size(count), share, severity)

@@ -135,11 +135,14 @@ class HostClock:
     def read(self, line: str) -> datetime | None:
         """Return the time at the beginning of a line in UTC; None if it has none."""
         if match := _ISO.match(line):
-            moment = datetime.fromisoformat(match[0].replace(",", "."))
+            try:
+                moment = datetime.fromisoformat(match[0].replace(",", "."))
+            except ValueError:  # such as 0000-00-00
+                return None
             return (moment if moment.tzinfo else moment.replace(tzinfo=self.zone)).astimezone(UTC) - self.ahead
         if match := _GLOG.match(line):
             month, day, time = int(match[1]), int(match[2]), match[3]
-        elif match := _SYSLOG.match(line):
+        elif (match := _SYSLOG.match(line)) and match[1] in _MONTHS:
             month, day, time = _MONTHS.index(match[1]) // 3 + 1, int(match[2]), match[3]
         else:
             return None
@@ -166,7 +169,7 @@ _NO_COMPLAINT = (" - INFO ", " - DEBUG ", "http.cpp", "HTTP GET for")
 
 def incidents(site: Site, host: str, sources: Iterable[SourceOutput], clock: HostClock) -> list[Incident]:
     """Return the known failures in the logs of one host. The same failure in several of its logs is returned once."""
-    found: dict[tuple[str, str], dict[str, Incident]] = {}
+    by_cause: dict[tuple[str, str], dict[str, Incident]] = {}
     paths = {
         "conf": site.zookeeper.conf_dir,
         "data": site.zookeeper.data_dir,
@@ -185,11 +188,11 @@ def incidents(site: Site, host: str, sources: Iterable[SourceOutput], clock: Hos
             if failure is None or (moment := _moment(clock, lines[max(0, position - FRAMES) : position + 1])) is None:
                 continue
             hint = failure.hint.format(**paths) if kind == "zookeeper" else failure.hint
-            files = found.setdefault((kind, failure.cause), {})
+            files = by_cause.setdefault((kind, failure.cause), {})
             incident = files.setdefault(source.name, Incident(host, program, failure, source.name, hint))
             incident.times.append(moment)
             incident.line = line.strip()[:500]
-    fullest = (max(files.values(), key=lambda incident: len(incident.times)) for files in found.values())
+    fullest = (max(files.values(), key=lambda incident: len(incident.times)) for files in by_cause.values())
     return [incident for incident in fullest if len(incident.times) >= incident.failure.at_least]
 
 

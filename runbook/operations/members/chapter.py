@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from runbook.chapter import section
+from runbook.errors import StepFailed
 from runbook.operations.arguments import with_former_hosts
 from runbook.operations.drain.chapter import SlaveOperation
 from runbook.operations.members import masters, steps
@@ -20,7 +21,7 @@ from runbook.services.mesos.chapter import MesosMasters, MesosSlaves
 from runbook.services.mesos.checks import MasterEnsemble, masters_of
 from runbook.services.mesos.flags import SLAVE
 from runbook.services.mesos.maintenance import MachineState, MaintenanceMode
-from runbook.services.mesos.steps import QUORUM, quorum_consequence
+from runbook.services.mesos.steps import QUORUM, quorum_consequence, replicated_log
 from runbook.services.registry.chapter import RegistryChapter
 from runbook.services.zookeeper.chapter import ZooKeeper
 from runbook.services.zookeeper.marathon import canary
@@ -32,6 +33,8 @@ from runbook.views.tables import Table
 MEMBERS = "change-members"
 """The gate before hosts get or lose roles."""
 SLAVE_RUNS = f"systemctl is-active {SLAVE} || :"
+STOPPED = ("inactive", "failed", "unknown")
+"""What `systemctl is-active` prints for a stopped unit; systemd 219 prints `unknown` if it is also disabled."""
 
 
 class ChangeMembers(EnsembleOperation, SlaveOperation):
@@ -75,9 +78,8 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
         joining, leaving = change.joining("mesos_master"), change.leaving("mesos_master")
         if joining:
             announced = MasterEnsemble.ask(self.site).answering
-            steps.require_empty(
-                self._on(host for host in joining if host.name not in announced), steps.replicated_log(self.site)
-            )
+            unstarted = self._on(host for host in joining if host.name not in announced)
+            steps.require_empty(unstarted, replicated_log(self.site.mesos.master.work_dir))
             self._include(MesosMasters, self.site, joining).install()  # before a master is given up for them
         if joining and not leaving:
             self._count_voters(change.previous.having("mesos_master"), self.site.quorum)
@@ -180,9 +182,13 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
 
     def _remove_slave(self, host: HostParameters) -> None:
         site = self._transition.overlap("mesos_slave")
+        state = self._on([host]).run_checked(SLAVE_RUNS)[host.name].strip()
+        if not state:
+            hint = f"check `systemctl status {SLAVE}` there, then run this again"
+            raise StepFailed(f"{host.name}: could not determine whether {SLAVE} runs", hint)
         with masters_of(site) as clients:
             # A slave that runs may not have registered again yet after the restarts of the masters.
-            if self._on([host]).run_checked(SLAVE_RUNS)[host.name].strip() == "active":
+            if state not in STOPPED:
                 self._await(f"the leader lists {host.name}", lambda: _listed(MachineState.ask(clients.leader(), host)))
                 self._drain(site, host)
             self._on([host]).apply([Service(SLAVE, running=False, enabled=False)])
@@ -192,7 +198,8 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
 
 def _listed(machine: MachineState) -> CheckOutcome:
     if machine.slave is None and machine.mode != "down":
-        return CheckOutcome(False, "its slave runs but is not registered", hint="read mesos-slave.INFO there")
+        hint = "read mesos-slave.INFO there; to remove the slave without a drain, stop it first"
+        return CheckOutcome(False, "its slave runs but is not registered", hint=hint)
     return CheckOutcome(True, f"it is {machine.mode}")
 
 

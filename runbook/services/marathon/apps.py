@@ -34,6 +34,7 @@ from runbook import secrets
 from runbook.errors import AppInvalid, ParameterError, Problem
 from runbook.paths import read_regular
 from runbook.secrets import MASK, Secret, SecretReference
+from runbook.services.common.versions import version_numbers
 from runbook.site import Site, environment_problems, with_absolute_references
 from runbook.site.yaml_source import LARGEST_FILE, ParameterFile
 
@@ -116,6 +117,39 @@ def app_of_task(task_id: str) -> str | None:
     """
     match = _TASK.fullmatch(task_id)
     return app_id(match["app"].replace("_", "/")) if match else None
+
+
+# parts of a definition
+
+
+def docker_of(app: Mapping[str, Any]) -> App:
+    """Return the Docker settings of an app; empty if it runs no Docker image."""
+    return (app.get("container") or {}).get("docker") or {}
+
+
+def image_of(app: Mapping[str, Any]) -> str:
+    """Return the Docker image of an app; empty if it has none, or if the definition is malformed."""
+    match app:
+        case {"container": {"docker": {"image": str(image)}}}:
+            return image
+    return ""
+
+
+def volumes_of(app: App) -> list[App]:
+    """Return the volumes of an app."""
+    return (app.get("container") or {}).get("volumes") or []
+
+
+def port_mappings_of(app: App) -> list[App] | None:
+    """Return the port mappings of an app, or None. Marathon 1.5 moved them from `docker` to `container`."""
+    mappings: list[App] | None = (app.get("container") or {}).get("portMappings") or docker_of(app).get("portMappings")
+    return mappings
+
+
+def tied_to(app: App) -> str:
+    """Return the hostname of the slave that an app is tied to; empty if any slave may run it."""
+    constraints = (constraint for constraint in app.get("constraints") or () if len(constraint) > 2)
+    return next((value for field, operator, value in constraints if (field, operator) == ("hostname", "CLUSTER")), "")
 
 
 # differences
@@ -438,10 +472,9 @@ def without_fields(app: App, names: Iterable[str]) -> App:
     return kept
 
 
-def minor_version(version: str) -> tuple[int, int]:
+def minor_version(version: str) -> tuple[int, ...]:
     """Return the major and minor number of a version of Marathon or its package; (1, 1) if the text has none."""
-    match = re.match(r"(\d+)\.(\d+)", version)
-    return (int(match[1]), int(match[2])) if match else (1, 1)
+    return version_numbers(version)[:2] or (1, 1)
 
 
 def _nearest(version: str) -> tuple[str, ...]:

@@ -15,7 +15,6 @@ Sources: Marathon's 'Task Environment Variables' (MESOS_TASK_ID) and task ids; p
 
 from __future__ import annotations
 
-import hashlib
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
@@ -23,10 +22,11 @@ from datetime import UTC, datetime
 import pandas as pd
 
 from runbook.errors import StepFailed
+from runbook.hashing import sha256
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
 from runbook.remote.shell import facts, quote
-from runbook.services.marathon.apps import App, app_of_task
+from runbook.services.marathon.apps import App, app_of_task, docker_of
 from runbook.services.marathon.tables import Task, is_instance, runs, seconds, task_place, task_state
 from runbook.services.mesos.checks import Registrations
 from runbook.services.mesos.client import State
@@ -60,7 +60,7 @@ class CrashDrill:
         if not running:
             return None
         task = max(running, key=lambda task: str(task["startedAt"]))
-        if not app.get("cmd") or (app.get("container") or {}).get("docker"):
+        if not app.get("cmd") or docker_of(app):
             raise StepFailed(f"{app['id']} runs in a container", "choose an app that runs a command on its host")
         if task["host"] not in names:
             raise StepFailed(f"{task['id']} runs on {task['host']}, which is not in the parameters", "add that host")
@@ -92,7 +92,7 @@ class CrashDrill:
         in its environment, and must survive to report the end of the task.
         """
         lines = (f"{shell}\0-c\0{self.app['cmd']}\0" for shell in ("sh", "/bin/sh"))
-        digests = "|".join(hashlib.sha256(line.encode()).hexdigest() for line in lines)
+        digests = "|".join(sha256(line.encode()) for line in lines)
         return _CRASH.format(task=quote(f"MESOS_TASK_ID={self.task['id']}"), digests=digests)
 
     def replaced(self, app: App, pid: int) -> CheckOutcome:
@@ -204,8 +204,8 @@ class HostLosses:
                 lost[host] = "it does not answer over SSH, though its slave is still registered"
         names = {address.rpartition(":")[0]: host for host, address in registrations.addresses.items()} | site.names
         tasks = list(tasks)
-        found = _lost_tasks(registrations.state, names, list(apps), tasks, lost)
-        return cls(lost, tuple(_with_replacements(found, tasks)), names)
+        losses = _lost_tasks(registrations.state, names, list(apps), tasks, lost)
+        return cls(lost, tuple(_with_replacements(losses, tasks)), names)
 
     def outcome(self) -> CheckOutcome:
         """4.3: every host that runs tasks is available; otherwise the table shows where its tasks run now."""
@@ -253,7 +253,7 @@ def _lost_tasks(
         if (failure := app.get("lastTaskFailure"))
     ]
     places = {failure["slaveId"]: failure["host"] for failure in failures if failure.get("slaveId")}
-    found: dict[str, LostTask] = {}
+    losses: dict[str, LostTask] = {}
     for task in _tasks_in(state):
         gone, live = task["state"] in GONE, task["state"] not in TERMINAL
         app = app_of_task(task["id"])
@@ -264,16 +264,18 @@ def _lost_tasks(
             (host,) = lost  # the only slave that Mesos can have forgotten
         if host is not None and host in lost:
             at = max((float(status["timestamp"]) for status in task.get("statuses") or ()), default=0.0)
-            found[task["id"]] = LostTask(app, task["id"], host, at if gone else None)
+            losses[task["id"]] = LostTask(app, task["id"], host, at if gone else None)
     for failure in failures:
         if failure["state"] in GONE and failure["host"] in lost:
             lost_at = seconds(failure["timestamp"])
-            found.setdefault(failure["taskId"], LostTask(failure["appId"], failure["taskId"], failure["host"], lost_at))
+            losses.setdefault(
+                failure["taskId"], LostTask(failure["appId"], failure["taskId"], failure["host"], lost_at)
+            )
     for task in tasks:  # a newly elected master does not list them until the slave returns
         host = names.get(task["host"], task["host"])
         if host in lost:
-            found.setdefault(task["id"], LostTask(task["appId"], task["id"], host))
-    return sorted(found.values(), key=lambda task: task.at or float("inf"))
+            losses.setdefault(task["id"], LostTask(task["appId"], task["id"], host))
+    return sorted(losses.values(), key=lambda task: task.at or float("inf"))
 
 
 def _tasks_in(state: State) -> Iterator[Task]:

@@ -18,7 +18,9 @@ from runbook.remote.probes import values
 from runbook.remote.shell import Facts, facts, quote
 from runbook.services.mesos.flags import DEFAULT_WORK_DIR, SLAVE
 from runbook.site import ROLES, HostParameters, Site
+from runbook.steps.containers import TASK_PREFIX
 from runbook.steps.images import familiar, repository
+from runbook.steps.outputs import failure_of
 from runbook.views.tables import Table
 from runbook.wording import plural, size
 
@@ -56,8 +58,7 @@ def table(site: Site, hosts: Hosts) -> Table:
             found = leftovers(site, host, output)
             rows += [(host.name, item.section, item.item, item.state, item.removal) for item in found]
         else:
-            message = output.error.message if output.error else output.stderr.strip()
-            rows.append((host.name, "", "", f"unreachable: {message}", ""))
+            rows.append((host.name, "", "", f"unreachable: {failure_of(output)}", ""))
     frame = pd.DataFrame(rows, columns=["host", "section", "what is left", "state", "how to remove it"])
     heading = "leftovers of a manual installation" if rows else "no leftovers of a manual installation"
     return Table(frame, heading, states=("state",))
@@ -186,7 +187,7 @@ def _containers(site: Site, host: HostParameters, text: str) -> Iterator[ManualL
         name, image, ports, status = line.split("\t")
         replaced = name.removesuffix(".replaced") in managed and name not in managed
         known = repository(familiar(image)) in repositories or repository(image).rpartition("/")[2] == "registry"
-        if name in managed or name.startswith("mesos-") or not (known or replaced):
+        if name in managed or name.startswith(TASK_PREFIX) or not (known or replaced):
             continue
         section = "7.3" if repository(image).endswith("registry") else "8.2"
         running = status.startswith(("Up", "Restarting"))

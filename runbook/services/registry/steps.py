@@ -28,7 +28,8 @@ from runbook.remote.modes import Mode
 from runbook.remote.shell import Facts, facts, quote
 from runbook.remote.step import Change, Step
 from runbook.secrets import Secret
-from runbook.services.common.daemon import PackagedDaemon
+from runbook.services.common.daemon import PackagedDaemon, started_at
+from runbook.services.common.versions import version_numbers
 from runbook.services.docker import steps as docker_steps
 from runbook.services.docker.client import SETTINGS
 from runbook.services.registry.certificate import Certificate
@@ -43,7 +44,6 @@ from runbook.services.registry.trust import (
     reported_registries,
     same_host,
     trusts,
-    version_of,
 )
 from runbook.site import Site
 from runbook.steps import Absent, Directory, EditedFile, File
@@ -61,11 +61,13 @@ CONFIG = "/etc/docker/registry/config.yml"
 """The configuration of the registry, in the container."""
 FILES = "/etc/registry"
 """The directory of certificate, key and htpasswd, on the host and in the container."""
+CERTIFICATE_FILE = f"{FILES}/certificate.pem"
+DELETE_ENABLED = "REGISTRY_STORAGE_DELETE_ENABLED"
 READ_ONLY = "REGISTRY_STORAGE_MAINTENANCE_READONLY"
 """The variable for read-only mode. Its value is JSON: with ..._READONLY_ENABLED=true the registry does not start."""
 
 _TLS = {
-    "REGISTRY_HTTP_TLS_CERTIFICATE": f"{FILES}/certificate.pem",
+    "REGISTRY_HTTP_TLS_CERTIFICATE": CERTIFICATE_FILE,
     "REGISTRY_HTTP_TLS_KEY": f"{FILES}/key.pem",
 }
 _USERS = {
@@ -85,8 +87,7 @@ _BOM = (23, 0)
 
 def image(site: Site) -> Image:
     """Return the step for the registry's image, from its archive (7.1). Raises ParameterError if it is not declared."""
-    declared = site.image(site.registry.image)
-    return Image(declared.tag, declared.file, declared.sha256)
+    return Image.of(site.image(site.registry.image))
 
 
 @dataclass(frozen=True)
@@ -113,7 +114,7 @@ def container(site: Site, *, read_only: bool = False, gate: str | None = RECREAT
     container needs, or None.
     """
     settings = site.registry
-    environment: dict[str, str | Secret] = {"REGISTRY_STORAGE_DELETE_ENABLED": str(settings.delete_enabled).lower()}
+    environment: dict[str, str | Secret] = {DELETE_ENABLED: str(settings.delete_enabled).lower()}
     volumes = {settings.data_dir: STORAGE}
     if settings.security == "tls":
         environment |= _TLS | (_USERS if settings.user is not None else {})
@@ -145,7 +146,7 @@ def _files(site: Site, certificate: Certificate) -> tuple[Step, ...]:
     login = credentials(site)
     return (
         Directory(FILES, mode="0700"),
-        File(f"{FILES}/certificate.pem", certificate.chain),
+        File(CERTIFICATE_FILE, certificate.chain),
         File(f"{FILES}/key.pem", certificate.key, mode="0600", secret=True),
         *((Htpasswd(f"{FILES}/htpasswd", *login),) if login else ()),
     )
@@ -308,7 +309,7 @@ def _insecure_registries(address: str, trust: Trust, *, insecure: bool) -> tuple
     kept, except one in the runbook's own drop-in with the same host and another port: that is the registry's earlier
     address.
     """
-    bom = version_of(trust.version) >= _BOM
+    bom = version_numbers(trust.version) >= _BOM
     without_dropin = () if trust.added is None else (Absent(DROPIN),)
     others = [entry for entry in trust.added or () if not same_host(entry, address)]
     if trust.flags:  # use the command line, and remove the key from daemon.json
@@ -415,10 +416,9 @@ class DockerWithTrust(PackagedDaemon):
 
     def _removed(self, present: Facts) -> list[str]:
         """Return daemon.json if it was removed after the start of a daemon that does not report its registries."""
-        if not (self.secure and {"removed", "ticks"} <= present.keys()):
+        started = started_at(present)
+        if not self.secure or "removed" not in present or started is None:
             return []
-        age = float(present["uptime"]) - int(present["ticks"]) / int(present["hertz"])
-        started = float(present["now"]) - age
         return [f"{SETTINGS} (a file was removed from its directory)"] if float(present["removed"]) > started else []
 
     def _can_reload(self, pending: frozenset[str]) -> bool:
