@@ -125,6 +125,8 @@ LABELS: Mapping[str, tuple[str, str]] = {
 
 _CHINESE = PageTexts(
     approve="批准",
+    reason="理由",
+    reason_required="批准时必填",
     refuse="拒绝",
     close="关闭",
     end="结束会话",

@@ -5,6 +5,7 @@ from __future__ import annotations
 from abc import abstractmethod
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Protocol, cast
 
 from runbook import events
@@ -84,8 +85,8 @@ class PageChapter(Chapter):
         return result
 
     def _apply(self, step: api.ApiStep[Any, Any]) -> StepResult:
-        rules = self.hosts().approval
-        approval = PageApproval(two_persons=rules.two_persons, second=rules.second, gate=self.session.gate)
+        rules = replace(self.hosts().approval, approvals=())
+        approval = PageApproval(**vars(rules), gate=self.session.gate)
         try:
             results = api.run(step, self._client(step, approval), self.mode, approval, self._exclusive)
         except GateRefused as refused:

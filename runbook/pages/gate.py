@@ -19,27 +19,31 @@ class PageGate:
     def __init__(self, changed: Callable[[], None]) -> None:
         self._changed = changed
         self._answered = threading.Event()
-        self._approved = False
+        self._answer = GateAnswer(False)
         self._closed = False
         self.question: GateRequest | None = None
+        self.require_reason = False
 
-    def ask(self, question: GateRequest) -> bool:
-        """Show a question and return whether it is approved. It is refused after `BUTTON_DEADLINE` seconds."""
-        self._approved = False
+    def ask(self, question: GateRequest, require_reason: bool) -> GateAnswer:
+        """Show a question and return its answer. Without one within `BUTTON_DEADLINE` seconds, it is refused."""
+        self._answer = GateAnswer(False)
         self._answered.clear()
         if self._closed:
-            return False
+            return self._answer
+        self.require_reason = require_reason
         self.question = question
         self._changed()
         self._answered.wait(BUTTON_DEADLINE)
         self.question = None
         self._changed()
-        return self._approved
+        return self._answer
 
-    def answer(self, question: GateRequest, approved: bool) -> None:
-        """Answer a question. Does nothing if the question was already answered or is no longer shown."""
+    def answer(self, question: GateRequest, approved: bool, reason: str = "") -> None:
+        """Answer a question. Does nothing if it is no longer open, or if an approval lacks the required reason."""
+        if approved and self.require_reason and not reason:
+            return
         if question is self.question and not self._answered.is_set():
-            self._approved = approved
+            self._answer = GateAnswer(approved, "button on the page", reason)
             self._answered.set()
 
     def close(self) -> None:
@@ -55,4 +59,4 @@ class PageApproval(Approval):
     gate: PageGate = field(kw_only=True)
 
     def _answer(self, request: GateRequest) -> GateAnswer:
-        return GateAnswer(self.gate.ask(request), "button on the page")
+        return self.gate.ask(request, self.require_reason)

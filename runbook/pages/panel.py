@@ -28,10 +28,14 @@ class SessionPanel:
         self._ended_run: ActionRun | None = None
         self.question: GateRequest | None = None
         self.message = ipywidgets.HTML()
+        # Sent once, when the field is left: updates while typing are throttled, and a click could overtake them.
+        self.reason = ipywidgets.Text(
+            description=texts.reason, placeholder=texts.reason_required, continuous_update=False
+        )
         self.approve = button(texts.approve, partial(self._answer, True), texts.approve, "danger")
         self.refuse = button(texts.refuse, partial(self._answer, False), texts.refuse)
         self._dismiss = button(texts.close, self.dismiss, texts.close)
-        self.widget = ipywidgets.VBox([self.message, row(self.approve, self.refuse, self._dismiss)])
+        self.widget = ipywidgets.VBox([self.message, row(self.reason, self.approve, self.refuse, self._dismiss)])
         self.widget.add_class("rc-panel")
         self.actions, self.ended = ipywidgets.HTML(), ipywidgets.HTML()
         title = ipywidgets.HTML(markup.section(texts.actions))
@@ -42,13 +46,16 @@ class SessionPanel:
         """Show the current question, the running action, or the result of the last one."""
         session = self._session
         with self._lock:
-            self.question = question = session.gate.question
+            question = session.gate.question
+            if question is not self.question:
+                self.question, self.reason.value = question, ""
             run = session.runs[-1] if session.busy else self._ended_run
             if question is not None:
                 self.message.value = markup.question(question, self._texts)
             elif run is not None:
                 self.message.value = markup.action(run, session.progress, self._texts)
             set_visible(question is not None, self.approve, self.refuse)
+            set_visible(question is not None and session.gate.require_reason, self.reason)
             set_visible(question is None and not session.busy, self._dismiss)
             set_visible(question is not None or run is not None, self.widget)
             self.actions.value = markup.log(session.runs, self._texts)
@@ -67,9 +74,11 @@ class SessionPanel:
 
     def _answer(self, approved: bool) -> None:
         with self._lock:
-            question = self.question
+            question, reason = self.question, self.reason.value.strip()
         if question is not None:
-            self._session.gate.answer(question, approved)
+            self._session.gate.answer(question, approved, reason)
+            if approved and not reason and self._session.gate.require_reason:
+                self.reason.focus()
 
     def _on_end(self) -> None:
         threading.Thread(target=self._end, name="end", daemon=True).start()

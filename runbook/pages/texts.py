@@ -12,6 +12,8 @@ class PageTexts:
 
     approve: str = "Approve"
     refuse: str = "Refuse"
+    reason: str = "Reason"
+    reason_required: str = "required to approve"
     close: str = "Close"
     end: str = "End session"
     gate: str = "gate {}"

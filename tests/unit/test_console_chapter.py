@@ -16,6 +16,7 @@ from runbook.concurrency import poll
 from runbook.console import RegistryConsole
 from runbook.errors import EndpointUnreachable, LockHeld, ParameterError
 from runbook.outcomes import Outcome
+from runbook.pages.panel import SessionPanel
 from runbook.pages.session import ActionRun
 from runbook.records import journal, record, verification
 from runbook.remote.hosts import Hosts
@@ -108,6 +109,29 @@ def test_a_refused_action_does_not_fail_its_section(open_console: Open) -> None:
     assert answer(console, approved=False).status == "skipped"
     assert recorded(console, "gate")[0]["answer"] == "refused"
     assert recorded(console, "section_finished")[0]["outcome"] == "ok"
+
+
+def test_a_required_reason_is_demanded_and_recorded(site: Path, open_console: Open) -> None:
+    site.write_text(SITE + "require_reason: true\n")
+    console = open_console()
+    panel = SessionPanel(console.session, threading.RLock(), console.end)
+    console.session.on_change = panel.show
+    console.session.start(DELETE)
+    assert poll(lambda: panel.question and panel.reason.layout.display is None, seconds=10, interval=0.005)
+    for reason in (" ", "change 4711"):
+        panel.reason.value = reason
+        panel.approve.click()
+    console.session.wait(10)
+    assert [(gate["answer"], gate["reason"]) for gate in recorded(console, "gate")] == [("approved", "change 4711")]
+    assert panel.reason.value == ""
+
+
+def test_an_unanswered_gate_is_not_attributed_to_the_operator(open_console: Open) -> None:
+    console = open_console()
+    console.session.start(DELETE)
+    await_question(console)
+    console.end()
+    assert [(gate["answer"], gate["by"], gate["how"]) for gate in recorded(console, "gate")] == [("refused", "", "")]
 
 
 def test_approvals_in_the_parameters_do_not_count(site: Path, open_console: Open) -> None:
