@@ -63,12 +63,13 @@ def outputs_of(directory: Path, chapter: ChapterHistory) -> Outputs:
 
     Outputs outside any section belong to the last run: the notebook keeps those of one run for each cell.
     """
-    names = (f"{chapter.number.zfill(2)}_*.ipynb", f"{chapter.number}.ipynb")  # of a chapter, of an operation
+    # of a chapter, of an operation, and of an operation in `runbook open`
+    names = (f"{chapter.number.zfill(2)}_*.ipynb", f"{chapter.number}.ipynb", f"operations/{chapter.number}.ipynb")
     path = next((path for name in names for path in sorted(directory.glob(name))), None)
     if path is None:
         return Outputs()
     cells, problem = _cells(path)
-    outputs = Outputs(path.name, problem)
+    outputs = Outputs(path.relative_to(directory).as_posix(), problem)
     for cell in cells:
         position = next((index for index, section in enumerate(chapter.sections) if cell.ran(section)), None)
         if position is None and chapter.superseded:

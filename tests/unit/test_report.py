@@ -11,6 +11,7 @@ from sample_records import HOSTILE, PICTURE, begin, chapter, full, section, step
 from runbook.interactive import operator
 from runbook.records import record, report
 from runbook.records.history import ChapterHistory, SectionHistory
+from runbook.records.notebook_outputs import outputs_of
 from runbook.records.timeline import timelines
 from runbook.remote.modes import Mode
 
@@ -118,6 +119,15 @@ def test_outputs_of_cells_are_shown_with_their_section(page: Page) -> None:
     (frame,) = page.all("iframe")
     assert "live state" in str(frame["srcdoc"])
     assert "drawn from the journal instead" not in str(page.tags)
+
+
+@pytest.mark.parametrize("name", ["collect.ipynb", "operations/collect.ipynb"])
+def test_outputs_of_an_operation_are_found(directory: Path, tmp_path: Path, name: str) -> None:
+    (tmp_path / "operations").mkdir()
+    (tmp_path / name).write_bytes((directory / "01_zookeeper.ipynb").read_bytes())
+    outputs = outputs_of(tmp_path, ChapterHistory("collect", "Diagnostics"))
+    assert outputs.notebook == name
+    assert outputs.pictures[None]
 
 
 def test_values_of_a_record_are_no_markup(page: Page) -> None:
