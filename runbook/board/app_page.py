@@ -33,7 +33,7 @@ from runbook.steps.api import ApiStep
 
 
 class OutputView(anywidget.AnyWidget):
-    """Text that scrolls with its last line."""
+    """The output of a task. It scrolls to new lines, unless the user has scrolled up."""
 
     _esm = files(__package__).joinpath("log.js").read_text(encoding="utf-8")
     text = traitlets.Unicode().tag(sync=True)

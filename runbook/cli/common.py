@@ -66,4 +66,4 @@ def close_dead(outputs: Path) -> None:
     from runbook.records import closing
 
     for directory, evidence in closing.close_dead(outputs):
-        click.echo(f"{directory} was closed as died: {evidence}", err=True)
+        click.echo(f"{directory} was closed because its rollout died: {evidence}", err=True)

@@ -23,7 +23,7 @@ def _parameters(ctx: click.Context, option: click.Parameter, given: Iterable[str
         if not name.isidentifier() or not equals:
             raise click.BadParameter(f"expected NAME=VALUE, got {text!r}", ctx, option)
         if name in OPTIONS:  # the lock and the record follow the command, so the notebook must not differ from it
-            raise click.BadParameter(f"{name} is set by {OPTIONS[name]}", ctx, option)
+            raise click.BadParameter(f"{name} must be set with {OPTIONS[name]}", ctx, option)
         values[name] = value
     return values
 

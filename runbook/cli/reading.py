@@ -81,7 +81,7 @@ def _table(columns: Iterable[Column | str], rows: Iterable[Iterable[object]]) ->
 def show_record(record: Path, host: str | None, changed: bool, failed: bool) -> None:
     """Show what happened in RECORD: sections, steps with their differences, checks, gates.
 
-    RECORD is a directory, the name of a record in outputs or its unique beginning, or last.
+    RECORD is a directory, the name of a record in outputs, a unique prefix of that name, or "last".
     """
     from rich.console import Console
 

@@ -14,7 +14,7 @@ from runbook.remote.results import ApplyResult, StepResult
 
 @dataclass
 class Call:
-    """The steps of one call on hosts, or steps behind an API, which have no plan.
+    """The steps of one call on hosts, or a step that uses a service's API and is not announced in `planned`.
 
     planned: the labels of the steps by host.
     order, current: the hosts of a rolling change, and the one that is being changed.

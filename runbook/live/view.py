@@ -42,9 +42,9 @@ class _CellOutput:
 class LiveView:
     """A context manager that shows the events of a section in its cell, in interactive notebooks only.
 
-    The status changes several times a second. The table of steps is an output of its own, which changes only with a
-    result, so that a difference which was opened stays open. At the end static HTML replaces both: what the result of
-    the method does not show by itself.
+    The status changes several times a second. The table of steps is a separate output that is redrawn only when a
+    result arrives, so that an expanded diff stays open. At the end, static HTML replaces both. It shows only what
+    the section's return value does not already show.
     """
 
     def __init__(self) -> None:
@@ -57,7 +57,7 @@ class LiveView:
         self._ended = threading.Event()
 
     def returns(self, result: Result) -> Result:
-        """Return the result of the method, which the notebook displays itself."""
+        """Remember and return the section's result. The notebook displays it, so this view does not repeat it."""
         self._results.append(result)
         return result
 

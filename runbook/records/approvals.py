@@ -47,7 +47,7 @@ class SecondApproval:
         key = settings.signing().key
         if key is None:
             raise SigningError(
-                "the operator's key is unknown",
+                "the operator's signing key is not configured",
                 f"set signing.key in {settings.path()}, or {settings.KEY}, to an Ed25519 key",
             )
         path = self.directory / DIRECTORY / f"{request.name}-{request.plan}.json"
@@ -142,6 +142,6 @@ class PendingApproval:
         signers = AllowedSigners.load(Path(self.content["allowed_signers"]))
         name, reason = second_signer(signers, self.envelope.signatures[0], signed.signatures[-1])
         if name is None:
-            raise SigningError(f"the signature would not count: {reason}", "let another person sign, with a listed key")
+            raise SigningError(f"the signature would not count: {reason}", "ask someone else to sign with a listed key")
         files.replace(self.path, signed.serialize())
         return name

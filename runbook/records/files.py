@@ -127,7 +127,7 @@ def _reading(path: Path) -> Iterator[None]:
 
 @contextmanager
 def writing(path: Path) -> Iterator[None]:
-    """Raise RecordError for an error of the system in the `with` block, in which `path` is written."""
+    """Turn an OSError, except FileExistsError, into a RecordError in a `with` block that writes `path`."""
     try:
         yield
     except FileExistsError:

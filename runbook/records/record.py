@@ -146,8 +146,8 @@ def all_of(outputs: Path) -> list[Path]:
 def find(reference: str, outputs: Path) -> Path:
     """Return the directory of a record.
 
-    `reference` is a path, which need not lead to a record; its name in `outputs`, or the unique beginning of that; or
-    `last` for the newest one. Raises RecordError if there is none, or several.
+    `reference` is an existing path (not necessarily a record), the name of a record in `outputs`, a unique prefix of
+    that name, or `last` for the newest record. Raises RecordError if no record matches, or several do.
     """
     path, present = Path(reference), all_of(outputs)
     if os.path.lexists(path):

@@ -74,7 +74,7 @@ def _content(request: GateRequest) -> str:
 
 
 def answer_html(request: GateRequest, answer: GateAnswer) -> str:
-    """Return one line with the answer, below which the question opens at a click."""
+    """Return the answer as one line of HTML that expands to show the question when clicked."""
     if answer.how:
         word, mark = ("approved", MARKS["ok"]) if answer.approved else ("refused", MARKS["failed"])
         text = f"{word} by {operator()} ({answer.how}), {datetime.now(UTC):%Y-%m-%d %H:%M} UTC"

@@ -55,7 +55,9 @@ class _Line:
         if entry is None or entry.key is None:
             return None
         if entry.key.get_name() != self.key_type:
-            raise ValueError(f"line {self.number}: a key of type {entry.key.get_name()} is named {self.key_type}")
+            raise ValueError(
+                f"line {self.number}: the key is declared as {self.key_type}, but is {entry.key.get_name()}"
+            )
         return entry.key
 
 

@@ -50,7 +50,7 @@ class Query:
         return f"_q{sha256(ascii((self.command, subject)).encode())[:16]}"
 
     def ask(self, subjects: Sequence[str]) -> str:
-        """Return the sh text that runs the command and sets the variables of `subjects`, which must be plain."""
+        """Return the sh text that runs the command and sets the variables of `subjects`. Each must match `_PLAIN`."""
         cases = "".join(f'    (*"  {name}") {self.variable(name)}=${{_answer%"  {name}"}};;\n' for name in subjects)
         return _ASK.format(command=question(self.command), subjects=" ".join(subjects), cases=cases)
 

@@ -272,8 +272,8 @@ class SshSession:
                     return self._send(sftp, upload, total, deadline, on_progress)
             except paramiko.SFTPError as error:
                 raise StepFailed(
-                    f"{self.name}: the answers of its SFTP server are not SFTP ({error})",
-                    f"let the shell profile of {self.login.user} (such as ~/.bashrc) print nothing without a terminal",
+                    f"{self.name}: its SFTP server sent an invalid response ({error})",
+                    f"silence the shell profile of {self.login.user} (such as ~/.bashrc) in non-interactive sessions",
                 ) from error
 
     def _open_sftp(self) -> paramiko.SFTPClient:

@@ -83,7 +83,7 @@ class Recording:
                 closing.reopen(resumed, inputs or {})
             if continued is None:
                 for dead, evidence in closing.close_dead(outputs, site.notify):
-                    show(f"{dead} was closed as died: {evidence}")
+                    show(f"{dead} was closed because its rollout died: {evidence}")
             directory = directory or record.begin(outputs, site, mode, name, inputs)
             begun = continued is None
             recording = cls(site, mode, directory, begun, lock, show)

@@ -70,7 +70,7 @@ def is_unused(directory: Path) -> bool:
 
 
 def with_values(source: str, values: Mapping[str, Any]) -> str:
-    """Return the source of a cell with parameters, with other values assigned to those names that it has.
+    """Return the source of a parameters cell with its assignments updated from `values`. No names are added.
 
     Comments and other lines stay as they are.
     """

@@ -1,4 +1,4 @@
-"""`runbook init`: lay out a working directory with the notebooks and parameter files of the installed package.
+"""`runbook init`: set up a working directory with the notebooks and parameter files of the installed package.
 
 A file `.runbook.json` in the directory has the SHA-256 of each file as it was installed. So an upgrade replaces what is
 unchanged, and keeps what the user changed.
@@ -31,13 +31,13 @@ MEMBERS = 3
 
 
 def create(directory: Path, name: str, hosts: Sequence[str], user: str, known_hosts: str) -> Path:
-    """Lay out a working directory, and write a parameter file for the cluster `name`. Return the path of that file.
+    """Set up a working directory, and write a parameter file for the cluster `name`. Return the path of that file.
 
     `hosts` are addresses, or `NAME=ADDRESS`. Raises, before anything is written, ParameterError for refused values, and
-    RunbookError if the directory was laid out before.
+    RunbookError if the directory is already initialized.
     """
     if (directory / MANIFEST).exists():
-        raise RunbookError(f"{directory}: already laid out", f"run: runbook init --upgrade {directory}")
+        raise RunbookError(f"{directory}: already initialized", f"run: runbook init --upgrade {directory}")
     path = directory / "parameters" / f"{name}.yml"
     text = parameters(name, hosts, user, known_hosts)
     try:
@@ -140,7 +140,7 @@ def _sources() -> list[Path]:
 
 
 def _installed(directory: Path) -> Mapping[str, str]:
-    """Return the SHA-256 of each file as it was installed; none if the directory was not laid out by `init`."""
+    """Return the SHA-256 of each file as it was installed; none if the directory was not set up by `init`."""
     path = directory / MANIFEST
     try:
         files: Mapping[str, str] = json.loads(path.read_text(encoding="utf-8"))["files"]

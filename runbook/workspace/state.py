@@ -49,7 +49,10 @@ class ChapterState:
         return self.run.outcome
 
     def passed(self, mode: Mode) -> bool:
-        """Return whether later chapters can run in `mode`. A plan that found differences prepares only other plans."""
+        """Return whether later chapters can run in `mode`.
+
+        After a plan that found differences, they can run only in plan mode.
+        """
         return self.status in (Outcome.OK, Outcome.CHANGED, *([Outcome.WOULD_CHANGE] if mode is Mode.PLAN else []))
 
 

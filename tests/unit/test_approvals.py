@@ -80,7 +80,7 @@ def test_without_a_second_person_the_gate_is_refused(record: Path, emitted: list
 
 def test_the_operator_needs_a_key(record: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv(settings.KEY)
-    with pytest.raises(GateRefused, match="needs two persons: the operator's key is unknown") as refused:
+    with pytest.raises(GateRefused, match="needs two persons: the operator's signing key is not configured") as refused:
         approval(record).ask(GATE, "restart docker on node1")
     assert settings.KEY in str(refused.value.hint)
 

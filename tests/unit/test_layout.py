@@ -62,7 +62,7 @@ def test_own_parameters_cannot_replace_the_example(tmp_path: Path) -> None:
 
 def test_second_init_is_refused(tmp_path: Path) -> None:
     create(tmp_path)
-    with pytest.raises(RunbookError, match="already laid out") as error:
+    with pytest.raises(RunbookError, match="already initialized") as error:
         create(tmp_path, name="other")
     assert error.value.hint == f"run: runbook init --upgrade {tmp_path}"
 

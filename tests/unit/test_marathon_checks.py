@@ -105,7 +105,7 @@ def test_if_no_instance_answers_the_leader_in_zookeeper_is_to_be_restarted() -> 
         (instances(znodes=("node1", "node2")), "node3: does not take part in the election"),
         (
             instances(znodes=("node1", "node2", "node3", "node2")),
-            "node2: has several members in the election: 198.51.100.12:8080: member_0000000001, member_0000000003",
+            "node2: has more than one election znode: 198.51.100.12:8080: member_0000000001, member_0000000003",
         ),
         (
             instances(znodes=("node1", "node2", "node3", "other:8080")),

@@ -47,7 +47,7 @@ def transition(directory: Path, before: str, after: str, lost: str = "", more: s
         ("drain_slaves hosts=node1 command=/no/such", "/no/such is not an executable file"),
         ("drain_slaves hosts=node1 command=a'b", "no closing quotation"),
         ("drain_slaves host=node1", "did you mean hosts?"),
-        ("drain_slaves hosts=node1 mode=apply", "mode is set by --mode"),
+        ("drain_slaves hosts=node1 mode=apply", "mode must be set with --mode"),
         ("return_slaves hosts=[]", "no slave is named"),
         ("change_members", "previous: no file is named"),
         ("change_members previous=missing.yml", "missing.yml"),

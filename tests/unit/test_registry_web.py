@@ -376,7 +376,7 @@ def test_an_unexpected_answer_of_the_registry_is_no_network_fault(error: Runbook
             {"container": web_container({"REGISTRY_URL": "http://localhost:8600/v2"})},
             "variables: they name another registry",
         ),
-        ({}, "web UI: registry not listed"),
+        ({}, "web UI: does not list the registry's repositories"),
     ],
 )
 def test_a_fault_of_the_web_ui_is_found(changes: dict[str, Any], cause: str) -> None:
@@ -387,7 +387,7 @@ def test_each_web_ui_is_diagnosed_by_itself() -> None:
     other = replace(WEB_UI, container=replace(web_container(), host=HOSTS["node1"]), listing=NOT_LISTED)
     assert causes(REGISTRY, replace(WEB_UI, error=UNREACHABLE), other) == [
         ("node2", "network: web UI unreachable from this machine"),
-        ("node1", "web UI: registry not listed"),
+        ("node1", "web UI: does not list the registry's repositories"),
     ]
 
 
@@ -450,7 +450,7 @@ def test_a_web_ui_that_answers_with_an_error_is_reachable() -> None:
     reply = Answer("http://198.51.100.12:8400/", 500, {}, b"An error has occurred")
     error: RunbookError = UnexpectedAnswer("status 500: An error has occurred", answer=reply)
     web_ui = replace(WEB_UI, error=error, listing=CheckOutcome.of_error(error))
-    assert causes(REGISTRY, web_ui) == [("node2", "web UI: registry not listed")]
+    assert causes(REGISTRY, web_ui) == [("node2", "web UI: does not list the registry's repositories")]
 
 
 # the chapter

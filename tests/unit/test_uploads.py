@@ -116,7 +116,7 @@ def test_a_login_profile_that_prints_before_sftp_is_named(
 ) -> None:
     """sshd runs its subsystems by the login's shell (sshd_config(5)), which reads its profile."""
     server.faults.noise = b"Welcome!\n"
-    with pytest.raises(StepFailed, match=r"node1: the answers of its SFTP server are not SFTP \(Garbage packet"):
+    with pytest.raises(StepFailed, match=r"node1: its SFTP server sent an invalid response \(Garbage packet"):
         session.upload(artifact, soon())
     assert ask(session, "echo still here").out == "still here\n"
 

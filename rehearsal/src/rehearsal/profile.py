@@ -73,5 +73,5 @@ def _read_program(path: Path) -> bytes:
     except OSError as error:
         raise LabError(f"the shell {path} cannot be read: {error.strerror}", "correct --shell") from error
     if not content.startswith(b"\x7fELF"):
-        raise LabError(f"the shell {path} is not a Linux program", "give the file of a bash, such as /bin/bash")
+        raise LabError(f"the shell {path} is not a Linux program", "give the path of a bash binary, such as /bin/bash")
     return content

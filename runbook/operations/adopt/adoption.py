@@ -45,7 +45,7 @@ class Adoption:
 def adopt(addresses: Sequence[str], access: Access, path: Path) -> Adoption:
     """Read the cluster to which the hosts at `addresses` belong. Changes nothing, and does not write the file.
 
-    `path` is the place of the parameter file; its name is that of the cluster. Raises HostUnreachable if none of the
+    `path` is the future parameter file; the cluster is named after it. Raises HostUnreachable if none of the
     hosts answers, RunbookError if they run nothing, and ParameterError if they cannot be described as a cluster.
     """
     discovery = discover(addresses, access)
@@ -133,7 +133,7 @@ def _unanswered(discovery: Discovery, problems: Sequence[str]) -> Iterator[Findi
         hint = "make it reachable, then run `adopt` again: its roles are those that other hosts report"
         yield Finding(address, "the host did not answer", reason, hint)
     for problem in (*discovery.problems, *problems):
-        hint = "let this machine reach the service, then run `adopt` again: hosts or apps may be missing"
+        hint = "give this machine access to the service, then run `adopt` again: hosts or apps may be missing"
         yield Finding("", "a service did not answer", problem, hint)
 
 

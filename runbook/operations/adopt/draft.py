@@ -116,7 +116,7 @@ def _roles(discovery: Discovery, address: str, survey: HostSurvey | None) -> Ite
 
 
 def needs_allow_even(members: int) -> bool:
-    """Return whether the parameters must accept a number of members with `allow_even`."""
+    """Return whether this number of members requires `allow_even`: a single member, or an even number."""
     return members == 1 or (members > 0 and members % 2 == 0)
 
 

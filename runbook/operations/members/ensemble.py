@@ -40,7 +40,7 @@ class EnsembleOperation(Operation):
     _transition: Transition
 
     def _change_ensemble(self, selected: Callable[[EnsembleStage], object]) -> None:
-        """Run the selected stages, from the one that the files of the members show to be under way."""
+        """Run the selected stages, starting with the one in progress according to the members' configuration."""
         if not any(map(selected, self._transition.stages)):
             return
         joining = self._transition.joining("zookeeper")

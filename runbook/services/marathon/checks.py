@@ -233,11 +233,11 @@ class Instances:
         for address, names in znodes.items():
             if len(names) > 1:
                 hint = (
-                    "wait 40 s: the session of an instance that died expires; if both members stay, two hosts have the "
+                    "wait 40 s: the session of an instance that died expires; if both znodes stay, two hosts have the "
                     "same name in /etc/marathon/conf/hostname"
                 )
                 evidence = f"{address}: {', '.join(names)}"
-                yield Finding(hosts.get(address, ""), "has several members in the election", evidence, hint)
+                yield Finding(hosts.get(address, ""), "has more than one election znode", evidence, hint)
             if address not in hosts:
                 hint = "stop that instance, or give its host the role marathon; check its /etc/marathon/conf/hostname"
                 yield Finding("", FOREIGN, address, hint)

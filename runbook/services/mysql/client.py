@@ -208,7 +208,7 @@ def read_catalog(output: Output, name: str) -> MySqlCatalog:
             lines.append(line)
     if not parts.get("version"):
         message = f"{name}: the output is not that of a MySQL client: {output.stdout[:200]!r}"
-        raise UnexpectedAnswer(message, "check which program the image has as mysql or mariadb")
+        raise UnexpectedAnswer(message, "check that `mysql` or `mariadb` in the image is a MySQL client")
     (version, *_), databases = parts.pop("version"), parts.pop("databases")
     return MySqlCatalog(version, tuple(databases), {schema: tuple(tables) for schema, tables in parts.items()})
 

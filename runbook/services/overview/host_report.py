@@ -55,7 +55,7 @@ class HostReport:
 
     @property
     def skew(self) -> float:
-        """The seconds by which the host's clock is at least ahead (negative: behind); 0 if it may be right."""
+        """The host's minimum clock skew in seconds: positive if ahead, negative if behind, 0 if none is measurable."""
         return skew(self.output)
 
     def ok(self, summary: str) -> Finding:

@@ -450,7 +450,7 @@ class Registry(HttpClient):
         if not same or not target.path.startswith(f"{base.path}/"):
             raise UnexpectedAnswer(
                 f"{answer.url} links to another address: {location}",
-                "let the proxy in front of the registry pass on Host and X-Forwarded-Proto",
+                "configure the proxy in front of the registry to forward Host and X-Forwarded-Proto",
                 answer=answer,
             )
         path = target.path.removeprefix(base.path)

@@ -437,7 +437,7 @@ class DockerWithTrust(PackagedDaemon):
             return (
                 f"{sources} sets {FLAG}, and the unit starts Docker through a shell: it is unknown whether Docker gets "
                 f"the flag, and with {KEY} in {SETTINGS} as well it would not start",
-                "let the unit start Docker directly (a drop-in with another ExecStart), then run again",
+                "make the unit start Docker directly (a drop-in with another ExecStart), then run again",
             )
         if trust.settings_file != SETTINGS:
             return f"Docker reads {trust.settings_file} instead of {SETTINGS}", "remove --config-file from its unit"

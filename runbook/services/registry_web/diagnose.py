@@ -266,7 +266,12 @@ def _listing_fault(site: Site, own: WebUiReport) -> Iterator[Finding]:
             f"set registry_web.variables: {other} in the parameters, then run section 8.2",
         )
     else:
-        yield Finding(host, "web UI: registry not listed", evidence, f"read its log (docker logs {container.name})")
+        yield Finding(
+            host,
+            "web UI: does not list the registry's repositories",
+            evidence,
+            f"read its log (docker logs {container.name})",
+        )
 
 
 def _complaint(container: ContainerReport) -> str:

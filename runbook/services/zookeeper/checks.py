@@ -170,7 +170,7 @@ class Ensemble:
             return self._outcome(True, f"{member.host} is standalone, and no other member has data")
         return CheckOutcome(
             False,
-            f"{member.host} is standalone, and {', '.join(with_data)} have data: the ensemble would keep that of one",
+            f"{member.host} is standalone, and {', '.join(with_data)} have data: only one member's data would survive",
             self.table().frame,
             "decide whose data to keep; on the others stop ZooKeeper (zkServer.sh stop) and move version-2 away",
             final=True,

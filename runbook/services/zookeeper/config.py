@@ -253,8 +253,8 @@ def could_split(config: ZooCfg, site: Site, new_hosts: Collection[str]) -> bool:
     """Return whether the voters of a zoo.cfg and those of the site can form two majorities without a common member.
 
     While the members restart, some run with each list, so each majority could elect a leader. Voters are compared by
-    id, because a line may have another name of the same host. The exception are `new_hosts`, whose zoo.cfg lists no
-    members: with the id of a voter at another address, such a host is a further machine.
+    id, because a line may use a different name for the same host. The exception is `new_hosts`, whose zoo.cfg lists no
+    members: if such a host has the id of a voter at a different address, it counts as a separate machine.
     """
     current, lines = config.voters, server_lines(site)
     desired = {f"server.{host.myid}": host.name for host in site.having("zookeeper") if not host.observer}

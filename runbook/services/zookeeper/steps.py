@@ -115,9 +115,9 @@ fi
         return super(Settings, step).plan(state, pending)
 
     def _same_dirs(self, value: str | None, current: Facts) -> frozenset[str]:
-        """Return the current value of dataDir if it can stay, or an empty set if it must be rewritten.
+        """Return a set with the current value of dataDir if it can stay, or an empty set if it must be rewritten.
 
-        Raises StepFailed if it is another directory than the desired one.
+        Raises StepFailed if dataDir is not the desired directory.
         """
         if value is None:
             return frozenset()
