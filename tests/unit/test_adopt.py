@@ -138,7 +138,7 @@ def test_host_that_does_not_answer_keeps_the_roles_that_others_report() -> None:
     del found.surveys[2]
     found.announce(["198.51.100.13"], "mesos_master")
     found.announce(["198.51.100.13"], "mesos_slave")
-    assert found.left() == ["198.51.100.13"]
+    assert found.unsurveyed() == ["198.51.100.13"]
     hosts = parameters(found, Access(), "test", []).data["hosts"]
     roles = ["zookeeper", "mesos_master", "mesos_slave", "docker"]
     assert hosts[2] == {"name": "198-51-100-13", "address": "198.51.100.13", "roles": roles}
