@@ -10,7 +10,8 @@ from chapters import Operate, changed
 
 from rehearsal import Lab
 from runbook.errors import ConnectionCut, EndpointUnreachable, RegistryReadOnly
-from runbook.operations.move_registry.steps import image_of, tags_of
+from runbook.operations.move_registry.steps import tags_of
+from runbook.services.marathon.apps import image_of
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.deployments import follow
 from runbook.services.registry import Registry
