@@ -237,7 +237,7 @@ class Chapter:
             self._examine()
         except Exception as error:
             if isinstance(error, RunbookError):
-                self._record_end(Outcome.FAILED, reason=error.message)
+                self._record_end(Outcome.FAILED, reason=str(error))
             self.close()
             raise
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 from asking import Ask, wait_for
-from chapters import Open, changed
+from chapters import Journal, Open, changed
 from kazoo.client import KazooClient, KazooState
 from kazoo.security import make_acl, make_digest_acl
 
@@ -104,9 +104,12 @@ def test_a_rolling_restart_never_loses_the_quorum(open_chapter: Open, site: Site
 @pytest.mark.parametrize("mode", ["plan", "apply"])
 def test_a_rollout_does_not_shrink_the_ensemble(open_chapter: Open, site: Site, tmp_path: Path, mode: str) -> None:
     """Restarted as the only member, node1 would accept writes beside the quorum of the other two."""
-    hosts = {host.name: {"roles": sorted({*host.roles} - {"zookeeper"}), "myid": None} for host in site.hosts[1:]}
+    hosts = {host.name: {"roles": sorted({*host.roles} - {"zookeeper"})} for host in site.hosts[1:]}
+    file = changed(site.file, tmp_path, hosts=hosts, zookeeper={"allow_even": True})
     with pytest.raises(StepFailed, match="runbook operate change_members"):
-        open_chapter(ZooKeeper, mode, changed(site.file, tmp_path, hosts=hosts), yes=True)
+        open_chapter(ZooKeeper, mode, file, yes=True)
+    (end,) = Journal.newest(tmp_path).having("chapter_finished")
+    assert "runbook operate change_members" in end["reason"], "a rollout prints this reason"
 
 
 def test_verify_writes_znodes_only_in_active_checks(open_chapter: Open, site: Site) -> None:

@@ -319,7 +319,7 @@ def test_missing_prerequisite_fails_the_chapter(tmp_path: Path) -> None:
     (directory,) = record.all_of(tmp_path / "outputs")
     content = recorded(directory)
     assert content["outcome"] == "failed"
-    assert content["chapters"][0]["reason"] == "a certificate is missing"  # type: ignore[index]
+    assert content["chapters"][0]["reason"] == "a certificate is missing\n  hint: create it"  # type: ignore[index]
     assert chapter.Chapter._current is None
 
 
