@@ -124,7 +124,12 @@ def test_up_repairs_a_killed_engine_while_the_nodes_run(lab: Lab, directory: Lab
     pid = engine.process(directory, "dockerd")
     assert pid is not None
     os.kill(pid, signal.SIGKILL)
-    wait_for(lambda: engine.process(directory, "dockerd") is None)
+
+    def refuses() -> bool:  # the socket closes after the process has lost its command line
+        with socket.socket(socket.AF_UNIX) as connection:
+            return connection.connect_ex(str(directory.socket)) != 0
+
+    wait_for(lambda: engine.process(directory, "dockerd") is None and refuses())
     # A killed engine leaves its socket, and pid files whose pids another process may have by now.
     assert directory.socket.exists()
     (directory.runtime / "docker.pid").write_text(str(os.getpid()))
