@@ -152,8 +152,8 @@ class CollectDiagnostics(Chapter):
             parts.append(replace(part, text=masked(part.name, part.text)))
             bundle.add(host.name, part, parts[-1].text)
         clock = HostClock.of(facts(output.stdout)["zone"], skew(output), extent.until)
-        found = tuple(findings.of_host(host.name, parts))
-        return Collected(host.name, found, incidents(self.site, host.name, parts, clock))
+        host_findings = tuple(findings.of_host(host.name, parts))
+        return Collected(host.name, host_findings, incidents(self.site, host.name, parts, clock))
 
 
 def _unreachable(host: str, output: Output) -> Collected:

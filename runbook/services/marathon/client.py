@@ -244,17 +244,17 @@ class Marathon(HttpClient):
         With `keep_instances` an existing app keeps its number of instances. Raises AppLocked if another deployment
         prevents the change; `force` cancels that deployment.
         """
-        current, found = self.compare(desired, keep_instances=keep_instances)
+        current, differing = self.compare(desired, keep_instances=keep_instances)
         name = app_id(desired["id"])
         if current is None:
             answer = self._send("POST", "/v2/apps", body_of(desired), force=force or None)
             created = self._object(answer, "id", "version")
             deployment = next((item["id"] for item in created.get("deployments", ())), None)
             return AppChange(name, "created", deployment, created["version"])
-        if not found:
+        if not differing:
             return AppChange.unchanged(current)
         desired = without_fields(desired, ["instances"]) if keep_instances else desired
-        return self._change(name, self._send("PUT", _path(name), update_of(desired, found), force=force))
+        return self._change(name, self._send("PUT", _path(name), update_of(desired, differing), force=force))
 
     def scale(self, name: str, instances: int, *, force: bool = False) -> AppChange:
         """Set the number of instances of an app. Raises NotFound."""

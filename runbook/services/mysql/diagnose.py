@@ -156,8 +156,8 @@ def _unhealthy(hosts: Hosts) -> list[Finding]:
     except ServiceError as error:
         return [of_error("", error)]
     names = site.names
-    found = [replace(cause, subject=names.get(cause.subject, cause.subject)) for cause in causes]
-    return [*found, *ended_containers(hosts)]
+    named = [replace(cause, subject=names.get(cause.subject, cause.subject)) for cause in causes]
+    return [*named, *ended_containers(hosts)]
 
 
 def of_error(host: str, error: RunbookError) -> Finding:
@@ -210,10 +210,10 @@ def of_log(host: str, ended: MySqlContainer, lines: Sequence[str]) -> Iterator[F
     name = f"container {ended.short}, {ended.status}"
     if ended.out_of_memory:
         yield Finding(host, "MySQL has too little memory", name, "set mysql.mem to 1024 (MB) or more (section 6.3)")
-    found = find_failures(lines, KNOWN)
-    for known in found:
+    logged_failures = find_failures(lines, KNOWN)
+    for known in logged_failures:
         yield Finding(host, known.failure.cause, f"{known.last} ({name})", known.failure.hint)
-    if found or ended.out_of_memory:
+    if logged_failures or ended.out_of_memory:
         return
     if ended.exit_code == KILLED:
         hint = (

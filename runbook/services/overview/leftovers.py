@@ -55,8 +55,8 @@ def table(site: Site, hosts: Hosts) -> Table:
     for host in hosts:
         output = outputs[host.name]
         if output.ok:
-            found = leftovers(site, host, output)
-            rows += [(host.name, item.section, item.item, item.state, item.removal) for item in found]
+            remains = leftovers(site, host, output)
+            rows += [(host.name, item.section, item.item, item.state, item.removal) for item in remains]
         else:
             rows.append((host.name, "", "", f"unreachable: {failure_of(output)}", ""))
     frame = pd.DataFrame(rows, columns=["host", "section", "what is left", "state", "how to remove it"])

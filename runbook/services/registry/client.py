@@ -229,7 +229,7 @@ class Registry(HttpClient):
         digest_name(digest)
         tags = self.tags(repository, missing_ok=True)
         digests = self.map(lambda tag: self.find_digest(repository, tag), tags)
-        return [tag for tag, found in zip(tags, digests, strict=True) if found == digest]
+        return [tag for tag, resolved in zip(tags, digests, strict=True) if resolved == digest]
 
     def indexes_of(self, repository: str, digest: str) -> list[str]:
         """Return the tags of the indexes that list a digest.
@@ -239,8 +239,8 @@ class Registry(HttpClient):
         digest_name(digest)
 
         def is_listed(tag: str) -> bool:
-            found = self.find_digest(repository, tag)
-            manifests = self.cached_manifest(repository, found).manifests if found else ()
+            resolved = self.find_digest(repository, tag)
+            manifests = self.cached_manifest(repository, resolved).manifests if resolved else ()
             return any(listed.digest == digest for listed in manifests)
 
         tags = self.tags(repository, missing_ok=True)

@@ -308,11 +308,11 @@ def _uncommented(text: str) -> str:
 
 def _settings(text: str, name: str) -> list[str]:
     """Return the values of a setting in the [Service] section of a unit file, with continued lines joined."""
-    section, found = "", []
+    section, entries = "", []
     for line in re.sub(r"\\\n\s*", " ", _uncommented(text)).splitlines():
         if header := re.fullmatch(r"\s*\[(.+)\]\s*", line):
             section = header[1]
         key, equals, value = line.partition("=")
         if section == "Service" and equals and key.strip() == name:
-            found.append(value.strip())
-    return found
+            entries.append(value.strip())
+    return entries
