@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 from asking import Ask, wait_for
 from certificates import Authority, write
-from chapters import Open, changed, is_settled
+from chapters import Open, Rollouts, changed, is_settled
 
 from rehearsal import Lab, Node
 from runbook.errors import ApplyFailed, DriftFound, GateRefused
@@ -76,6 +76,11 @@ def test_images_are_stored_on_the_host(lab: Lab, ask: Ask, address: str) -> None
     assert ask(lab.nodes[0], f"ls {CONTENT}/repositories/lab") == "userland"
     for node in lab.nodes:
         assert json.loads(ask(node, f"cat {SETTINGS}")) == {KEY: [address]}
+
+
+def test_verify_does_not_claim_a_push(rolled_out: Rollouts) -> None:
+    assert rolled_out["second", 7].check("pushed")["name"] == "an image can be pushed and pulled back"
+    assert rolled_out["verify", 7].check("pushed")["name"] == "the image pushed earlier is complete"
 
 
 # Trust

@@ -157,7 +157,9 @@ class RegistryChapter(Chapter):
         Verify mode only checks that the image exists and is complete.
         """
         self._surveyed = None
-        return self._check("an image can be pushed and pulled back", lambda: checks.round_trip(self.hosts()))
+        verifying = self.mode is Mode.VERIFY
+        claim = "the image pushed earlier is complete" if verifying else "an image can be pushed and pulled back"
+        return self._check(claim, lambda: checks.round_trip(self.hosts()))
 
     @section("7.4.6 repositories", "Repositories")
     def repositories(self) -> Table:
