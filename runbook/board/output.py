@@ -10,9 +10,8 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Literal
 
 from runbook.errors import StepFailed
-from runbook.remote.shell import facts, quote
+from runbook.remote.shell import decoded, facts, quote
 from runbook.services.docker.client import failure
-from runbook.steps.outputs import decoded
 
 if TYPE_CHECKING:
     from runbook.remote.hosts import Hosts

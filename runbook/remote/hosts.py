@@ -58,6 +58,12 @@ class Output:
         """Whether the script ran and exited with status 0."""
         return self.status == 0
 
+    def failure(self, otherwise: str = "") -> str:
+        """Return why the script has no result: the connection's error, else stderr, `otherwise`, or the exit status."""
+        if self.error:
+            return self.error.message
+        return self.stderr.strip() or otherwise or f"exit status {self.status}"
+
 
 @dataclass(frozen=True)
 class _Fleet:
@@ -161,7 +167,7 @@ class Hosts:
         outputs = self.run(script)
         for host, output in outputs.items():
             if not output.ok:
-                reason = redact(output.stderr.strip()) or f"exit status {output.status}"
+                reason = redact(output.failure())
                 raise output.error or StepFailed(f"{host}: could not determine the current state: {reason}")
         return {host: output.stdout for host, output in outputs.items()}
 

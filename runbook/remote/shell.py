@@ -256,3 +256,8 @@ class Facts(dict[str, str]):
 def facts(text: str) -> Facts:
     """Parse the `key=value` lines of a probe's output, ignoring others. The last value of a repeated key counts."""
     return Facts(line.split("=", 1) for line in text.split("\n") if "=" in line)
+
+
+def decoded(text: str) -> str:
+    """Return the text that a probe printed in Base64. Bytes that are not UTF-8 are replaced."""
+    return base64.b64decode(text).decode("utf-8", "replace")

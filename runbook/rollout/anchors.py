@@ -194,11 +194,7 @@ def log(site: Site, names: Iterable[str], anchor: Anchor) -> dict[str, str]:
 
     with Hosts.of(site) as hosts:
         outputs = hosts.only(*names).run(log_script(anchor), PATIENCE)
-    return {
-        host: output.error.message if output.error else output.stderr.strip()
-        for host, output in outputs.items()
-        if not output.ok
-    }
+    return {host: output.failure() for host, output in outputs.items() if not output.ok}
 
 
 def anchors_in(text: str) -> list[Anchor]:

@@ -23,12 +23,11 @@ from typing import Any, ClassVar
 from runbook.errors import StepFailed
 from runbook.remote.diff import ABSENT, before_after, compare_values
 from runbook.remote.probes import INSPECT_EACH, LISTENERS, listeners, values
-from runbook.remote.shell import facts, quote
+from runbook.remote.shell import decoded, facts, quote
 from runbook.remote.step import Change, Step
 from runbook.secrets import Secret
 from runbook.steps.container_drift import DockerDefaults, unrequested, variables
 from runbook.steps.images import ASK_DOCKER, NO_DOCKER, once_docker_answers, repository
-from runbook.steps.outputs import decoded
 from runbook.steps.services import STEADY
 
 TASK_PREFIX = "mesos-"

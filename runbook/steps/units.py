@@ -18,10 +18,9 @@ from dataclasses import dataclass, field
 from runbook.errors import StepFailed
 from runbook.remote.diff import Differences, unified_diff
 from runbook.remote.probes import values
-from runbook.remote.shell import facts, quote
+from runbook.remote.shell import decoded, facts, quote
 from runbook.remote.step import Change, StateStep, Step, check_name, check_path
 from runbook.secrets import MASK, SECRET_WORDS, mask_arguments
-from runbook.steps.outputs import decoded
 
 
 def _any_case(word: str) -> str:

@@ -11,8 +11,8 @@ from opening import opener
 from runbook.errors import ParameterError
 from runbook.remote.hosts import Hosts
 from runbook.remote.results import ApplyResult
-from runbook.services.docker.steps import UPLOAD_DEADLINE
 from runbook.services.mysql.chapter import MySql
+from runbook.steps.images import UPLOAD_DEADLINE
 
 Open = Callable[..., MySql]
 

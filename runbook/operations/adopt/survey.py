@@ -14,7 +14,7 @@ from typing import Any
 
 from runbook.remote.hosts import Hosts
 from runbook.remote.probes import COMMAND_OF, INSPECT_EACH, values
-from runbook.remote.shell import Facts, facts
+from runbook.remote.shell import Facts, decoded, facts
 from runbook.remote.step import state_path
 from runbook.services.common.daemon import ConfiguredDaemon, PackagedDaemon
 from runbook.services.common.flags import Flags
@@ -27,7 +27,6 @@ from runbook.services.zookeeper.config import PROCESS, SETTING
 from runbook.services.zookeeper.steps import RunningMember
 from runbook.site import Site
 from runbook.steps.images import ASK_DOCKER
-from runbook.steps.outputs import decoded, failure_of
 
 PACKAGES = ("mesos", "marathon", "docker-engine", "docker-ce", "docker", "docker-io")
 """The packages whose versions are read. The first of Docker's that is installed counts."""
@@ -212,7 +211,7 @@ def survey(hosts: Hosts) -> dict[str, HostSurvey | str]:
             daemons = {name: DaemonSurvey.read(step, states[name][host.name].stdout) for name, step in steps.items()}
             surveys[host.address] = HostSurvey(host.address, output.stdout, daemons, containers[host.name].stdout)
         else:
-            surveys[host.address] = str(output.error or failure_of(output))
+            surveys[host.address] = str(output.error or output.failure())
     return surveys
 
 

@@ -19,7 +19,6 @@ from runbook.remote.shell import facts, quote
 from runbook.services.overview.host_report import required_space
 from runbook.services.registry.steps import CERTIFICATE_FILE
 from runbook.site import Site
-from runbook.steps.outputs import failure_of
 from runbook.views.headroom import Gauge
 from runbook.wording import size
 
@@ -94,7 +93,7 @@ def _usage(output: Output, kind: str) -> dict[str, tuple[int, int]]:
 def judge(host: str, output: Output, limits: Thresholds, baseline: Baseline, time: float) -> Iterator[Finding | Gauge]:
     """Yield the findings about one host, and its measured values. `time` is when it was asked."""
     if not output.ok:
-        evidence = failure_of(output)
+        evidence = output.failure()
         hint = (output.error.hint if output.error else "") or "check that the host is up: ping, then its console"
         yield Finding(host, "the host does not answer over SSH", evidence, hint)
         return

@@ -25,7 +25,6 @@ from runbook.remote.hosts import Output
 from runbook.remote.probes import skew
 from runbook.remote.shell import facts
 from runbook.site import HostParameters
-from runbook.steps.outputs import failure_of
 from runbook.views.tables import Table
 from runbook.wording import size
 
@@ -157,7 +156,7 @@ class CollectDiagnostics(Chapter):
 
 
 def _unreachable(host: str, output: Output) -> Collected:
-    error = failure_of(output)
+    error = output.failure()
     hint = (output.error.hint if output.error else "") or "log in on its console"
     return Collected(host, [Finding(host, "nothing was collected from the host", error, hint)], error=error)
 

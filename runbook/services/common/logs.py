@@ -17,7 +17,6 @@ from runbook.remote.probes import values
 from runbook.remote.shell import quote
 from runbook.services.common.known_failures import KnownFailure, find_failures
 from runbook.services.common.typed_table import whole_numbers
-from runbook.steps.outputs import failure_of
 from runbook.views.tables import Table
 
 RECENT = "3 min ago"
@@ -182,4 +181,4 @@ journalctl -q -o cat --no-pager --since {since} _SYSTEMD_UNIT={unit} + SYSLOG_ID
 
 def _reason(output: Output) -> str:
     """Return why a host shows no log."""
-    return failure_of(output, "nothing yet")
+    return output.failure("nothing yet")

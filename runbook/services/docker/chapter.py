@@ -22,6 +22,7 @@ from runbook.services.marathon.deployments import DeployedApp
 from runbook.services.marathon.tables import tasks_of, tasks_table
 from runbook.services.mesos import forecast, slaves
 from runbook.services.mesos.flags import SLAVE
+from runbook.steps.images import UPLOAD_DEADLINE
 from runbook.views.tables import Table
 
 NO_MARATHON = "no host has the role marathon, so nothing starts the app"
@@ -110,7 +111,7 @@ class DockerHosts(Chapter):
         """
         self.site.check_files({"docker"})
         return self.members.apply(
-            lambda host: steps.image_steps(self.site, host), name="docker load", deadline=steps.UPLOAD_DEADLINE
+            lambda host: steps.image_steps(self.site, host), name="docker load", deadline=UPLOAD_DEADLINE
         )
 
     @section("5.3 images", "The images of each host")

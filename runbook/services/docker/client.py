@@ -19,9 +19,8 @@ import pandas as pd
 
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.probes import INSPECT_EACH, values
-from runbook.remote.shell import facts, quote
+from runbook.remote.shell import decoded, facts, quote
 from runbook.secrets import mask_arguments
-from runbook.steps.outputs import decoded
 
 SETTINGS = "/etc/docker/daemon.json"
 NOT_INSTALLED = "not installed"

@@ -36,8 +36,6 @@ RESTART = "restart-docker"
 """The gate before a restart of Docker, which ends the containers of its host."""
 PATIENCE = 180.0
 """Seconds within which the workload of a host must run again after a restart of its Docker, there or elsewhere."""
-UPLOAD_DEADLINE = 3600.0
-"""Seconds within which a host must have all its images: archives are large, and links to a closed network slow."""
 
 
 # the package and the service

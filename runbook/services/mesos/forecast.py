@@ -23,7 +23,7 @@ from runbook.concurrency import run_concurrently
 from runbook.errors import RunbookError
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.probes import values
-from runbook.remote.shell import Facts, facts, quote
+from runbook.remote.shell import Facts, decoded, facts, quote
 from runbook.services.common.addresses import ip_of
 from runbook.services.common.versions import version_numbers
 from runbook.services.mesos.checks import Registrations
@@ -34,7 +34,6 @@ from runbook.services.mesos.slave_info import Incompatibility, Machine, SlaveInf
 from runbook.services.mesos.steps import slave_service
 from runbook.services.mesos.tables import tasks_table
 from runbook.site import HostParameters, Site
-from runbook.steps.outputs import decoded, failure_of
 from runbook.views.tables import Table
 
 ID_SURVIVES_BOOT = (1, 4)
@@ -196,7 +195,7 @@ def forecast_host(
     answer. `tasks`: the tasks on each slave, by slave id (`running_tasks`); None if no master leads.
     """
     if not output.ok:
-        return Forecast(host.name, problem=failure_of(output))
+        return Forecast(host.name, problem=output.failure())
     current = facts(output.stdout)
     docker, work_dir = "docker" in current, current["work_dir"]
     files, joined = _files(output.stdout)

@@ -20,7 +20,6 @@ from runbook.remote.results import ApplyResult
 from runbook.remote.shell import quote
 from runbook.remote.targets import NOT_SELECTED
 from runbook.services.common.sections import if_available, skipped
-from runbook.services.docker.steps import UPLOAD_DEADLINE
 from runbook.services.marathon.deployments import DeployedApp
 from runbook.services.marathon.recovery import KILL
 from runbook.services.mysql import checks, diagnose, steps, tables
@@ -28,6 +27,7 @@ from runbook.services.mysql.checks import SYSTEM, ClientAnswer, Placement
 from runbook.services.mysql.client import Account, MySqlCatalog, exec_script, read_catalog
 from runbook.services.mysql.host import DataHost
 from runbook.services.mysql.prerequisites import Prerequisites
+from runbook.steps.images import UPLOAD_DEADLINE
 from runbook.views.tables import Table
 
 DURABILITY = "a row outlives the container in which it was written"

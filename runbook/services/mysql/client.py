@@ -196,7 +196,7 @@ def read_catalog(output: Output, name: str) -> MySqlCatalog:
     if output.error is not None:
         raise output.error
     if not output.ok:
-        message = output.stderr.strip() or f"it ended with status {output.status}"
+        message = output.failure()
         if match := re.search(r"ERROR (\d+) \([0-9A-Z]+\)[^:]*: (.*)", message):
             raise _error_of(int(match[1]), match[2], name)
         raise UnexpectedAnswer(f"{name}: {message}", "check that the container runs and contains a client")

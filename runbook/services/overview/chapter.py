@@ -17,7 +17,6 @@ from runbook.remote.probes import values
 from runbook.remote.shell import facts, quote
 from runbook.services.overview import leftovers, preflight
 from runbook.site import Site
-from runbook.steps.outputs import failure_of
 from runbook.views.tables import Table
 from runbook.views.topology import Topology
 
@@ -124,7 +123,7 @@ class Overview(Chapter):
                 own = [address for address in addresses if not address.startswith("127.")]
                 rows.append((host.name, host.address, ", ".join(own), name, agreement(host.address, own)))
             else:
-                rows.append((host.name, host.address, "", "", f"unreachable: {failure_of(output)}"))
+                rows.append((host.name, host.address, "", "", f"unreachable: {output.failure()}"))
         frame = pd.DataFrame(rows, columns=["host", "in the parameters", "on the host", "hostname", "state"])
         return Table(frame, "addresses (IPv4)", states=("state",))
 

@@ -20,7 +20,6 @@ from runbook.services.mesos.flags import DEFAULT_WORK_DIR, SLAVE
 from runbook.site import ROLES, HostParameters, Site
 from runbook.steps.containers import TASK_PREFIX
 from runbook.steps.images import familiar, repository
-from runbook.steps.outputs import failure_of
 from runbook.views.tables import Table
 from runbook.wording import plural, size
 
@@ -58,7 +57,7 @@ def table(site: Site, hosts: Hosts) -> Table:
             remains = leftovers(site, host, output)
             rows += [(host.name, item.section, item.item, item.state, item.removal) for item in remains]
         else:
-            rows.append((host.name, "", "", f"unreachable: {failure_of(output)}", ""))
+            rows.append((host.name, "", "", f"unreachable: {output.failure()}", ""))
     frame = pd.DataFrame(rows, columns=["host", "section", "what is left", "state", "how to remove it"])
     heading = "leftovers of a manual installation" if rows else "no leftovers of a manual installation"
     return Table(frame, heading, states=("state",))

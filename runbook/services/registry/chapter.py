@@ -34,13 +34,12 @@ from runbook.services.registry.tables import (
 from runbook.services.registry.tags import DeleteImage
 from runbook.services.registry.trust import DROPIN, Trust
 from runbook.steps import api
+from runbook.steps.images import UPLOAD_DEADLINE
 from runbook.views.tables import Table
 from runbook.wording import plural
 
 LISTED = 500
 """Maximum number of repositories in the chapter's tables: reading them takes a request for each tag."""
-UPLOAD_DEADLINE = 1800.0
-"""Seconds for the upload of the registry's image."""
 
 
 class RegistryChapter(Chapter):

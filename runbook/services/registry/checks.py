@@ -22,7 +22,7 @@ from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import Mode
 from runbook.remote.probes import values
-from runbook.remote.shell import facts, heredoc, quote
+from runbook.remote.shell import decoded, facts, heredoc, quote
 from runbook.services.registry import trust
 from runbook.services.registry.certificate import Certificate
 from runbook.services.registry.client import Registry
@@ -33,7 +33,6 @@ from runbook.services.registry.names import image_reference
 from runbook.services.registry.steps import credentials
 from runbook.services.registry.trust import Trust
 from runbook.site import Site
-from runbook.steps.outputs import decoded, failure_of
 from runbook.wording import plural, size
 
 PREFERRED = "userland"
@@ -456,4 +455,4 @@ def _commands(output: Output) -> list[DockerCommand]:
 
 def _no_output(output: Output) -> str:
     """Return why a host printed no result."""
-    return failure_of(output, "the script printed nothing")
+    return output.failure("the script printed nothing")

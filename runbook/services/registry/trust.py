@@ -27,13 +27,12 @@ import pandas as pd
 from runbook.hashing import sha256
 from runbook.remote.hosts import Hosts
 from runbook.remote.probes import values
-from runbook.remote.shell import facts, quote
+from runbook.remote.shell import decoded, facts, quote
 from runbook.services.common.versions import version_numbers
 from runbook.services.docker import client as docker
 from runbook.services.docker.client import SETTINGS, DaemonState
 from runbook.services.docker.steps import REGISTRY_DROP_IN
 from runbook.site import Site
-from runbook.steps.outputs import decoded
 from runbook.steps.units import assignments, expanded, split_words
 from runbook.views.tables import Table
 

@@ -15,10 +15,8 @@ from runbook.services.registry.container import ContainerReport, inspect
 from runbook.services.registry_web import checks, diagnose, steps
 from runbook.services.registry_web.client import web_ui
 from runbook.site import Site
+from runbook.steps.images import UPLOAD_DEADLINE
 from runbook.views.tables import Table
-
-UPLOAD_DEADLINE = 1800.0
-"""Seconds for the upload of the image to a host: the document's image has more than 500 MB (8.1)."""
 
 START_DEADLINE = 150.0
 """Seconds until the web UI must answer: it runs in a Tomcat, which first unpacks it."""

@@ -19,9 +19,8 @@ from dataclasses import dataclass
 from typing import ClassVar
 
 from runbook.remote.probes import values
-from runbook.remote.shell import quote
+from runbook.remote.shell import decoded, quote
 from runbook.remote.step import Change, check_path
-from runbook.steps.outputs import decoded
 from runbook.steps.units import ReportOnlyStep
 
 MAIN = "/etc/rsyslog.conf"

@@ -23,7 +23,6 @@ from runbook.services.syslog.order import RuleOrder
 from runbook.site import ROLES as ALL_ROLES
 from runbook.site import HostParameters, Site
 from runbook.steps import Directory, File, Service
-from runbook.steps.outputs import failure_of
 
 ROLES = frozenset(role for role, facts in ALL_ROLES.items() if facts.logs_to_syslog)
 """The roles whose daemons log to syslog."""
@@ -139,7 +138,7 @@ def delivered(site: Site, hosts: Hosts) -> CheckOutcome:
         for program in programs:
             result = "✗ no line within 5 s" if program in missing else "✓"
             if not output.ok:
-                result = f"✗ {failure_of(output)}"
+                result = f"✗ {output.failure()}"
             rows.append((host.name, program, f"{site.syslog.log_dir}/{program}.log", result))
     table = pd.DataFrame(rows, columns=["host", "program", "file", "line"])
     lost = [f"{host}: {program}" for host, program, _, result in rows if result != "✓"]

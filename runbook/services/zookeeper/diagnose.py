@@ -73,7 +73,7 @@ def diagnose(site: Site, outputs: Mapping[str, Output], serving: frozenset[str])
 
 
 def _no_report(host: str, output: Output) -> Finding:
-    message = output.error.message if output.error else output.stderr.strip()
+    message = output.failure()
     hint = output.error.hint if output.error else None
     return Finding(host, "the host did not send a report", message, hint or "make it reachable, then run this again")
 
