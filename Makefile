@@ -14,13 +14,15 @@ OLDEST := 3.11.0
 # Without compiled modules, each command, kernel and test process compiles pandas and others again, which takes seconds.
 unexport PYTHONDONTWRITEBYTECODE
 
-# As root on Debian or Ubuntu what is missing is installed; elsewhere a line says what to install.
+# Takes words PROGRAM or PROGRAM:PACKAGE. As root on Debian or Ubuntu what is missing is installed; elsewhere a line
+# says what to install.
 define need
-@command -v $(1) >/dev/null 2>&1 || { \
-	if [ "$$(id -u)" = 0 ] && command -v apt-get >/dev/null; then \
-		echo "installing $(2)"; apt-get -qq update; \
-		DEBIAN_FRONTEND=noninteractive apt-get -qq install -y --no-install-recommends $(2) >/dev/null; \
-	else echo "$(1) is missing: install $(2) and run make again" >&2; exit 1; fi; }
+@missing=; for word in $(1); do command -v "$${word%:*}" >/dev/null || missing+=" $${word#*:}"; done; \
+	if [ -z "$$missing" ]; then :; \
+	elif [ "$$(id -u)" = 0 ] && command -v apt-get >/dev/null; then \
+		echo "installing$$missing"; apt-get -qq update; \
+		DEBIAN_FRONTEND=noninteractive apt-get -qq install -y --no-install-recommends $$missing >/dev/null; \
+	else echo "programs are missing: install$$missing and run make again" >&2; exit 1; fi
 endef
 
 .PHONY: help
@@ -31,7 +33,7 @@ help: ## show this list
 environment: $(VENV)/.ready ## the Python environment in .venv, exactly as in requirements.lock
 
 $(VENV)/.ready: requirements.lock pyproject.toml rehearsal/pyproject.toml
-	$(call need,$(PYTHON),python3)
+	$(call need,$(PYTHON):python3)
 	@$(PYTHON) -c 'import ensurepip' 2>/dev/null || { \
 		if [ "$$(id -u)" = 0 ] && command -v apt-get >/dev/null; then apt-get -qq update; \
 			DEBIAN_FRONTEND=noninteractive apt-get -qq install -y --no-install-recommends python3-venv >/dev/null; \
@@ -76,12 +78,7 @@ $(VENV)/.third-party: rehearsal/tests/contract/third_party/requirements.txt | $(
 .PHONY: test
 test: environment ## everything: checks, unit, contract, lab and browser tests
 	@$(MAKE) --no-print-directory -j 2 lab check $(VENV)/.third-party
-	$(call need,chromium,chromium)
-	$(call need,shellcheck,shellcheck)
-	$(call need,busybox,busybox-static)
-	$(call need,dash,dash)
-	$(call need,jq,jq)
-	$(call need,ssh-agent,openssh-client)
+	$(call need,chromium shellcheck busybox:busybox-static dash jq ssh-agent:openssh-client)
 	$(BIN)/pytest --reruns 1 --rerun-show-tracebacks -rfEsR --durations 15 -n 2 --no-loadscope-reorder \
 		tests/lab tests/unit rehearsal/tests/unit tests/browser tests/contract rehearsal/tests/contract
 
@@ -96,7 +93,7 @@ translations: environment ## the notebooks in notebooks/zh, from notebooks/ and 
 
 .PHONY: screenshots
 screenshots: lab ## the pictures of the documentation, from the lab
-	$(call need,chromium,chromium)
+	$(call need,chromium)
 	$(BIN)/python -m docs.screenshots $(SITE)
 
 .PHONY: open
@@ -119,14 +116,14 @@ lock: environment ## write requirements.lock from pyproject.toml, and check that
 	$(BIN)/pytest -m lock tests/unit/test_environment.py
 
 .venv-bench/.ready: benchmarks/requirements.txt
-	$(call need,$(PYTHON),python3)
+	$(call need,$(PYTHON):python3)
 	@$(PYTHON) -m venv .venv-bench
 	@.venv-bench/bin/python -m pip install -q -r $<
 	@touch $@
 
 .PHONY: bench
 bench: environment .venv-bench/.ready ## benchmarks against other tools (their own environment in .venv-bench)
-	$(call need,sshd,openssh-server)
+	$(call need,sshd:openssh-server)
 	$(BIN)/python -m benchmarks.converge
 	$(BIN)/python -m benchmarks.wan
 	$(BIN)/python -m benchmarks.mesos_tables
