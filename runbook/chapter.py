@@ -138,7 +138,8 @@ class Chapter:
     takes_lock: ClassVar[bool] = True
     """Whether the chapter holds the lock of the cluster, in mode `apply`, for as long as it is open."""
 
-    _current: ClassVar[Chapter | None] = None  # the open chapter of this process: rerunning a cell opens another one
+    current: ClassVar[Chapter | None] = None
+    """The open chapter of this process. Opening another one, as rerunning a cell does, closes it."""
 
     def __init__(self, site: Site, mode: Mode = Mode.PLAN, *, yes: bool = False, active_checks: bool = False) -> None:
         self.site = site
@@ -207,8 +208,8 @@ class Chapter:
 
     def _begin(self) -> None:
         """Take the lock, open the record and its journal, and examine the prerequisites."""
-        if Chapter._current is not None:
-            Chapter._current._abandon()
+        if Chapter.current is not None:
+            Chapter.current._abandon()
         self._opened_at = time.monotonic()
         continued = Path(os.environ[record.VARIABLE]) if record.VARIABLE in os.environ else None
         workspace = chapters(continued) if continued and is_interactive() else None
@@ -226,7 +227,7 @@ class Chapter:
             print(f"record: {self.directory}")
         self._channel = Channel.of_environment()
         self._unsubscribe = events.subscribe(self._observe)
-        Chapter._current = self
+        Chapter.current = self
         atexit.register(self.close)
         more = {"again": True} if workspace and workspace.was_run(self.number) else {}
         process = ProcessIdentity.here().row()
@@ -380,9 +381,9 @@ class Chapter:
 
     def close(self) -> None:
         """Close connections and journal; a second call does nothing. Without `finish()` the chapter counts as died."""
-        if Chapter._current is not self:
+        if Chapter.current is not self:
             return
-        Chapter._current = None
+        Chapter.current = None
         atexit.unregister(self.close)
         if self._hosts is not None:
             self._hosts.close()
@@ -434,7 +435,7 @@ class Chapter:
         events.emit(event="chapter_finished", mode=self.mode, outcome=outcome, seconds=seconds, **more)
 
     def _refuse_closed(self) -> None:
-        if Chapter._current is not self:
+        if Chapter.current is not self:
             raise ChapterMisused(f"chapter {self.number} is closed: rerun the cell that opens it")
 
     @classmethod

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import os
 import re
 import tempfile
 from collections.abc import Iterable, Iterator
@@ -14,8 +15,13 @@ from xdist.remote import Producer
 from xdist.scheduler import LoadFileScheduling
 
 from runbook import events
+from runbook.chapter import Chapter
+from runbook.records import record
 from runbook.remote import session
 from runbook.remote.shell import Piece
+
+ON_NODES = re.compile(r"tests/(lab/|browser/\w+_nodes\.py)")
+"""Matches the ids of the tests that share the lab's nodes."""
 
 _linted: set[str] = set()
 
@@ -27,12 +33,17 @@ class _OneLab(LoadFileScheduling):
     """
 
     def _split_scope(self, nodeid: str) -> str:
-        file = super()._split_scope(nodeid)
-        return "lab" if re.fullmatch(r"tests/(lab/.*|browser/.*_nodes\.py)", file) else file
+        return "lab" if ON_NODES.match(nodeid) else super()._split_scope(nodeid)
 
 
 def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> _OneLab:
     return _OneLab(config, log)
+
+
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """Lower the priority of tests that run beside those on nodes, which determine how long the suite takes."""
+    if "PYTEST_XDIST_WORKER" in os.environ and not ON_NODES.match(item.nodeid) and os.nice(0) == 0:
+        os.nice(6)
 
 
 def pytest_collection_finish() -> None:
@@ -50,6 +61,17 @@ def locks(monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     with tempfile.TemporaryDirectory(prefix="runbook-locks-") as directory:
         monkeypatch.setenv("RUNBOOK_LOCKS", directory)
         yield Path(directory)
+
+
+@pytest.fixture
+def working_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, locks: Path) -> Iterator[Path]:
+    """Work in `tmp_path`, where chapters begin their records. Close the open one while its lock files still exist."""
+    (tmp_path / "outputs").mkdir()
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.delenv(record.VARIABLE, raising=False)
+    yield tmp_path
+    if Chapter.current is not None:
+        Chapter.current.close()
 
 
 @pytest.fixture

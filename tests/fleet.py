@@ -18,6 +18,7 @@ import yaml
 from sshserver import Load, SshServer
 
 from runbook.remote import session
+from runbook.remote.connection import connect
 from runbook.remote.hosts import Hosts
 from runbook.remote.login import Login
 from runbook.remote.modes import Mode
@@ -156,17 +157,16 @@ def within(seconds: float) -> Iterator[None]:
     assert time.monotonic() - began < seconds
 
 
-def connect_late(session: SshSession, deadline: float, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Let the connection of a session open only after `deadline`."""
-    connected = session._connected
+def connect_late(deadline: float, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let connections open only after `deadline`."""
 
-    def slowly(timeout: float) -> fabric.Connection:
-        connection = connected(20.0)
+    def slowly(login: Login, timeout: float) -> fabric.Connection:
+        connection = connect(login, 20.0)
         while time.monotonic() < deadline:
             time.sleep(0.05)
         return connection
 
-    monkeypatch.setattr(session, "_connected", slowly)
+    monkeypatch.setattr("runbook.remote.session.connect", slowly)
 
 
 def keep_state_at_home(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -34,6 +34,8 @@ from runbook.wording import plural
 
 DEADLINE = 300.0
 """Default number of seconds that a call may take on each host."""
+UPLOAD_DEADLINE = 3600.0
+"""Seconds for steps that upload images or packages: they are large, and links to a closed network slow."""
 
 Steps = Sequence[Step] | Callable[[HostParameters], Sequence[Step]]
 """The steps for every host, or a function that returns the steps of one host."""

@@ -26,9 +26,6 @@ from runbook.remote.shell import Facts, facts, quote
 from runbook.remote.step import Change, Step, Upload, artifact_path
 from runbook.site import ImageParameters
 
-UPLOAD_DEADLINE = 3600.0
-"""Seconds within which a host must have all its images: archives are large, and links to a closed network slow."""
-
 ASK_DOCKER = """\
 command -v docker >/dev/null 2>&1 || { echo 'silent=it is not installed'; exit 0; }
 message=$(timeout 30 docker version 2>&1 >/dev/null) || {

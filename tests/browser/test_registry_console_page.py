@@ -6,20 +6,20 @@ import json
 import os
 import re
 import signal
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 import requests
-from console_server import Console, serving, site
+from console_server import Console, serving, serving_page, site
 from contrast import CONTRASTS
 from lab_in_browser import run_all
 from lab_in_browser import running as jupyterlab
+from page_widgets import until
 from playwright.sync_api import Browser, Locator, Page, expect
 from registry_daemon import DOCKER_MANIFEST, Pusher, Running, layer, program, running
 
-from runbook.concurrency import poll
-from runbook.records import record
+from runbook.records import journal, record
 from runbook.records.verification import verify
 
 pytestmark = pytest.mark.browser
@@ -112,10 +112,6 @@ def names(rows: Locator) -> list[str]:
     return [text.split("\N{NO-BREAK SPACE}")[0] for text in rows.locator("option").all_inner_texts()]
 
 
-def until(condition: Callable[[], object], seconds: float = 300.0) -> None:
-    assert poll(condition, seconds=seconds, interval=0.05)
-
-
 def test_a_deleted_tag_disappears_from_the_page_and_the_registry(
     shop: Pusher, registry: Running, console: Console, page: Page
 ) -> None:
@@ -139,6 +135,24 @@ def test_a_deleted_tag_disappears_from_the_page_and_the_registry(
     (section,) = content["chapters"][0]["sections"]
     assert (section["title"], section["outcome"]) == ("delete web/shop:1.1", "changed")
     assert [(gate["name"], gate["answer"]) for gate in section["gates"]] == [("delete-tag", "approved")]
+
+
+def test_an_approval_waits_for_the_required_reason(
+    shop: Pusher, registry: Running, browser: Browser, tmp_path: Path
+) -> None:
+    (tmp_path / "site.yml").write_text(f"{site(port_of(registry))}require_reason: true\n")
+    with serving_page("console", tmp_path, Path("site.yml"), "apply") as console, opened_page(console, browser) as page:
+        choose(page, "web/shop", "1.0")
+        press(page, "Delete…")
+        press(page, "Approve")
+        expect(page.get_by_label("Reason")).to_be_focused()
+        assert "1.0" in tags(registry, "web/shop")
+        page.keyboard.type("ticket 4711")
+        press(page, "Approve")
+        expect(page.locator(".rc-log")).to_contain_text("changed")
+    assert "1.0" not in tags(registry, "web/shop")
+    (gate,) = (entry for entry in journal.read(console.records[0] / journal.NAME) if entry["event"] == "gate")
+    assert (gate["answer"], gate["reason"]) == ("approved", "ticket 4711")
 
 
 def test_a_refused_deletion_deletes_nothing(shop: Pusher, registry: Running, page: Page) -> None:

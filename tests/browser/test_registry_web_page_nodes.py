@@ -22,11 +22,8 @@ def ready() -> Iterator[Prepared]:
 
 
 @pytest.fixture
-def url(ready: Prepared, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> str:
+def url(ready: Prepared, working_directory: Path) -> str:
     """The address of the web UI that chapter 8 runs."""
-    (tmp_path / "outputs").mkdir()
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.delenv("RUNBOOK_RECORD", raising=False)
     web = RegistryWeb.open(ready.site_file, mode="apply", yes=True)
     web.image()
     web.run()

@@ -21,7 +21,7 @@ from runbook.chapter import Chapter
 from runbook.site import Site
 
 ORDER = (
-    *("test_lab", "test_core", "test_lock_nodes", "test_resume"),
+    *("test_lab", "test_core", "test_resume"),
     *("test_rollout_nodes", "test_zookeeper_nodes", "test_mesos", "test_marathon", "test_docker_nodes"),
     *("test_mysql", "test_registry", "test_registry_web_nodes", "test_adopt_nodes", "test_drift"),
     *("test_operations", "test_drain", "test_drills", "test_move_registry", "test_members", "test_by_hand"),

@@ -11,6 +11,7 @@ from fleet import Fleet, keep_state_at_home, running
 from local_host import PRESENT, LocalHost, write_program
 from sshserver import SshServer
 
+from runbook.records import record
 from runbook.remote.session import SshSession
 from runbook.rollout import anchors
 
@@ -20,6 +21,14 @@ def no_system_logs() -> Iterator[None]:
     """Write to no system log: hosts of tests are addresses on which nothing, or something else, listens."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(anchors, "log", lambda site, names, anchor: {})
+        yield
+
+
+@pytest.fixture(autouse=True, scope="module")
+def no_git() -> Iterator[None]:
+    """Begin records without a commit, which would take three git processes for each."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(record, "source", lambda: (None, None))
         yield
 
 

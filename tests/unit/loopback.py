@@ -62,6 +62,10 @@ class Loopback:
             thread.join(timeout=5)
             assert not thread.is_alive()
 
+    def refuse(self) -> None:
+        """Refuse connections, instead of being started."""
+        self._socket.close()
+
     def _accept(self) -> None:
         while not self._ended.is_set():
             try:

@@ -19,6 +19,7 @@ from dataclasses import dataclass, field, replace
 from functools import cache
 from pathlib import Path
 from typing import Any, NoReturn, cast
+from unittest.mock import patch
 
 import pandas as pd
 import paramiko
@@ -53,7 +54,7 @@ from runbook.rollout.resuming import UPTIME
 from runbook.secrets import Secret
 from runbook.services.common import logs
 from runbook.services.common.addresses import connection_file
-from runbook.services.common.daemon import ConfiguredDaemon, PackagedDaemon, _StartBlock
+from runbook.services.common.daemon import AllowUnitStart, BlockUnitStart, ConfiguredDaemon, PackagedDaemon
 from runbook.services.common.flag_directory import FlagDirectory
 from runbook.services.docker import client as docker_client
 from runbook.services.docker import diagnose as docker_diagnose
@@ -213,6 +214,7 @@ def steps_of(site: Site) -> Iterator[Step]:
 
 
 ABSENT, PRESENT = "absent", sha256(b"as it was")
+WRITES = tuple(Change("", content=b"content\n", observed=observed) for observed in (ABSENT, PRESENT))
 
 
 def _container(*actions: str) -> Change:
@@ -220,7 +222,8 @@ def _container(*actions: str) -> Change:
 
 
 CHANGES: Mapping[type[Step], tuple[Change, ...]] = {
-    steps._FileStep: tuple(Change("", content=b"content\n", observed=observed) for observed in (ABSENT, PRESENT)),
+    steps.File: WRITES,
+    steps.EditedFile: WRITES,
     steps.Absent: (Change("remove"),),
     steps.Directory: (Change("create"),),
     Package: (Change("install"),),
@@ -243,7 +246,8 @@ CHANGES: Mapping[type[Step], tuple[Change, ...]] = {
         _container("clear", "rename", "update"),
         _container("rename", "replace"),
     ),
-    _StartBlock: (Change(""),),
+    BlockUnitStart: (Change(""),),
+    AllowUnitStart: (Change(""),),
     FlagDirectory: (Change("", actions=("quorum.rpmnew", "it's one")),),
     ListFlag: (
         Change("remove, or write", observed=PRESENT, content=b"content\n"),
@@ -322,8 +326,8 @@ def asked_in(site: Site, kind: type[Chapter], method: str, *arguments: Any) -> s
     function = inspect.unwrap(getattr(kind, method))
 
     def call(hosts: Hosts) -> None:
-        chapter._hosts = hosts
-        function(chapter, *arguments)
+        with patch.object(chapter, "hosts", return_value=hosts):
+            function(chapter, *arguments)
 
     return asked(site, call)
 

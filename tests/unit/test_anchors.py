@@ -77,7 +77,6 @@ def ensemble(monkeypatch: pytest.MonkeyPatch) -> Ensemble:
     made = Ensemble()
     monkeypatch.setattr(ensemble_lock, "accepts_connections", lambda site: True)
     monkeypatch.setattr(ensemble_lock, "new_client", lambda site, session: made)
-    monkeypatch.setattr(record, "source", lambda: (None, None))
     return made
 
 

@@ -114,7 +114,7 @@ def test_a_change_counts_only_if_the_service_shows_it(emitted: list[events.Event
     assert statuses(emitted)[0][1] == "failed"
 
 
-def test_a_plan_foresees_the_change_of_a_service_that_does_not_run_yet(emitted: list[events.Event]) -> None:
+def test_a_plan_foresees_changes_before_the_service_runs(emitted: list[events.Event]) -> None:
     (result,) = run(Value("new"), Service(silent=True), Mode.PLAN, Approval())
     assert (result.status.value, result.summary) == ("would change", "create, once service answers")
 

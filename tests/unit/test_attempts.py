@@ -23,11 +23,6 @@ INPUTS: dict[str, object] = {"site_file": "site.yml", "options": {"chapters": No
 NOTEBOOK = "01_zookeeper.ipynb"
 
 
-@pytest.fixture(autouse=True)
-def no_git(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(record, "source", lambda: (None, None))
-
-
 def run(directory: Path, second: str, *, outcome: str = "") -> None:
     """A run of chapter 1 in which section 1.1 changes something unless it did, and 1.2 ends as `second`."""
     first: list[Event] = []

@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 from fake_marathon import marathon_site, parameters
 from mesos_payloads import text
+from page_widgets import html_of, labelled, until
 
 from benchmarks.board import open_page, site_of
 from benchmarks.mesos_tables import big_state
@@ -18,16 +19,10 @@ from runbook.board.labels import Labels
 from runbook.board.page import BoardPage
 from runbook.board.sources import Source
 from runbook.board.state import MesosState, decode_state
-from runbook.concurrency import poll
 from runbook.errors import EndpointUnreachable, ParameterError
 from runbook.pages.session import ActionSession
-from runbook.records import record
 from runbook.remote.modes import Mode
 from runbook.services.common.http import Answer
-
-
-def until(condition: Callable[[], object]) -> None:
-    assert poll(condition, seconds=60, interval=0.01)
 
 
 @pytest.fixture(scope="module")
@@ -52,7 +47,7 @@ def test_a_large_cluster_is_shown_and_searched(big: BoardPage) -> None:
 
 def test_charts_of_a_large_cluster_are_drawn(big: BoardPage) -> None:
     big.show("slaves")
-    until(lambda: "<svg" in big._charts._html["instances"].value)
+    until(lambda: all("<svg" in chart.value for chart in big._charts.slaves.children))
     big.show("overview")
 
 
@@ -103,29 +98,27 @@ def test_charts_need_no_network_and_have_the_colour_of_the_text() -> None:
 
 
 @pytest.fixture
-def board(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[ClusterBoard]:
+def board(working_directory: Path) -> Iterator[ClusterBoard]:
     """A session on a site whose Marathon alone answers, with the app /web."""
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.delenv(record.VARIABLE, raising=False)
     with marathon_site() as (site, fake):
         fake.put({"id": "/web", "instances": 1, "env": {"PASSWORD": "secret"}})
-        (tmp_path / "site.yml").write_text(parameters(site.marathon.http_port))
+        (working_directory / "site.yml").write_text(parameters(site.marathon.http_port))
         board = ClusterBoard.open("site.yml", mode="apply")
         yield board
         board.close()
 
 
-def test_an_app_is_scaled_on_the_board_and_the_session_leaves_no_thread(board: ClusterBoard) -> None:
+def test_a_session_scales_an_app_and_leaves_no_thread(board: ClusterBoard) -> None:
     before = set(threading.enumerate())
     board.show()
     page = board._page
     assert isinstance(page, BoardPage)
     until(lambda: page.apps.view["total"] == 1)
     page.apps.handle({"selected": "/web"})
-    until(lambda: not page.app._number.disabled)
-    assert "secret" not in page.app._definition.value
-    page.app._number.value = 2
-    page.app._buttons[0].click()
+    until(lambda: not labelled(page.app.widget, "Instances").disabled)
+    assert "secret" not in html_of(page.app.widget)
+    labelled(page.app.widget, "Instances").value = 2
+    labelled(page.app.widget, "Scale…").click()
     until(lambda: page._panel.question)
     page._panel.approve.click()
     board.session.wait(60)

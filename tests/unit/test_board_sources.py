@@ -7,10 +7,10 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 import pytest
+from page_widgets import until
 
 from runbook.board import sources
 from runbook.board.sources import Source
-from runbook.concurrency import poll
 from runbook.errors import EndpointUnreachable
 
 Start = Callable[..., Source[Any]]
@@ -31,10 +31,6 @@ def start(monkeypatch: pytest.MonkeyPatch) -> Iterator[Start]:
     for source in started:
         source.close()
         assert source.join(10)
-
-
-def until(condition: Callable[[], object]) -> None:
-    assert poll(condition, seconds=10, interval=0.002)
 
 
 def test_a_source_reads_again_and_again(start: Start) -> None:

@@ -38,14 +38,8 @@ class Chapter(chapter.Chapter):
 
 
 @pytest.fixture(autouse=True)
-def elsewhere(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.delenv(record.VARIABLE, raising=False)
+def elsewhere(working_directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PRACTICE_SECRET", "a-secret")
-    monkeypatch.setattr(record, "source", lambda: (None, None))
-    yield
-    if chapter.Chapter._current is not None:
-        chapter.Chapter._current.close()
 
 
 @pytest.fixture
@@ -260,7 +254,6 @@ def test_chapter_without_a_rollout_leaves_a_closed_record(
 ) -> None:
     (tmp_path / "parameters").mkdir()
     (tmp_path / "parameters" / "lab.yml").write_text(SITE.read_text())
-    (tmp_path / "outputs").mkdir()
     (tmp_path / "notebooks").mkdir()
     monkeypatch.chdir(tmp_path / "notebooks")
     opened = Chapter.open("parameters/lab.yml", "apply")
@@ -289,7 +282,7 @@ def test_chapter_without_a_rollout_leaves_a_closed_record(
 def test_wrong_parameters_are_refused(options: dict[str, object], message: str) -> None:
     with pytest.raises(ParameterError, match=message):
         Chapter.open(SITE, **options)  # type: ignore[arg-type]
-    assert not os.path.exists("outputs")
+    assert not os.listdir("outputs")
 
 
 def test_missing_role_is_refused() -> None:
@@ -298,7 +291,7 @@ def test_missing_role_is_refused() -> None:
 
     with pytest.raises(ParameterError, match=r"site\.yml:2: hosts: no host has the role marathon, which chapter 1 is"):
         NeedsMarathon.open(SITE)
-    assert not os.path.exists("outputs")
+    assert not os.listdir("outputs")
 
 
 @pytest.mark.parametrize(
@@ -320,7 +313,7 @@ def test_missing_prerequisite_fails_the_chapter(tmp_path: Path) -> None:
     content = recorded(directory)
     assert content["outcome"] == "failed"
     assert content["chapters"][0]["reason"] == "a certificate is missing\n  hint: create it"  # type: ignore[index]
-    assert chapter.Chapter._current is None
+    assert chapter.Chapter.current is None
 
 
 def test_hosts_are_connected_once_for_the_record(shared: Path) -> None:
@@ -329,7 +322,7 @@ def test_hosts_are_connected_once_for_the_record(shared: Path) -> None:
     assert [host.name for host in hosts] == ["node1"]
     assert hosts.record == shared.name
     assert hosts.approval.yes
-    assert hosts._fleet is opened.hosts()._fleet
+    assert hosts == opened.hosts().having("zookeeper")  # the same sessions
     assert list(opened.hosts("marathon")) == []
 
 
@@ -354,8 +347,8 @@ def test_held_lock_refuses_apply_and_is_noted_by_other_modes() -> None:
     with SiteLock(Site.load(SITE), Holder.here("theirs")):
         with pytest.raises(LockHeld, match=r"site practice is running: .* \(process \d+\) .*, record theirs"):
             Chapter.open(SITE, "apply")
-        assert not os.path.exists("outputs")
-        assert chapter.Chapter._current is None
+        assert not os.listdir("outputs")
+        assert chapter.Chapter.current is None
         for mode in ("plan", "verify"):
             opened = Chapter.open(SITE, mode)
             opened.finish()
@@ -364,6 +357,7 @@ def test_held_lock_refuses_apply_and_is_noted_by_other_modes() -> None:
 
 
 def test_failure_to_begin_a_record_releases_the_lock(tmp_path: Path) -> None:
+    (tmp_path / "outputs").rmdir()
     (tmp_path / "outputs").write_text("not a directory")
     with pytest.raises(RecordError):
         Chapter.open(SITE, "apply")

@@ -222,16 +222,13 @@ def test_state_of_a_host_is_evaluated() -> None:
 
 
 @pytest.fixture
-def site_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.delenv("RUNBOOK_RECORD", raising=False)
+def site_file(working_directory: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.setattr(znodes, "listing", lambda site: "ZooKeeper: no member listens\n")
-    (tmp_path / "outputs").mkdir()
     hosts = "".join(f"  - {{name: node{n}, address: 198.51.100.{n}, roles: [mesos_slave, docker]}}\n" for n in (1, 2))
     masters = "  - {name: node3, address: 198.51.100.3, roles: [zookeeper, mesos_master]}\n"
     more = "zookeeper: {allow_even: true}\nmesos: {master: {allow_even: true}}\n"
-    (tmp_path / "site.yml").write_text(f"name: test\nhosts:\n{hosts}{masters}{more}")
-    return tmp_path / "site.yml"
+    (working_directory / "site.yml").write_text(f"name: test\nhosts:\n{hosts}{masters}{more}")
+    return working_directory / "site.yml"
 
 
 @pytest.fixture

@@ -40,10 +40,8 @@ Open = Callable[..., RegistryConsole]
 
 
 @pytest.fixture
-def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.delenv(record.VARIABLE, raising=False)
-    path = tmp_path / "site.yml"
+def site(working_directory: Path) -> Path:
+    path = working_directory / "site.yml"
     path.write_text(SITE)
     return path
 
@@ -252,7 +250,7 @@ def test_unsupported_parameters_are_refused_before_a_record_begins(
 ) -> None:
     with pytest.raises(ParameterError, match=message):
         RegistryConsole.open(site, mode=mode, yes=yes)
-    assert not (site.parent / "outputs").exists()
+    assert not any((site.parent / "outputs").iterdir())
 
 
 def test_a_site_without_a_registry_is_refused(site: Path, registry: FakeRegistry) -> None:

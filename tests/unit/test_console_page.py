@@ -11,9 +11,9 @@ from typing import Any
 import ipywidgets
 import pytest
 from fake_registry import FakeRegistry, digest
+from page_widgets import until, widgets
 from registry_site import site
 
-from runbook.concurrency import poll
 from runbook.console import page as page_module
 from runbook.console.page import ConsolePage
 from runbook.console.search import SearchQuery, SearchResult, newest_first
@@ -59,16 +59,6 @@ def open_page(registry: FakeRegistry, monkeypatch: pytest.MonkeyPatch) -> Iterat
         page.stop()
 
 
-def until(condition: Callable[[], object]) -> None:
-    assert poll(condition, seconds=10, interval=0.005)
-
-
-def widgets(root: Any) -> Iterator[Any]:
-    yield root
-    for child in getattr(root, "children", ()):
-        yield from widgets(child)
-
-
 def search(page: ConsolePage, text: str) -> tuple[str, ...]:
     """Enter a text and return the visible results."""
     page._search.value = text
@@ -95,8 +85,16 @@ def finish(page: ConsolePage) -> ActionRun:
     return page._session.runs[-1]
 
 
+def wait_for_question(page: ConsolePage) -> None:
+    def is_shown() -> bool:
+        with page._lock:  # another thread updates the widgets one by one
+            return page._panel.question is not None
+
+    until(is_shown)
+
+
 def answer(page: ConsolePage, button: str = "approve") -> ActionRun:
-    until(lambda: page._panel.question is not None)
+    wait_for_question(page)
     press(getattr(page._panel, button))
     return finish(page)
 
@@ -359,7 +357,7 @@ def test_a_deletion_shows_its_effects_and_waits_for_approval(shop: FakeRegistry,
     page = open_page()
     select(page, "web/shop", "1.1")
     press(page._delete)
-    until(lambda: page._panel.question is not None)
+    wait_for_question(page)
     assert page._panel.approve.layout.display != "none"
     assert "delete web/shop:1.1: also deletes stable (same image)" in page._panel.message.value
     assert "web/shop:stable" in page._panel.message.value
@@ -450,7 +448,7 @@ def test_one_action_runs_at_a_time(shop: FakeRegistry, open_page: Open) -> None:
     page = open_page()
     select(page, "web/shop", "1.0")
     press(page._delete)
-    until(lambda: page._panel.question is not None)
+    wait_for_question(page)
     assert not page._session.start(page._session.runs[0].step)
     assert len(page._session.runs) == 1
     page._session.close()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -32,12 +32,11 @@ marathon: {http_port: 5}
 
 
 @pytest.fixture
-def open_chapter(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Open]:
+def open_chapter(working_directory: Path, monkeypatch: pytest.MonkeyPatch) -> Open:
     """Opens the chapter on the text of a parameter file. No host runs a container, and nothing is polled."""
     monkeypatch.setattr(Hosts, "run", lambda self, *_, **__: {host.name: Output("", "", 0) for host in self})
     monkeypatch.setattr("runbook.remote.checks.poll", lambda ask, **_: ask())
-    with opener(DockerHosts, tmp_path, monkeypatch) as open_:
-        yield open_
+    return opener(DockerHosts, working_directory)
 
 
 @pytest.mark.parametrize("mode", ["plan", "apply", "verify"])

@@ -50,7 +50,7 @@ def test_only_the_last_cell_raises(site_file: Path, notebook: Path, mode: Mode) 
         exec(cell.source, names)
         if "parameters" in cell.metadata.get("tags", []):
             names |= {"site_file": str(site_file), "mode": mode.value}
-    chapter = Chapter._current
+    chapter = Chapter.current
     assert chapter is not None
     with pytest.raises(ChapterFailed) as failed:
         exec(cells[-1].source, names)

@@ -52,7 +52,7 @@ def test_runbook_has_the_commands_of_the_lab() -> None:
     assert {"up", "down", "status", "shell"} <= {*result.output.split()}
 
 
-def test_the_double_of_marathon_has_no_flag_that_the_product_does_not_know() -> None:
+def test_the_product_knows_every_flag_of_the_marathon_double() -> None:
     programs = {"help", "version"}  # flags that only print something
     assert (VALUES.keys() | SWITCHES) - programs - FLAGS == set()
 

@@ -72,7 +72,7 @@ def test_the_matrix_shows_results_and_what_is_left() -> None:
     assert "◐ service: node1" in markup.status(added, 1)
 
 
-def test_the_status_shows_the_current_host_uploads_and_what_a_check_waits_for() -> None:
+def test_the_status_shows_current_host_uploads_and_waiting_checks() -> None:
     order = ["node1", "node2", "node3"]
     page = markup.status(
         state(
@@ -158,7 +158,7 @@ def test_a_short_section_shows_only_its_result(outputs: dict[str, list[str]], mo
     assert outputs == {}
 
 
-def test_a_failed_result_is_shown_as_a_table_and_not_again_with_the_message(outputs: dict[str, list[str]]) -> None:
+def test_a_failed_result_is_shown_once_as_a_table(outputs: dict[str, list[str]]) -> None:
     failed = ApplyResult("settings", Mode.APPLY, (StepResult("node1", "conf", Status.FAILED, "disk full"),))
     error = ApplyFailed("1 of 1 hosts failed", "free some space", result=failed)
 

@@ -375,9 +375,10 @@ def test_a_host_is_reached_again_after_its_gateway_dropped_it(behind: Fleet) -> 
 
 def test_a_host_is_reached_again_after_its_gateway_died_unnoticed(behind: Fleet) -> None:
     """The thread of a dead connection notices it after a moment; until then everything sent through it fails."""
-    session = sessions_behind(behind)[0]
+    login = sessions_behind(behind)[0].login
+    assert login.gateway is not None
+    gateway = Gateway(login.gateway)
+    session = SshSession("node2", login, gateway)
     assert ask(session, "echo in").out == "in\n"
-    gateway = session._gateway
-    assert gateway is not None
     gateway.connection(5).transport.sock.shutdown(socket.SHUT_WR)
     assert ask(session, "echo in again").out == "in again\n"

@@ -11,10 +11,11 @@ import pytest
 import tenacity
 from fake_marathon import FakeMarathon, marathon_site, parameters
 
-from runbook.chapter import Chapter
 from runbook.errors import ApplyFailed, ChapterFailed, EndpointUnreachable, ParameterError
+from runbook.hashing import sha256
 from runbook.outcomes import Outcome
-from runbook.records import journal, record
+from runbook.records import journal
+from runbook.remote.hosts import UPLOAD_DEADLINE, Hosts
 from runbook.remote.modes import Status
 from runbook.remote.results import ApplyResult
 from runbook.services.marathon.chapter import MarathonChapter
@@ -45,14 +46,9 @@ class Opener:
 
 
 @pytest.fixture
-def opened(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Opener]:
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.delenv(record.VARIABLE, raising=False)
-    (tmp_path / "outputs").mkdir()
+def opened(working_directory: Path) -> Iterator[Opener]:
     with marathon_site() as (site, fake):
-        yield Opener(tmp_path, site.marathon.http_port, fake)
-    if Chapter._current is not None:
-        Chapter._current.close()
+        yield Opener(working_directory, site.marathon.http_port, fake)
 
 
 def skipped(result: object) -> str:
@@ -78,6 +74,14 @@ def test_a_missing_archive_fails_a_plan_that_continues(opened: Opener) -> None:
         chapter.finish()
 
 
+def test_the_package_has_the_deadline_of_an_upload(opened: Opener, monkeypatch: pytest.MonkeyPatch) -> None:
+    deadlines = []
+    monkeypatch.setattr(Hosts, "apply", lambda self, steps, name, deadline: deadlines.append(deadline))
+    (opened.directory / "marathon.rpm").write_bytes(b"rpm")
+    opened("apply", f"artifacts: {{marathon: {{file: marathon.rpm, sha256: '{sha256(b'rpm')}'}}}}").install()
+    assert deadlines == [UPLOAD_DEADLINE]
+
+
 def test_a_second_run_keeps_the_scaled_app_of_the_document(opened: Opener) -> None:
     for expected in ("changed", "ok"):
         chapter = opened("apply")
@@ -91,7 +95,7 @@ def test_a_second_run_keeps_the_scaled_app_of_the_document(opened: Opener) -> No
     assert opened.fake.apps["/hello"]["instances"] == 4
 
 
-def test_an_app_of_a_file_has_its_own_section_and_number_of_instances(opened: Opener) -> None:
+def test_an_app_file_has_its_own_section_and_instance_count(opened: Opener) -> None:
     file = opened.directory / "marathon-test.json"
     app = {"id": "shop/web", "cmd": "x", "cpus": 0.1, "mem": 16}
     chapter = opened("apply")

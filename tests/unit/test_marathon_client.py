@@ -58,7 +58,7 @@ def marathon(*replies: Callable[[Request], Piece] | Piece | None) -> Iterator[tu
             servers.append(server)
             urls[f"m{number}"] = server.url
             if reply is None:
-                server._socket.close()
+                server.refuse()
             else:
                 stack.enter_context(server)
         yield stack.enter_context(Marathon(urls, timeouts=Timeouts(read=1, whole=2))), servers

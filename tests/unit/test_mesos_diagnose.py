@@ -106,7 +106,7 @@ def test_a_failure_may_need_several_lines() -> None:
     assert logged.finding("node1").evidence == line
 
 
-def test_every_known_failure_has_a_name_of_its_own_a_hint_and_a_source() -> None:
+def test_known_failures_have_unique_names_hints_and_sources() -> None:
     assert len({failure.name for failure in KNOWN}) == len(KNOWN)
     assert all(failure.cause and failure.hint and failure.source for failure in KNOWN)
 

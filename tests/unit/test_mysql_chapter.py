@@ -2,17 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 from opening import opener
 
 from runbook.errors import ParameterError
-from runbook.remote.hosts import Hosts
+from runbook.remote.hosts import UPLOAD_DEADLINE, Hosts
 from runbook.remote.results import ApplyResult
 from runbook.services.mysql.chapter import MySql
-from runbook.steps.images import UPLOAD_DEADLINE
 
 Open = Callable[..., MySql]
 
@@ -29,12 +28,11 @@ def text(*roles: str) -> str:
 
 
 @pytest.fixture
-def open_chapter(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Open]:
+def open_chapter(working_directory: Path, monkeypatch: pytest.MonkeyPatch) -> Open:
     """Opens the chapter on the text of a parameter file."""
     monkeypatch.setenv("RUNBOOK_MYSQL_PASSWORD", "otter-over-sand")
     monkeypatch.setenv("RUNBOOK_MYSQL_ROOT_PASSWORD", "heron-under-ice")
-    with opener(MySql, tmp_path, monkeypatch) as open_:
-        yield open_
+    return opener(MySql, working_directory)
 
 
 @pytest.mark.parametrize(

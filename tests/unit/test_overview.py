@@ -91,12 +91,10 @@ def test_the_address_is_compared_with_those_of_the_host(address: str, expected: 
 
 @pytest.mark.parametrize("mode", ["plan", "apply", "verify"])
 def test_a_host_name_that_maps_to_the_loopback_is_drift(
-    mode: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    mode: str, working_directory: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A rollout works around it, but a name that is mapped later breaks programs that resolve it."""
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.delenv("RUNBOOK_RECORD", raising=False)
-    file = tmp_path / "site.yml"
+    file = working_directory / "site.yml"
     file.write_text("name: x\nhosts: [{name: node1, address: 127.0.0.1, roles: [docker]}]\n")
     warning = Finding("node1", "node1 is 127.0.0.1", "/etc/hosts line 2 maps node1", "remove it", Severity.WARNING)
     monkeypatch.setattr(preflight, "run", lambda site, hosts: Preflight("x", (), {"address": (warning,)}))

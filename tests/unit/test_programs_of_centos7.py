@@ -93,7 +93,8 @@ def test_lines_that_journald_dropped_are_a_finding(monkeypatch: pytest.MonkeyPat
     """The message of systemd 219 (src/journal/journald-server.c:914), which keeps 1000 lines in 30 s."""
     line = "suppressed=Suppressed 4321 messages from /system.slice/mesos-slave.service"
     output = Output(f"active\nI1124 all is well\n{line}\n", "", 0)
-    (finding,) = logs._explained("node1", output, ())
+    monkeypatch.setattr(Hosts, "run", lambda self, script: {"node1": output})
+    (finding,) = logs.explain(Hosts.of(mesos_site()), "mesos-slave", ())
     assert (finding.cause, finding.evidence) == (
         "journald dropped log lines: the cause may be missing",
         "Suppressed 4321 messages from /system.slice/mesos-slave.service",

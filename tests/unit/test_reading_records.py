@@ -21,14 +21,6 @@ from runbook.remote.modes import Mode
 LATER = datetime.now(UTC) + timedelta(days=1)
 
 
-@pytest.fixture(autouse=True, scope="module")
-def no_git() -> None:
-    """Start no processes for each record."""
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(record, "source", lambda: (None, None))
-        yield
-
-
 @pytest.fixture(scope="module")
 def outputs(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A directory with three closed records, one each of apply, plan and verify, and an open one."""

@@ -16,17 +16,10 @@ from runbook.errors import RecordError
 from runbook.hashing import sha256
 from runbook.interactive import operator
 from runbook.records import closing, files, journal, record
+from runbook.records.record import source
 from runbook.records.statement import PROVENANCE
 from runbook.records.verification import verify
 from runbook.remote.modes import Mode
-
-
-@pytest.fixture(autouse=True)
-def no_git(monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> None:
-    """Start no processes for each record."""
-    if "git" not in request.node.name:
-        monkeypatch.setattr(record, "source", lambda: (None, None))
-
 
 # content
 
@@ -102,16 +95,16 @@ def test_source_is_the_git_commit_and_whether_files_differ(tmp_path: Path, monke
     module = tmp_path / "record.py"
     module.write_text("")
     monkeypatch.setattr(record, "__file__", str(module))
-    assert record.source() == (None, None)  # not under git
+    assert source() == (None, None)  # not under git
     git("init")
-    assert record.source() == (None, None)  # in an unrelated repository
+    assert source() == (None, None)  # in an unrelated repository
     git("add", ".")
     git("commit", "-m", "first")
-    commit, dirty = record.source()
+    commit, dirty = source()
     assert commit is not None
     assert (len(commit), dirty) == (40, False)
     module.write_text("changed")
-    assert record.source() == (commit, True)
+    assert source() == (commit, True)
 
 
 # begin and close

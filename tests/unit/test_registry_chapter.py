@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -18,16 +17,11 @@ from runbook.services.registry.chapter import RegistryChapter
 
 
 @pytest.fixture
-def parameters(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
+def parameters(working_directory: Path) -> Path:
     """The parameter file of a site with a registry. Records are written below the directory of the test."""
-    (tmp_path / "outputs").mkdir()
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.delenv("RUNBOOK_RECORD", raising=False)
-    file = tmp_path / "site.yml"
+    file = working_directory / "site.yml"
     file.write_text(text())
-    yield file
-    if Chapter._current is not None:
-        Chapter._current.close()
+    return file
 
 
 def text(registry: str = "") -> str:
@@ -53,7 +47,7 @@ def test_an_invalid_certificate_is_refused_when_the_chapter_is_opened(parameters
     parameters.write_text(text(TLS))
     with pytest.raises(ParameterError, match=r"is valid for 198\.51\.100\.99"):
         RegistryChapter.open(parameters)
-    assert Chapter._current is None
+    assert Chapter.current is None
     write(parameters.parent, *authority.sign("198.51.100.11"), authority.pem)
     assert RegistryChapter.open(parameters)._ca == authority.pem
 

@@ -456,18 +456,11 @@ def test_a_web_ui_that_answers_with_an_error_is_reachable() -> None:
 # the chapter
 
 
-@pytest.fixture
-def directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """The working directory, with `outputs`."""
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.delenv("RUNBOOK_RECORD", raising=False)
-    (tmp_path / "outputs").mkdir()
-    return tmp_path
-
-
-def test_a_missing_archive_is_reported_before_the_upload(directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    (directory / "web.tar").write_bytes(b"tar")
-    (directory / "site.yml").write_text(parameters().replace("0" * 64, sha256(b"tar")))
+def test_a_missing_archive_is_reported_before_the_upload(
+    working_directory: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (working_directory / "web.tar").write_bytes(b"tar")
+    (working_directory / "site.yml").write_text(parameters().replace("0" * 64, sha256(b"tar")))
     deadlines: list[float] = []
 
     def apply(hosts: Hosts, steps: object, name: str = "", deadline: float = DEADLINE) -> ApplyResult:
@@ -478,7 +471,7 @@ def test_a_missing_archive_is_reported_before_the_upload(directory: Path, monkey
     opened = chapter.RegistryWeb.open("site.yml", "apply")
     try:
         opened.image()
-        (directory / "web.tar").unlink()
+        (working_directory / "web.tar").unlink()
         with pytest.raises(ParameterError, match=r"web\.tar"):
             opened.image()
     finally:
@@ -486,8 +479,10 @@ def test_a_missing_archive_is_reported_before_the_upload(directory: Path, monkey
     assert deadlines == [chapter.UPLOAD_DEADLINE]  # more than other steps have
 
 
-def test_the_password_is_masked_in_logs_from_the_start(directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    (directory / "site.yml").write_text(parameters(more=SECURE))
+def test_the_password_is_masked_in_logs_from_the_start(
+    working_directory: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (working_directory / "site.yml").write_text(parameters(more=SECURE))
     with pytest.raises(ParameterError, match="TEST_REGISTRY_PASSWORD"):
         chapter.RegistryWeb.open("site.yml")
     monkeypatch.setenv("TEST_REGISTRY_PASSWORD", "staple battery")

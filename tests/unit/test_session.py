@@ -153,7 +153,7 @@ def test_a_connection_that_opens_after_the_deadline_is_not_used(
     server: SshServer, session: SshSession, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     deadline = soon(0.3)
-    connect_late(session, deadline, monkeypatch)
+    connect_late(deadline, monkeypatch)
     with pytest.raises(DeadlinePassed):
         session.execute([Piece("a", "touch made; sleep 30")], deadline)
     assert not (server.home / "made").exists()

@@ -126,7 +126,7 @@ def test_no_upload_begins_after_its_deadline(
     server: SshServer, session: SshSession, artifact: Upload, seconds: float, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     deadline = soon(seconds)
-    connect_late(session, deadline, monkeypatch)
+    connect_late(deadline, monkeypatch)
     with within(5), pytest.raises(DeadlinePassed):
         session.upload(artifact, deadline)
     assert not (server.home / ".cache").exists()

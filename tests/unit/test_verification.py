@@ -30,12 +30,10 @@ BEFORE, NAME, AFTER = (f"{year}0101T000000Z-practice-000000" for year in (2000, 
 def originals(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Three records, closed one after the other."""
     outputs = tmp_path_factory.mktemp("originals")
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(record, "source", lambda: (None, None))
-        for name in (BEFORE, NAME, AFTER):
-            directory = small(outputs, name=name)
-            (directory / NOTEBOOK).write_text('{"cells": [], "metadata": {}, "nbformat": 4, "nbformat_minor": 5}')
-            closing.close(directory)
+    for name in (BEFORE, NAME, AFTER):
+        directory = small(outputs, name=name)
+        (directory / NOTEBOOK).write_text('{"cells": [], "metadata": {}, "nbformat": 4, "nbformat_minor": 5}')
+        closing.close(directory)
     return outputs
 
 

@@ -17,7 +17,7 @@ from runbook import chapter as chapter_module
 from runbook.errors import LockHeld, ParameterError, Problem, RunbookError
 from runbook.outcomes import Outcome
 from runbook.records import notebook_outputs, record
-from runbook.records.history import History
+from runbook.records.history import ChapterHistory, History
 from runbook.records.journal import Journal
 from runbook.remote.modes import Mode
 from runbook.rollout.recording import Recording
@@ -41,7 +41,6 @@ class MasterPractice(chapter_module.Chapter):
 def directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """The record of a workspace with three chapters, which this process continues like a kernel of JupyterLab."""
     monkeypatch.setenv("PRACTICE_SECRET", "a-secret")
-    monkeypatch.setattr(record, "source", lambda: (None, None))
     monkeypatch.setattr("runbook.chapter.is_interactive", lambda: True)
     monkeypatch.setattr("runbook.chapter.injected_names", list)
     site = Site.load(SITE)
@@ -113,11 +112,11 @@ def test_plan_that_found_differences_prepares_only_plans(directory: Path) -> Non
 
 def test_open_chapter_that_holds_the_lock_is_named(directory: Path) -> None:
     held = ZooKeeperPractice.open(SITE, "apply")
-    chapter_module.Chapter._current = None  # as if the next chapter were opened in another kernel
+    chapter_module.Chapter.current = None  # as if the next chapter were opened in another kernel
     with pytest.raises(LockHeld, match=r"^chapter 1 ZooKeeper of site practice is still open in mode apply") as error:
         MasterPractice.open(SITE, "apply")
     assert "run the last cell of its notebook" in (error.value.hint or "")
-    chapter_module.Chapter._current = held
+    chapter_module.Chapter.current = held
     held.close()
 
 
@@ -185,8 +184,8 @@ def test_report_has_the_outputs_of_notebooks_that_jupyterlab_ran(tmp_path: Path)
         "shell.execute_reply": "2026-01-01T00:00:02Z",
     }
     nbformat.write(notebook, tmp_path / "01_zookeeper.ipynb")
-    cells, problem = notebook_outputs._cells(tmp_path / "01_zookeeper.ipynb")
-    assert (len(cells), problem, cells[0].pictures[0].html) == (1, "", "<i>table</i>")
+    outputs = notebook_outputs.outputs_of(tmp_path, ChapterHistory("1", "ZooKeeper", Mode.PLAN))
+    assert (outputs.problem, [picture.html for picture in outputs.pictures[None]]) == ("", ["<i>table</i>"])
 
 
 # the server

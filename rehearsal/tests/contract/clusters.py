@@ -35,9 +35,9 @@ exec sleep 3600
 
 
 @contextmanager
-def zookeeper() -> Iterator[str]:
+def zookeeper(port: int | None = None) -> Iterator[str]:
     """Run a ZooKeeper in a container of the node image, apart from the lab's nodes. Yield its `host:port`."""
-    address = f"127.0.0.1:{free_port()}"
+    address = f"127.0.0.1:{port or free_port()}"
     with labs.attach() or labs.up() as lab:
         container = lab.engine.client.containers.run(
             image.ensure(lab.engine, lab.directory, lambda stage: None),

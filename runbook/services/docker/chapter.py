@@ -12,7 +12,7 @@ from runbook.chapter import Chapter, section
 from runbook.errors import ApplyFailed, CheckFailed, ServiceError
 from runbook.findings import Findings
 from runbook.remote.checks import CheckOutcome, CheckResult
-from runbook.remote.hosts import Hosts
+from runbook.remote.hosts import UPLOAD_DEADLINE, Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult
 from runbook.services.common.sections import skipped
@@ -22,7 +22,6 @@ from runbook.services.marathon.deployments import DeployedApp
 from runbook.services.marathon.tables import tasks_of, tasks_table
 from runbook.services.mesos import forecast, slaves
 from runbook.services.mesos.flags import SLAVE
-from runbook.steps.images import UPLOAD_DEADLINE
 from runbook.views.tables import Table
 
 NO_MARATHON = "no host has the role marathon, so nothing starts the app"

@@ -13,7 +13,7 @@ from runbook.chapter import Chapter, section
 from runbook.errors import ApplyFailed, CheckFailed, DeploymentFailed, GateRefused, ServiceError
 from runbook.findings import Findings
 from runbook.remote.checks import CheckOutcome, CheckResult
-from runbook.remote.hosts import Hosts
+from runbook.remote.hosts import UPLOAD_DEADLINE, Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult
 from runbook.remote.shell import facts, quote
@@ -74,7 +74,7 @@ class MarathonChapter(Chapter):
         if self.mode is not Mode.VERIFY:  # an installed package can be verified without the file
             self.site.check_files(["marathon"])
         step = steps.install(self.site)
-        return self.members.apply([step], name=f"rpm -ivh {step.file.name}")
+        return self.members.apply([step], name=f"rpm -ivh {step.file.name}", deadline=UPLOAD_DEADLINE)
 
     @section("4.1 versions", "Installed versions")
     def installed(self) -> Table:

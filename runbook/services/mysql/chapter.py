@@ -14,7 +14,7 @@ from runbook.chapter import Chapter, section
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused, RunbookError
 from runbook.findings import Findings
 from runbook.remote.checks import CheckOutcome, CheckResult, check
-from runbook.remote.hosts import Hosts
+from runbook.remote.hosts import UPLOAD_DEADLINE, Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult
 from runbook.remote.shell import quote
@@ -27,7 +27,6 @@ from runbook.services.mysql.checks import SYSTEM, ClientAnswer, Placement
 from runbook.services.mysql.client import Account, MySqlCatalog, exec_script, read_catalog
 from runbook.services.mysql.host import DataHost
 from runbook.services.mysql.prerequisites import Prerequisites
-from runbook.steps.images import UPLOAD_DEADLINE
 from runbook.views.tables import Table
 
 DURABILITY = "a row outlives the container in which it was written"

@@ -10,7 +10,7 @@ from runbook.chapter import Chapter, section
 from runbook.errors import ApplyFailed, CheckFailed, RunbookError, ServiceError
 from runbook.findings import Finding, Findings
 from runbook.remote.checks import CheckOutcome, CheckResult
-from runbook.remote.hosts import Hosts
+from runbook.remote.hosts import UPLOAD_DEADLINE, Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult
 from runbook.remote.shell import quote
@@ -34,7 +34,6 @@ from runbook.services.registry.tables import (
 from runbook.services.registry.tags import DeleteImage
 from runbook.services.registry.trust import DROPIN, Trust
 from runbook.steps import api
-from runbook.steps.images import UPLOAD_DEADLINE
 from runbook.views.tables import Table
 from runbook.wording import plural
 

@@ -8,14 +8,13 @@ from runbook.chapter import Chapter, section
 from runbook.errors import ApplyFailed, CheckFailed, RegistryTooOld, RunbookError
 from runbook.findings import Findings
 from runbook.remote.checks import CheckOutcome, CheckResult
-from runbook.remote.hosts import Hosts
+from runbook.remote.hosts import UPLOAD_DEADLINE, Hosts
 from runbook.remote.results import ApplyResult
 from runbook.services.registry import Registry
 from runbook.services.registry.container import ContainerReport, inspect
 from runbook.services.registry_web import checks, diagnose, steps
 from runbook.services.registry_web.client import web_ui
 from runbook.site import Site
-from runbook.steps.images import UPLOAD_DEADLINE
 from runbook.views.tables import Table
 
 START_DEADLINE = 150.0

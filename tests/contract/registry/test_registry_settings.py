@@ -24,6 +24,7 @@ from runbook.errors import (
 )
 from runbook.secrets import Secret
 from runbook.services.registry import Registry, survey, tags_table
+from runbook.site import Site
 
 ONE = layer("one")
 OPERATOR, PASSWORD = "operator", "correct horse battery"
@@ -101,6 +102,24 @@ def test_the_ca_and_the_user_are_accepted(guarded: Guarded) -> None:
         client.ping()
         assert client.requires_login
         assert list(client.repositories()) == []
+
+
+def test_the_client_of_a_site_uses_its_ca_and_user(guarded: Guarded, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("REGISTRY_PASSWORD", PASSWORD)
+    parameters = f"""
+        name: test
+        hosts: [{{name: node1, address: 127.0.0.1, roles: [docker, registry]}}]
+        open_ports: 1-65535
+        registry:
+          port: {guarded.url.rpartition(":")[2]}
+          security: tls
+          tls: {{certificate: c.pem, key: k.pem, ca: ca.pem}}
+          user: {OPERATOR}
+          password: env:REGISTRY_PASSWORD
+    """
+    with Registry.of(Site.parse(parameters, guarded.ca.with_name("site.yml"))) as client:
+        assert list(client.repositories()) == []
+        assert client.requires_login
 
 
 def test_a_missing_or_wrong_password_is_refused(guarded: Guarded) -> None:

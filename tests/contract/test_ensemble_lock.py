@@ -6,16 +6,16 @@ import signal
 import subprocess
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from pathlib import Path
 
+import clusters
 import pytest
-from asking import Ask, wait_for
+from daemons import eventually, free_port
 from kazoo.client import KazooClient
 from kazoo.security import OPEN_ACL_UNSAFE, make_acl, make_digest_acl
 
-from rehearsal import Lab, Node
 from runbook.errors import LockHeld, LockUnavailable
 from runbook.rollout import ensemble_lock
 from runbook.rollout.holder import Holder
@@ -23,14 +23,6 @@ from runbook.rollout.lock import SiteLock
 from runbook.rollout.lock_files import read_holder
 from runbook.site import Site
 
-ZK = "/usr/hdp/2.4.0.0-169/zookeeper/bin/zkServer.sh"
-HOME = "/var/lib/lock-zookeeper"
-START = f"""
-mkdir -p {HOME}
-printf '%s\\n' tickTime=1000 dataDir={HOME} clientPort=12281 admin.enableServer=false >{HOME}/zoo.cfg
-ZOO_LOG_DIR={HOME} {ZK} start {HOME}/zoo.cfg
-"""
-STOP = f"{ZK} stop {HOME}/zoo.cfg"
 LOCK = "/runbook/lock-cluster"
 US = Holder.here("our-record")
 OTHER = replace(Holder.here("their-record"), operator="other@there")
@@ -54,26 +46,22 @@ with SiteLock(Site.parse(site, directory / "site.yml"), replace(holder, machine=
 """
 
 
-def start(ask: Ask, node: Node) -> None:
-    """Start ZooKeeper, and wait until it serves: before, it leaves a client's first request without an answer."""
-    ask(node, START)
-    wait_for(lambda: "Mode: " in ask(node, f"{ZK} status {HOME}/zoo.cfg 2>/dev/null || true"))
-
-
 @pytest.fixture(scope="module")
-def zookeeper(lab: Lab, ask: Ask) -> Iterator[str]:
-    """The address of a ZooKeeper of these tests, on the first node."""
-    node = lab.nodes[0]
-    start(ask, node)
-    yield f"{node.address}:12281"
-    ask(node, f"{STOP}; rm -r {HOME}")
+def zookeeper() -> Iterator[str]:
+    """The address of a ZooKeeper for these tests alone: one of them restricts its root."""
+    with clusters.zookeeper() as address:
+        yield address
+
+
+def parameters_with(port: int) -> str:
+    """Return the parameters of a site whose ensemble is one ZooKeeper on the loopback."""
+    host = "{name: node1, address: 127.0.0.1, roles: [zookeeper]}"
+    return f"name: lock\nhosts: [{host}]\nzookeeper: {{allow_even: true, client_port: {port}, tick_time: 1000}}\n"
 
 
 @pytest.fixture
 def parameters(zookeeper: str) -> str:
-    """A site whose ensemble is that ZooKeeper."""
-    host = f"{{name: node1, address: {zookeeper.partition(':')[0]}, roles: [zookeeper]}}"
-    return f"name: lock\nhosts: [{host}]\nzookeeper: {{allow_even: true, client_port: 12281, tick_time: 1000}}\n"
+    return parameters_with(int(zookeeper.partition(":")[2]))
 
 
 @pytest.fixture
@@ -230,7 +218,7 @@ def expire(lock: SiteLock, zookeeper: str) -> None:
     twin.start(timeout=60)
     twin.stop()
     twin.close()
-    wait_for(lambda: not lock.ensemble.valid)
+    eventually(lambda: not lock.ensemble.valid, "the session has ended")
 
 
 def test_a_lost_session_is_renewed_unless_another_took_the_lock(zookeeper: str, site: Site, tmp_path: Path) -> None:
@@ -244,10 +232,10 @@ def test_a_lost_session_is_renewed_unless_another_took_the_lock(zookeeper: str, 
                 lock.renew()
 
 
-def test_the_lock_is_taken_once_the_ensemble_answers(lab: Lab, ask: Ask, site: Site, tmp_path: Path) -> None:
-    ask(lab.nodes[0], STOP)
-    wait_for(lambda: not ask(lab.nodes[0], "ss -Hltn 'sport = 12281'"))
-    with lock_on(tmp_path / "here", site, US) as lock:
+def test_the_lock_is_taken_once_the_ensemble_answers(tmp_path: Path) -> None:
+    port = free_port()
+    site = Site.parse(parameters_with(port), tmp_path / "site.yml")
+    with ExitStack() as servers, lock_on(tmp_path / "here", site, US) as lock:
         assert not lock.is_held()
-        start(ask, lab.nodes[0])
+        servers.enter_context(clusters.zookeeper(port))
         assert lock.renew()
