@@ -12,6 +12,7 @@ import io
 import json
 import re
 import shutil
+import ssl
 import subprocess
 import tarfile
 import time
@@ -22,6 +23,7 @@ from typing import Any
 
 import requests
 import yaml
+from requests.adapters import HTTPAdapter
 
 Json = dict[str, Any]
 PACKAGE = "docker-registry"
@@ -153,6 +155,13 @@ class Pusher:
     url: str
     session: requests.Session = field(default_factory=requests.Session)
     pushed: list[tuple[str, str]] = field(default_factory=list)  # repository and digest of each manifest
+
+    def trust(self, ca: str) -> None:
+        """Trust the CA in this file as Docker does: without the strict checks of Python 3.13."""
+        adapter = HTTPAdapter()
+        adapter.init_poolmanager(1, 10, ssl_context=ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
+        self.session.mount("https://", adapter)
+        self.session.trust_env, self.session.verify = False, ca
 
     def blob(self, repository: str, content: bytes) -> Json:
         """Upload a blob and return its size and digest, as a manifest contains them."""

@@ -19,6 +19,7 @@ import html
 import http.client
 import json
 import re
+import ssl
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Container, Iterator, Mapping
@@ -125,6 +126,17 @@ class HttpClient(ABC):
         """Close the connections."""
 
 
+def _private_ca_context() -> ssl.SSLContext:
+    """Return a context that verifies chain, address and validity, but not the strict profile of RFC 5280.
+
+    That profile, the default since Python 3.13, demands extensions such as the authority key identifier. Certificates
+    of a site's own CA often lack them, and Docker accepts those.
+    """
+    context = urllib3.util.create_urllib3_context()
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+    return context
+
+
 class Endpoint(HttpClient):
     """The base URL of one service, and the connections to it.
 
@@ -156,6 +168,7 @@ class Endpoint(HttpClient):
             maxsize=_KEPT,
             cert_reqs="CERT_REQUIRED" if verify else "CERT_NONE",
             ca_certs=DEFAULT_CA_BUNDLE_PATH if verify is True else verify or None,
+            ssl_context=_private_ca_context() if isinstance(verify, str) else None,
         )
         self._responses: set[BaseHTTPResponse] = set()  # that are being read
 

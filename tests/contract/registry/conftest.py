@@ -32,7 +32,8 @@ def pusher(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFact
     given, ca = (os.environ.get(f"RUNBOOK_CONTRACT_REGISTRY{suffix}") for suffix in ("", "_CA"))
     if given:
         pushes = Pusher(given.rstrip("/"))
-        pushes.session.verify = ca or True
+        if ca:
+            pushes.trust(ca)
         yield pushes
         pushes.delete_all()
         return

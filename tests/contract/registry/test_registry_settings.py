@@ -6,9 +6,11 @@ import contextlib
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
+from types import SimpleNamespace
 
 import bcrypt
 import pytest
+import requests
 from certificates import Authority, write
 from registry_daemon import Json, Pusher, layer, running
 from token_server import TokenServer
@@ -102,6 +104,17 @@ def test_the_ca_and_the_user_are_accepted(guarded: Guarded) -> None:
         client.ping()
         assert client.requires_login
         assert list(client.repositories()) == []
+
+
+def test_python_3_13_accepts_certificates_without_key_identifiers(
+    guarded: Guarded, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Docker accepts the same certificates (tests/lab/test_registry.py). urllib3 is strict by the Python version."""
+    monkeypatch.setattr("urllib3.util.ssl_.sys", SimpleNamespace(version_info=(3, 13)))
+    with pytest.raises(requests.exceptions.SSLError, match="Missing Authority Key Identifier"):
+        requests.get(guarded.url, verify=str(guarded.ca), timeout=30)
+    with Registry(guarded.url, auth=(OPERATOR, Secret(PASSWORD)), ca=guarded.ca) as client:
+        client.ping()
 
 
 def test_the_client_of_a_site_uses_its_ca_and_user(guarded: Guarded, monkeypatch: pytest.MonkeyPatch) -> None:

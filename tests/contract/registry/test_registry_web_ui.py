@@ -47,7 +47,7 @@ def test_a_secure_registry_is_listed_only_with_all_variables(binary: Path, tmp_p
         Registry(daemon.url, auth=(USER, Secret(PASSWORD)), ca=tmp_path / "ca.pem") as registry,
     ):
         pusher = Pusher(daemon.url)
-        pusher.session.trust_env, pusher.session.verify = False, str(tmp_path / "ca.pem")
+        pusher.trust(str(tmp_path / "ca.pem"))
         pusher.session.auth = (USER, PASSWORD)
         pusher.image("demo/hello", "1", (layer("one"),))
         url = {"REGISTRY_URL": f"{daemon.url}/v2"}
