@@ -6,5 +6,5 @@ dependencies:
   - python >=3.11,<3.14
   - pip
   - pip:
-      - -e .[test]
+      - -e .[test,build,docs,query]
       - -e rehearsal

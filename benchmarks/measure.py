@@ -19,6 +19,7 @@ import psutil
 
 from benchmarks.fleet import BenchmarkError, Fleet
 from benchmarks.tools import Tool
+from rehearsal.doubles.mesos.executor import pidfd_open
 from runbook.concurrency import poll
 
 DEADLINE = 1800.0
@@ -89,7 +90,7 @@ def execute(title: str, command: Sequence[str], environment: Mapping[str, str]) 
             stderr=log,
             start_new_session=True,
         )
-        ended, memory = os.pidfd_open(process.pid), 0.0  # Popen.wait with a timeout notices the end up to 50 ms late
+        ended, memory = pidfd_open(process.pid), 0.0  # Popen.wait with a timeout notices the end up to 50 ms late
         try:
             while not select.select([ended], [], [], 0.02)[0]:
                 # ru_maxrss would include this process, of which the command is a fork.

@@ -22,6 +22,8 @@ from packaging.utils import canonicalize_name
 ROOT = Path(__file__).parents[2]
 PYTHONS = ["3.11.0", "3.12.0", "3.13.0"]
 """The oldest of each minor version: what installs there installs on Debian 12 (3.11.2) and 13 (3.13.5), too."""
+EXTRAS = re.findall(r"--extra (\w+)", (ROOT / "Makefile").read_text(encoding="utf-8"))
+"""The optional dependencies that `make lock` includes."""
 
 
 def project(path: str) -> dict[str, Any]:
@@ -47,11 +49,15 @@ def test_lock_satisfies_every_dependency(python: str) -> None:
     locked = pins(python)
     assert all(hashes for _, hashes in locked.values())
     product, rehearsal = project("pyproject.toml"), project("rehearsal/pyproject.toml")
-    extras = product["optional-dependencies"]
-    for text in [*product["dependencies"], *rehearsal["dependencies"], *extras["test"], *extras["build"]]:
+    extras = [text for name in EXTRAS for text in product["optional-dependencies"][name]]
+    for text in [*product["dependencies"], *rehearsal["dependencies"], *extras]:
         requirement = Requirement(text)
         version, _ = locked[canonicalize_name(requirement.name)]
         assert requirement.specifier.contains(version), text
+
+
+def test_conda_installs_the_extras_of_the_lock() -> None:
+    assert f"-e .[{','.join(EXTRAS)}]" in (ROOT / "environment.yml").read_text(encoding="utf-8")
 
 
 def test_supported_pythons_are_locked() -> None:

@@ -16,6 +16,7 @@ SIGTERM to the executor kills the task.
 """
 
 import contextlib
+import ctypes
 import json
 import os
 import select
@@ -24,6 +25,19 @@ import subprocess
 import sys
 from pathlib import Path
 from typing import Any
+
+SYS_PIDFD_OPEN = 434  # on x86-64 and on Arm (asm-generic/unistd.h)
+
+
+def pidfd_open(pid: int) -> int:
+    """Return a descriptor that becomes readable when a process ends. Raises OSError, such as ProcessLookupError.
+
+    The Python of conda-forge is built without `os.pidfd_open`.
+    """
+    descriptor: int = ctypes.CDLL(None, use_errno=True).syscall(SYS_PIDFD_OPEN, pid, 0)
+    if descriptor < 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    return descriptor
 
 
 def main() -> None:
@@ -58,7 +72,7 @@ def _wait(child: subprocess.Popen[bytes], order: dict[str, Any], wake: int) -> b
 
     Returns whether the task was killed.
     """
-    ended = os.pidfd_open(child.pid)
+    ended = pidfd_open(child.pid)
     poll = select.poll()
     poll.register(ended, select.POLLIN)
     poll.register(wake, select.POLLIN)

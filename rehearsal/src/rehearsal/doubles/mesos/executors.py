@@ -18,6 +18,7 @@ from ..common.resources import Resources
 from .checkpoint import Run, keep_pid, live_pid, read, write
 from .daemon import Address
 from .docker import PREFIX, Docker, DockerError
+from .executor import pidfd_open
 from .flags import Flags
 from .glog import Log
 from .tasks import Task, make_status
@@ -367,7 +368,7 @@ def _wait_for(pid: int | None) -> Callable[[float | None], bool]:
     if pid is None:
         return lambda seconds: True
     try:
-        descriptor = os.pidfd_open(pid)
+        descriptor = pidfd_open(pid)
     except ProcessLookupError:
         return lambda seconds: True
     poll = select.poll()
