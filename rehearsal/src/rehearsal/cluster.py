@@ -11,6 +11,7 @@ import os
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from types import TracebackType
 from typing import TypeVar
@@ -27,6 +28,7 @@ from rehearsal.engine import Engine, Output, Progress
 from rehearsal.errors import LabError
 from rehearsal.nodes import LABEL, Blueprint, Node
 from rehearsal.profile import Profile
+from rehearsal.waiting import in_background
 
 T = TypeVar("T")
 
@@ -148,9 +150,10 @@ def up(
     with _locked(directory), contextlib.ExitStack() as on_error:
         engine = engines.ensure(directory, progress)
         on_error.callback(engine.client.close)
-        tag = image.ensure(engine, directory, progress)
-        repository = rpms.ensure(engine, tag, directory, packages, progress)
-        archives = images.ensure(engine, directory, progress)
+        image.prepare(engine, directory, progress)  # first, because all builds start from the same base
+        with in_background(partial(images.ensure, engine, directory), progress) as archives:
+            tag = image.ensure(engine, directory, progress)
+            repository = rpms.ensure(engine, tag, directory, packages, progress)
         if network.is_taken(engine, directory):
             _remove_nodes(engine, directory)
         subnetwork, subnet = network.ensure(engine, directory)
@@ -163,7 +166,7 @@ def up(
         progress("starting the nodes")
         _ensure_nodes(Blueprint(engine, directory, subnetwork, tag, chosen), members)
         image.prune(engine, directory)
-        parameters.save(parameters.document(addresses, repository, archives, directory, target), target)
+        parameters.save(parameters.document(addresses, repository, archives.result(), directory, target), target)
         on_error.pop_all()
     return Lab(engine, directory, members, target)
 

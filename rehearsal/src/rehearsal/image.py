@@ -34,12 +34,20 @@ def ensure(engine: Engine, directory: LabDirectory, progress: Progress) -> str:
     try:
         image = engine.client.images.get(tag)
     except ImageNotFound:
-        _require_space(engine, directory)
         base = debian(engine, directory, progress)
         build(engine, tag, pack(tree(CONTEXT)), {"BASE": base}, "the node image", progress, {LABEL: "node"})
         image = engine.client.images.get(tag)
     image.tag(_claim(directory), tag.partition(":")[2])
     return tag
+
+
+def prepare(engine: Engine, directory: LabDirectory, progress: Progress) -> None:
+    """If the node image has to be built, check the disk space and provide its Debian base. Raises LabError."""
+    try:
+        engine.client.images.get(current_tag())
+    except ImageNotFound:
+        _require_space(engine, directory)
+        debian(engine, directory, progress)
 
 
 def current_tag() -> str:

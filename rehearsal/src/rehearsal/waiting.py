@@ -1,11 +1,13 @@
-"""Waiting for a condition, and for other labs on this machine."""
+"""Waiting for a condition, for work in the background, and for other labs on this machine."""
 
 from __future__ import annotations
 
 import errno
 import socket
+import threading
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import CancelledError, Future, ThreadPoolExecutor
 from contextlib import contextmanager
 from typing import TypeVar
 
@@ -25,6 +27,31 @@ def until(probe: Callable[[], T | None], *, seconds: float, pause: float = 0.1) 
             raise TimeoutError(f"not within {seconds:g} s")
         time.sleep(pause)
     return value
+
+
+@contextmanager
+def in_background(work: Callable[[Callable[[str], None]], T], progress: Callable[[str], None]) -> Iterator[Future[T]]:
+    """Run `work` beside the `with` block, and wait for it at the end. Raises what `work` raises.
+
+    `work` gets a function to report its stages. They reach `progress` only after the block has ended. If the block or
+    the wait raises, as on Ctrl-C, the next report cancels the work.
+    """
+    awaited, cancelled = threading.Event(), threading.Event()
+
+    def report(stage: str) -> None:
+        if cancelled.is_set():
+            raise CancelledError
+        if awaited.is_set():
+            progress(stage)
+
+    with ThreadPoolExecutor(1) as pool:
+        future = pool.submit(work, report)
+        try:
+            yield future
+            awaited.set()
+            future.result()
+        finally:
+            cancelled.set()
 
 
 @contextmanager

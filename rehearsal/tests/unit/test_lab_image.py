@@ -67,7 +67,6 @@ def labs(tmp_path: Path) -> tuple[LabDirectory, LabDirectory]:
 def ensure(engine: FakeEngine, lab: LabDirectory, content: str, monkeypatch: pytest.MonkeyPatch) -> str:
     """Return the image of a lab whose checkout has this content. The lab has no nodes yet."""
     monkeypatch.setattr(image, "current_tag", lambda: f"{image.REPOSITORY}:{content}")
-    monkeypatch.setattr(image, "_require_space", lambda engine, directory: None)
     monkeypatch.setattr(image, "build", lambda engine, tag, *rest: engine.add(tag))
     return image.ensure(cast(Engine, engine), lab, lambda stage: None)
 

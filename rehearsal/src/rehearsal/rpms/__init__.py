@@ -38,7 +38,7 @@ NOT_IN_REPOSITORY = ("marathon",)
 
 LABEL = "runbook.lab.builder"
 
-DEFINES = ["debug_package %{nil}", "__os_install_post %{nil}", "_build_id_links none", "_binary_payload w1.gzdio"]
+DEFINES = ["debug_package %{nil}", "__os_install_post %{nil}", "_build_id_links none", "_binary_payload w1.zstdio"]
 """Macros for rpmbuild that turn off debug packages, stripping, links to build ids and slow compression."""
 
 

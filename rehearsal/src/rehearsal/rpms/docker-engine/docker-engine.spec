@@ -22,7 +22,7 @@ The engine, its client, containerd and runc, from Debian's packages of the same 
 
 %install
 cd %{_sourcedir}/debs
-for program in usr/bin/containerd usr/bin/containerd-shim-runc-v2 usr/bin/ctr; do
+for program in usr/bin/containerd usr/bin/containerd-shim-runc-v2; do
   install -Dm 0755 $program %{buildroot}/$program
 done
 for program in usr/sbin/dockerd usr/sbin/docker-proxy usr/sbin/runc; do
