@@ -365,7 +365,9 @@ def test_given_packages_replace_those_of_the_lab(
 ) -> None:
     monkeypatch.delenv("RUNBOOK_LAB_PACKAGES", raising=False)
     node = lab.nodes[0]
-    shutil.copy(lab.directory.packages / "current" / "runbook-rehearsal-1.0-1.noarch.rpm", tmp_path)
+    # Its file has the name of one that the lab builds, as that of a real mesos-0.28.0 may have.
+    current = lab.directory.packages / "current"
+    shutil.copy(current / "runbook-rehearsal-1.0-1.noarch.rpm", tmp_path / "runbook-rehearsal-1.1-1.noarch.rpm")
     # `--refresh`, because yum regards metadata as current for a second (lab.repo).
     versions = "yum -q --refresh list --available --showduplicates runbook-rehearsal | grep -o '1\\.[0-9]-1'"
     with labs.up(packages=tmp_path):

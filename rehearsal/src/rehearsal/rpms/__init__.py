@@ -206,14 +206,10 @@ def _assemble(builder: Container, target: Path, built: Sequence[Path], given: Se
         shutil.copy(path, part)
     replaced = {package.name for package in _query(builder, part, inside)}
     for directory in built:
-        for path in directory.glob("*.rpm"):
-            shutil.copy(path, part)
-    packages = []
-    for package in _query(builder, part, inside):
-        if package.name in replaced and package.file.name not in {path.name for path in given}:
-            package.file.unlink()
-        else:
-            packages.append(package)
+        for package in _query(builder, directory, f"{MOUNT}/built/{directory.name}"):
+            if package.name not in replaced:
+                shutil.copy(package.file, part)
+    packages = _query(builder, part, inside)
     excludes = " ".join(f"--excludes '{name}-*.rpm'" for name in NOT_IN_REPOSITORY)
     _run(builder, f"createrepo_c --quiet {excludes} {inside}", "create the package repository")
     index = [{**asdict(package), "file": package.file.name} for package in packages]
