@@ -385,12 +385,18 @@ class Chapter:
             return
         Chapter.current = None
         atexit.unregister(self.close)
+        try:
+            self._release()
+        finally:
+            output.report_cut()
+            self._unsubscribe()
+            self._channel.close()
+            self._recording.close(self.number)
+
+    def _release(self) -> None:
+        """Close the connections. The record is closed afterwards, even if this fails."""
         if self._hosts is not None:
             self._hosts.close()
-        output.report_cut()
-        self._unsubscribe()
-        self._channel.close()
-        self._recording.close(self.number)
 
     def _abandon(self) -> None:
         """Close the chapter. If its record cannot be closed, print why, so that this hides nothing that follows."""

@@ -46,6 +46,7 @@ class ClusterBoard(PageChapter):
         return self._marathon
 
     def _release(self) -> None:
+        super()._release()
         if self._marathon is not None:
             self._marathon.close()
 

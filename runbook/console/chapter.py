@@ -41,4 +41,5 @@ class RegistryConsole(PageChapter):
         return self.registry if image else replace(self.hosts(), approval=approval)
 
     def _release(self) -> None:
+        super()._release()
         self.registry.close()

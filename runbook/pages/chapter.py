@@ -69,7 +69,9 @@ class PageChapter(Chapter):
         """Return the client that a step needs."""
 
     def _release(self) -> None:
-        """Close the connections of the session."""
+        if self._page is not None:
+            self._page.stop()
+        super()._release()
 
     def _perform(self, run: ActionRun) -> StepResult:
         """Run an action as a section of the record."""
@@ -115,13 +117,10 @@ class PageChapter(Chapter):
 
     def close(self) -> None:
         """End the session. Also called when the Jupyter kernel shuts down, or when another chapter is opened in it."""
-        if not self.session.closed:
+        if self.session.closed:
+            super().close()
+        else:
             self.end()
-            return
-        if self._page is not None:
-            self._page.stop()
-        self._release()
-        super().close()
 
     def _observe(self, event: events.Event) -> None:
         super()._observe(event)

@@ -27,6 +27,7 @@ from runbook.outcomes import Outcome
 from runbook.records import journal, record
 from runbook.records.journal import Entry
 from runbook.records.verification import verify
+from runbook.remote.hosts import Hosts
 from runbook.rollout.holder import Holder
 from runbook.rollout.lock import SiteLock
 from runbook.rollout.lock_files import holder_of
@@ -341,6 +342,19 @@ def test_chapter_holds_the_lock_until_it_is_finished() -> None:
     Chapter.open(SITE, "apply").finish()  # the cell that opens it was run again
     with SiteLock(opened.site, Holder.here("theirs")):
         pass
+
+
+def test_connection_that_fails_to_close_leaves_no_open_record_or_lock(monkeypatch: pytest.MonkeyPatch) -> None:
+    def fail(hosts: Hosts) -> None:
+        raise OSError("not connected")
+
+    monkeypatch.setattr(Hosts, "close", fail)
+    opened = Chapter.open(SITE, "apply")
+    opened.hosts()
+    with pytest.raises(OSError, match="not connected"):
+        opened.finish()
+    assert recorded(opened.directory)["outcome"] == "ok"
+    assert holder_of(opened.site) is None
 
 
 def test_held_lock_refuses_apply_and_is_noted_by_other_modes() -> None:

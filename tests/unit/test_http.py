@@ -6,8 +6,9 @@ import base64
 import gc
 import gzip
 import socket
+import threading
 from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 
 import pytest
 from loopback import Loopback, Piece, Request, Reset, Silence, answer
@@ -336,6 +337,22 @@ def test_a_stream_yields_lines_until_the_answer_ends() -> None:
 def test_a_stream_may_be_left_before_its_end() -> None:
     with asking(OPEN + b"one\n", Silence()) as endpoint, endpoint.stream("/v2/events") as lines:
         assert next(lines) == b"one"
+
+
+def test_an_endpoint_is_closed_although_its_stream_was_reset() -> None:
+    reading = threading.Event()
+
+    def reply(request: Request) -> Iterator[Piece]:
+        yield OPEN
+        assert reading.wait(60)
+        yield Reset()
+
+    with ExitStack() as stack:
+        with Loopback(reply) as server:
+            endpoint = Endpoint(server.url)
+            stack.enter_context(endpoint.stream("/v2/events"))
+            reading.set()
+        endpoint.close()
 
 
 def test_a_stream_has_its_own_limit_for_silence() -> None:

@@ -178,7 +178,7 @@ class Endpoint(HttpClient):
     def close(self) -> None:
         """Close the connections. Answers that another thread is reading end at once."""
         for response in tuple(self._responses):
-            with suppress(ValueError, RuntimeError):  # read to its end meanwhile
+            with suppress(ValueError, RuntimeError, OSError):  # read to its end, closed or reset meanwhile
                 response.shutdown()
         self._pools.clear()
 
