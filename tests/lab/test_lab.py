@@ -22,7 +22,7 @@ import pytest
 from asking import Ask, wait_for
 
 import rehearsal as labs
-from rehearsal import Lab, Node, Output, engine, images, keys, rpms
+from rehearsal import Lab, Node, Output, engine, images, keys, nodes, rpms
 from rehearsal.archive import Entry, pack
 from rehearsal.directory import LabDirectory
 from rehearsal.errors import LabError
@@ -91,7 +91,10 @@ def test_up_changes_nothing_that_is_right(lab: Lab, directory: LabDirectory) -> 
     assert [path.stat().st_mtime_ns for path in files] == written
 
 
-def test_up_restarts_nodes_that_are_stopped_killed_or_silent(lab: Lab, ask: Ask) -> None:
+def test_up_restarts_nodes_that_are_stopped_killed_or_silent(
+    lab: Lab, ask: Ask, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(nodes, "SILENCE", 1)
     stopped, killed, silent = lab.nodes
     ask(stopped, "echo kept >/root/kept")
     lab.stop(stopped)

@@ -30,6 +30,9 @@ FIRST = 11
 BOOT_TIMEOUT = 180
 """Seconds. On an idle machine, a node boots in one second."""
 
+SILENCE = 10
+"""Seconds after which a running node is restarted if its SSH server does not answer."""
+
 MEMORY = 640 * 1024**2
 """Memory needed per node, in bytes. With all roles, Docker and its containers, a node used 560 MB on average."""
 
@@ -139,7 +142,7 @@ def start(container: Container, node: Node, directory: LabDirectory) -> None:
         container.reload()
     if container.status == "running":
         try:
-            until(lambda: answers(node), seconds=10)
+            until(lambda: answers(node), seconds=SILENCE)
         except TimeoutError:
             container.restart(timeout=10)
     else:

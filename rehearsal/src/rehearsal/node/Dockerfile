@@ -21,6 +21,7 @@ COPY rpm/ /usr/src/node-base/
 
 # yum is dnf. node-base provides for RPM what Debian's packages contain; without it, each package with a scriptlet would
 # lack /bin/sh. Units of Debian's housekeeping are masked. Each node gets its own machine id and SSH host key.
+# The generators of units for disks and consoles, which no node has, would run at every `systemctl daemon-reload`.
 RUN ln -s dnf /usr/bin/yum \
  && cd /usr/src/node-base && ./build \
  && chmod 0440 /etc/sudoers.d/lab && visudo -cq \
@@ -30,6 +31,7 @@ RUN ln -s dnf /usr/bin/yum \
  && sed -i '/imklog/d' /etc/rsyslog.conf \
  && systemctl mask apt-daily.timer apt-daily-upgrade.timer dpkg-db-backup.timer e2scrub_all.timer \
         e2scrub_reap.service dnf-makecache.timer systemd-logind.service \
+ && find /usr/lib/systemd/system-generators -type f ! -name systemd-sysv-generator -delete \
  && : > /etc/machine-id && rm -f /var/lib/dbus/machine-id
 
 ENV container=docker
