@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import atexit
+import gc
 from collections.abc import Mapping
 from importlib import import_module
 from importlib.metadata import EntryPoints, entry_points
@@ -71,6 +73,7 @@ class Commands(click.Group):
             formatter.write_dl(list(EXIT_STATUSES.items()))
 
     def main(self, *args: Any, **kwargs: Any) -> Any:
+        atexit.register(gc.freeze)  # a last search for garbage would take up to half a second after the last line
         with robust_output():
             return super().main(*args, **kwargs)
 

@@ -28,7 +28,7 @@ from runbook.remote.step import Change, Step
 from runbook.secrets import Secret
 from runbook.steps.container_drift import DockerDefaults, unrequested, variables
 from runbook.steps.images import ASK_DOCKER, NO_DOCKER, once_docker_answers, repository
-from runbook.steps.services import STEADY
+from runbook.steps.services import steady
 
 TASK_PREFIX = "mesos-"
 """The name prefix of the containers in which a slave runs tasks, as the document's `docker ps` shows (5.3)."""
@@ -306,7 +306,7 @@ class Container(Step):
         if not change.actions:
             return NO_DOCKER
         name, actions = quote(self.name), change.actions
-        lines = ["set -e", _STEADY.format(name=name, rounds=int(STEADY * 5), tries=START_TRIES, loops=LOOPS)]
+        lines = ["set -e", steady() + _UP.format(name=name, tries=START_TRIES, loops=LOOPS)]
         if actions == ("create",):
             return "\n".join([*lines, self._require_image(), self._run(), "up || { report; exit 1; }", ""])
         compare = _COMPARE_HOLDER if "rename" in actions else _COMPARE
@@ -421,20 +421,18 @@ LOOPS = 5
 Docker pauses longer before each restart (0.1 s, 0.2 s, 0.4 s, …).
 """
 
-_STEADY = """\
+_UP = """\
 state() {{
   docker inspect --type container \\
     -f '{{{{.State.Running}}}} {{{{.State.Restarting}}}} {{{{.State.StartedAt}}}} {{{{.RestartCount}}}}' {name}
 }}
-steady() {{
-  was=$(state) || return 1
-  case $was in ('true false '*) ;; (*) return 1;; esac
-  n=0
-  while [ $n -lt {rounds} ]; do sleep 0.2; [ "$(state)" = "$was" ] || return 1; n=$((n+1)); done
+runs() {{
+  now=$(state) && echo "$now" || return 1
+  case $now in ('true false '*) ;; (*) return 1;; esac
 }}
 up() {{
   tries=0
-  until steady; do
+  until steady runs; do
     case $was in ('false false '*) return 1;; esac
     [ $tries -lt {tries} ] && [ "${{was##* }}" -lt {loops} ] || return 1
     tries=$((tries+1)); sleep 0.2

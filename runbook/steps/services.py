@@ -227,25 +227,25 @@ class Service(StateStep):
             lines.append(f"systemctl {action} {name} || {{ {status}; exit 1; }}")
         if {"start", "restart"} & set(change.actions):
             lines += [
-                f"{_steady()}state() {{ systemctl show -p ActiveState,SubState,MainPID {name}; }}",
+                f"{steady()}state() {{ systemctl show -p ActiveState,SubState,MainPID {name}; }}",
                 f"steady state && state | grep -qx ActiveState=active || {{ {status}; exit 1; }}",
             ]
         return "\n".join(lines) + "\n"
 
 
-def _steady() -> str:
+def steady() -> str:
     """Return the definition of the sh function `steady COMMAND…`.
 
-    It succeeds if the output of the command stays the same for STEADY seconds.
+    It succeeds if the command does, and its output stays the same for STEADY seconds. `$was` keeps the first output.
+    The output must identify the process, so that a restart between two calls is noticed.
     """
-    return _STEADY.format(rounds=round(STEADY * 5))
+    return _STEADY.format(pause=STEADY / 4)
 
 
 _STEADY = """\
 steady() {{
   was=$("$@") || return 1
-  n=0
-  while [ $n -lt {rounds} ]; do sleep 0.2; [ "$("$@")" = "$was" ] || return 1; n=$((n+1)); done
+  for _ in 1 2 3 4; do sleep {pause:g}; [ "$("$@")" = "$was" ] || return 1; done
 }}
 """
 
@@ -369,6 +369,6 @@ class CommandService(StateStep):
         return (
             self.functions
             + _AWAIT.format(rounds=self.timeout * 5)
-            + _steady()
+            + steady()
             + "".join(actions[action].format(**fields) for action in change.actions)
         )

@@ -35,16 +35,17 @@ _NAMES = [
 
 # The same names as in `mask_arguments`. Secrets are sent as hashes, so that they can be compared but never shown.
 HIDE = (
-    "\nhide() {\n  case $1 in\n    ("
+    "\nhide() {\n  case $2 in\n    ("
     + "|\\\n".join(f"*{name}*" for name in _NAMES)
     + r""")
-      s=$(printf '%s' "$2" | sha256sum); printf 'secret:%s' "${s%% *}";;
-    (*) case $2 in (*[[:cntrl:]]*) printf '%s' "$2" | tr '\n' ' ';; (*) printf '%s' "$2";; esac;;
+      set -- "$1" "$(printf '%s' "$3" | sha256sum)"; set -- "$1" "secret:${2%% *}";;
+    (*) case $3 in (*[[:cntrl:]]*) set -- "$1" "$(printf '%s' "$3" | tr '\n' ' ')";; (*) set -- "$1" "$3";; esac;;
   esac
+  printf '%s%s\n' "$1" "$2"
 }
 """
 )
-"""Defines the sh function `hide NAME VALUE`: print the value in one line, or its hash if the name is a secret's."""
+"""Defines the sh function `hide TEXT NAME VALUE`: print the text and the value (of a secret: its hash) as a line."""
 
 
 def shown(value: str) -> str:
@@ -325,13 +326,13 @@ process() {
   hidden=
   tr '\n\0' ' \n' 2>/dev/null < "/proc/$1/cmdline" | while IFS= read -r word; do
     case $word in
-      (-*=*) hidden=; printf 'runs=%s=%s\n' "${word%%=*}" "$(hide "${word%%=*}" "${word#*=}")";;
+      (-*=*) hidden=; hide "runs=${word%%=*}=" "${word%%=*}" "${word#*=}";;
       (-*) hidden=$word; printf 'runs=%s\n' "$word";;
-      (*) printf 'runs=%s\n' "$(hide "$hidden" "$word")"; hidden=;;
+      (*) hide runs= "$hidden" "$word"; hidden=;;
     esac
   done
   tr '\n\0' ' \n' 2>/dev/null < "/proc/$1/environ" | grep -E "^($2)=" | while IFS= read -r word; do
-    printf 'environ=%s %s\n' "${word%%=*}" "$(hide "${word%%=*}" "${word#*=}")"
+    hide "environ=${word%%=*} " "${word%%=*}" "${word#*=}"
   done
   sed -n 's/^Max open files *\([^ ]*\) .*/files=\1/p' "/proc/$1/limits" 2>/dev/null
 }

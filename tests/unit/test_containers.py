@@ -18,7 +18,7 @@ from runbook.errors import StepFailed
 from runbook.remote.shell import Piece
 from runbook.remote.step import Change, artifact_path
 from runbook.secrets import Secret
-from runbook.steps import containers
+from runbook.steps import containers, services
 from runbook.steps.containers import Container, published
 from runbook.steps.images import Image, archived, repository
 
@@ -526,7 +526,7 @@ esac
 @pytest.fixture(params=PRESENT)
 def host(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> LocalHost:
     monkeypatch.setattr("runbook.remote.step.STATE_DIR", str(tmp_path / "state"))
-    monkeypatch.setattr(containers, "STEADY", 0.2)
+    monkeypatch.setattr(services, "STEADY", 0.2)
     monkeypatch.setattr(containers, "START_TRIES", 2)
     directory = tmp_path / "bin"
     directory.mkdir()

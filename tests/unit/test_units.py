@@ -158,9 +158,9 @@ def test_a_kept_change_has_no_script() -> None:
     "name", ["--http_credentials", "A_PASSWORD", "MYSQL_PWD", "aws-Api-Key", "APIKEY", "x_private_key"]
 )
 def test_a_secret_is_sent_as_its_hash(shell: str, name: str) -> None:
-    text = f"{HIDE}hide {name} geheim; echo; hide --zk zk://a\n"
+    text = f"{HIDE}hide a= {name} geheim; hide b= --zk zk://a\n"
     done = subprocess.run(SHELLS[shell], input=text, text=True, capture_output=True, check=True)
-    assert done.stdout == f"secret:{sha256(b'geheim')}\nzk://a"
+    assert done.stdout == f"a=secret:{sha256(b'geheim')}\nb=zk://a\n"
     assert mask_arguments(f"{name}=geheim") == f"{name}={MASK}"
 
 

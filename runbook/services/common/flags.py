@@ -98,7 +98,7 @@ systemctl show-environment 2>/dev/null | grep -E "^("{names}")=" | sed 's/=.*//;
 d={directory}
 if [ -d "$d" ]; then
   find "$d/" {depth} -type f ! -name '.*' | LC_ALL=C sort | while IFS= read -r f; do
-    printf 'given=%s %s\\n' "${{f##*/}}" "$(hide "${{f##*/}}" "$(cat "$f" 2>/dev/null)")"
+    hide "given=${{f##*/}} " "${{f##*/}}" "$(cat "$f" 2>/dev/null)"
   done
 fi
 for list in {lists}; do
@@ -123,7 +123,7 @@ done
     . "$file" >/dev/null 2>&1
     for name in $(assigned "$file"); do
       eval "set -- \\"\\${{$name-}}\\""
-      printf 'variable=%s %s %s\\n' "$file" "$name" "$(hide "$name" "$1")"
+      hide "variable=$file $name " "$name" "$1"
     done
   done
   echo sourced=yes

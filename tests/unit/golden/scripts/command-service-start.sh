@@ -11,8 +11,7 @@ await() {
 }
 steady() {
   was=$("$@") || return 1
-  n=0
-  while [ $n -lt 10 ]; do sleep 0.2; [ "$("$@")" = "$was" ] || return 1; n=$((n+1)); done
+  for _ in 1 2 3 4; do sleep 0.5; [ "$("$@")" = "$was" ] || return 1; done
 }
 ( cd / 2>/dev/null || cd /; exec env LC_ALL=en_US.UTF-8 /usr/hdp/zookeeper/bin/zkServer.sh start 'a b' ) || exit 1
 failed() {
