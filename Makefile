@@ -11,6 +11,9 @@ MODE ?= apply
 NODES ?= 3
 OLDEST := 3.11.0
 
+# Chromium without its user interface needs a third less processor time. Ubuntu has no package of it.
+CHROMIUM = $$(apt-cache show chromium-headless-shell >/dev/null 2>&1 && echo chromium-headless-shell || echo chromium)
+
 # Without compiled modules, each command, kernel and test process compiles pandas and others again, which takes seconds.
 unexport PYTHONDONTWRITEBYTECODE
 
@@ -78,7 +81,7 @@ $(VENV)/.third-party: rehearsal/tests/contract/third_party/requirements.txt | $(
 .PHONY: test
 test: environment ## everything: checks, unit, contract, lab and browser tests
 	@$(MAKE) --no-print-directory -j 2 lab check $(VENV)/.third-party
-	$(call need,chromium shellcheck busybox:busybox-static dash jq ssh-agent:openssh-client)
+	$(call need,$(CHROMIUM) shellcheck busybox:busybox-static dash jq ssh-agent:openssh-client)
 	$(BIN)/pytest --reruns 1 --rerun-show-tracebacks -rfEsR --durations 15 -n 2 --no-loadscope-reorder \
 		tests/lab tests/unit rehearsal/tests/unit tests/browser tests/contract rehearsal/tests/contract
 

@@ -19,6 +19,7 @@ MAIN = """
 import signal
 from runbook import cli
 signal.signal(signal.SIGINT, signal.default_int_handler)  # a background job of a shell ignores it
+signal.signal(signal.SIGHUP, signal.SIG_DFL)  # and nohup this one
 cli.main()
 """
 

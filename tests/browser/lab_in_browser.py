@@ -40,8 +40,9 @@ CHROMIUM = (
 @contextmanager
 def chromium() -> Iterator[Browser]:
     """Debian's Chromium, without anything that it does by itself."""
+    program = shutil.which("chromium-headless-shell") or shutil.which("chromium")
     with sync_playwright() as playwright:
-        browser = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=list(CHROMIUM))
+        browser = playwright.chromium.launch(executable_path=program, args=list(CHROMIUM))
         yield browser
         browser.close()
 
@@ -107,15 +108,8 @@ def running(directory: Path, **environment: str) -> Iterator[JupyterLab]:
     (directory / "home").mkdir()
     command = [
         sys.executable,
-        *(
-            "-m",
-            "jupyterlab",
-            "--no-browser",
-            "--allow-root",
-            "--ip=127.0.0.1",
-            "--port=0",
-            "--ServerApp.port_retries=0",
-        ),
+        *("-c", "import runbook, jupyterlab.labapp; jupyterlab.labapp.main()"),  # runbook speeds up the imports
+        *("--no-browser", "--allow-root", "--ip=127.0.0.1", "--port=0", "--ServerApp.port_retries=0"),
         *(f"--ServerApp.root_dir={directory}/notebooks", f"--IdentityProvider.token={token}"),
         *("--LabApp.check_for_updates_class=jupyterlab.NeverCheckForUpdate", "--LabApp.extension_manager=readonly"),
         "--ServerApp.terminals_enabled=False",

@@ -23,12 +23,15 @@ from runbook.services.marathon.checks import Instances, MarathonFramework
 from runbook.services.marathon.client import Marathon
 from runbook.services.mesos.checks import MasterEnsemble, Registrations
 from runbook.site import Site
+from runbook.steps import services
 
 CHECKOUT = Path(__file__).parents[2]
 NOTEBOOKS = {int(path.name[:2]): path for path in sorted((CHECKOUT / "notebooks").glob("[0-9]*.ipynb"))}
 """The notebook of each chapter, by its number."""
 SLOWER = 5
 """How many times slower than an idle one a machine may be: checks of notebooks have so many times their deadline."""
+BRIEFLY = 0.2
+"""Seconds for which a started service is watched (`services.STEADY`) in tests that expect it to run."""
 
 Event = dict[str, Any]
 Open = Callable[..., Any]
@@ -107,6 +110,7 @@ def run_notebook(
     tolerated = (ChapterFailed, DriftFound) if mode == "verify" else ()
     with recording(directory), pytest.MonkeyPatch.context() as patch, suppress(*tolerated), _closing(variables):
         patch.setattr("runbook.remote.checks.poll", poll_longer)
+        patch.setattr(services, "STEADY", BRIEFLY)
         for cell in nbformat.read(path, as_version=4).cells:
             if cell.cell_type == "code":
                 exec(cell.source, variables)
@@ -124,6 +128,14 @@ def _closing(variables: Mapping[str, object]) -> Iterator[None]:
         for value in variables.values():
             if isinstance(value, Chapter):
                 value.close()
+
+
+@contextmanager
+def at_once() -> Iterator[None]:
+    """Evaluate checks only once. A check that a test expects to fail would otherwise wait for its deadline."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("runbook.remote.checks.poll", lambda ask, **options: ask())
+        yield
 
 
 @contextmanager

@@ -13,12 +13,13 @@ from pathlib import Path
 
 import pytest
 from asking import Ask
-from chapters import NOTEBOOKS, Journal, Open, Operate, Rollouts, changed, is_settled, recording, run_notebook
+from chapters import BRIEFLY, NOTEBOOKS, Journal, Open, Operate, Rollouts, changed, is_settled, recording, run_notebook
 
 import rehearsal as labs
 from rehearsal import Lab
 from runbook.chapter import Chapter
 from runbook.site import Site
+from runbook.steps import services
 
 ORDER = (
     *("test_lab", "test_core", "test_resume"),
@@ -99,6 +100,13 @@ def rolled_out(lab: Lab, ask: Ask, site_file: Path, tmp_path_factory: pytest.Tem
             find = f"find {places} -xdev -cnewer /run/before 2>/dev/null || true"
             changed_by_plan = {node.name: ask(node, find) for node in lab.nodes}
     return Rollouts(journals, changed_by_plan)
+
+
+@pytest.fixture(autouse=True)
+def steady(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Watch started services only briefly, except in tests of starts that fail. Commands run with the real time."""
+    if not request.node.get_closest_marker("failing_start"):
+        monkeypatch.setattr(services, "STEADY", BRIEFLY)
 
 
 @pytest.fixture

@@ -204,6 +204,7 @@ def unit(command: str, *more: str) -> File:
     return File(UNIT, "\n".join(lines))
 
 
+@pytest.mark.failing_start
 def test_services_that_end_at_once_have_not_started(lab: Lab, make_site: MakeSite) -> None:
     """Like mesos-slave with an unknown flag: `systemctl restart` succeeds, and the process ends within a second."""
     ends = "/bin/sh -c 'sleep 0.3; echo the flag is unknown; exit 1'"

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from asking import Ask, wait_for
-from chapters import Open, Rollouts, is_settled
+from chapters import Open, Rollouts, at_once, is_settled
 
 from rehearsal import Lab
 from runbook.errors import ChapterFailed, GateRefused, NotFound
@@ -113,7 +113,9 @@ def test_the_tasks_of_a_dead_node_are_listed_with_their_replacements(
 
         wait_for(replaced)
         chapter = open_chapter(MarathonChapter, "verify")
-        led, losses, answers = chapter.one_leader(), chapter.lost_hosts(), chapter.answers()
+        led, answers = chapter.one_leader(), chapter.answers()
+        with at_once():
+            losses = chapter.lost_hosts()
         with pytest.raises(ChapterFailed, match=f"{node.name} is lost"):
             chapter.finish()
         with Marathon.of(site) as marathon:

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 from asking import Ask, wait_for
-from chapters import NOTEBOOKS, Journal, Open, changed, is_settled, recording
+from chapters import NOTEBOOKS, Journal, Open, at_once, changed, is_settled, recording
 from framework import Framework, task
 
 from rehearsal import Lab, Node
@@ -61,7 +61,9 @@ def test_a_dead_leader_is_replaced_and_restarted(open_chapter: Open, site: Site,
     successor = wait_for(lambda: next((name for name in [MasterEnsemble.ask(site).leader] if name != leader), None))
 
     chapter = open_chapter(MesosMasters, "verify")
-    led, answering = chapter.one_leader(), chapter.every_master()
+    led = chapter.one_leader()
+    with at_once():
+        answering = chapter.every_master()
     assert led.outcome.text.startswith(f"{successor} (")
     assert led.holds
     assert not answering.holds
@@ -85,6 +87,7 @@ def test_a_stray_file_is_named_before_a_master_ends_on_it(open_chapter: Open, la
     assert ask(node, f"{PID} mesos-master") == pid
 
 
+@pytest.mark.failing_start
 def test_a_master_that_does_not_start_stops_the_rollout_with_its_log(
     open_chapter: Open, lab: Lab, ask: Ask, site: Site, site_file: Path, tmp_path: Path
 ) -> None:

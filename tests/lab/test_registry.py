@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 from asking import Ask, wait_for
 from certificates import Authority, write
-from chapters import Open, Rollouts, changed, is_settled
+from chapters import Open, Rollouts, at_once, changed, is_settled
 
 from rehearsal import Lab, Node
 from runbook.errors import ApplyFailed, DriftFound, GateRefused
@@ -95,8 +95,9 @@ def test_a_host_without_trust_is_named_and_needs_no_restart(
     reload(ask, node, foreign)
     try:
         chapter = open_chapter(RegistryChapter, "verify")
-        assert not chapter.trusted().holds
-        assert "does not treat the registry as insecure" in table(chapter.reached())
+        with at_once():
+            assert not chapter.trusted().holds
+            assert "does not treat the registry as insecure" in table(chapter.reached())
         assert [finding.subject for finding in chapter.findings()] == [node.name]
         chapter = open_chapter(RegistryChapter, "verify")
         chapter.trust()
@@ -203,7 +204,8 @@ def test_tls_with_a_user_is_set_up_and_removed(
         ca = f"/etc/docker/certs.d/{address}/ca.crt"
         ask(second, f"mv {ca} /root/ca.crt")
         chapter = open_chapter(RegistryChapter, "verify", file)
-        assert "certificate signed by unknown authority" in table(chapter.reached())
+        with at_once():
+            assert "certificate signed by unknown authority" in table(chapter.reached())
         assert [finding.subject for finding in chapter.findings()] == [second.name]
         ask(second, f"mv /root/ca.crt {ca}")
 
@@ -260,7 +262,8 @@ def test_garbage_is_collected_after_an_approval(open_chapter: Open, lab: Lab, as
 def test_a_stopped_registry_is_named_and_started(open_chapter: Open, lab: Lab, ask: Ask) -> None:
     ask(lab.nodes[0], "docker stop registry")
     chapter = open_chapter(RegistryChapter, "verify")
-    assert not chapter.up().holds
+    with at_once():
+        assert not chapter.up().holds
     assert next(iter(chapter.findings())).cause == "registry: container not running"
     chapter = open_chapter(RegistryChapter, "apply")
     assert changes(chapter.run()) == {("node1", "container registry", "start")}

@@ -185,6 +185,7 @@ def test_all_faults_of_a_stopped_member_are_found_at_once(
         assert re.search(pattern, evidence[cause]), evidence[cause]
 
 
+@pytest.mark.failing_start
 def test_a_failed_start_is_explained(open_chapter: Open, stopped: Node, ask: Ask) -> None:
     ask(stopped, f"rm {DATA}/myid")
     with pytest.raises((ApplyFailed, CheckFailed), match="node3: myid is missing"):
