@@ -62,6 +62,7 @@ NOTEBOOK = Path("notebook")  # stands for the file in problems with a notebook's
 RENEWAL = 30.0
 """Seconds between two attempts to take the lock in ZooKeeper while the ensemble does not answer."""
 RERUN = "fix the errors above and rerun the chapter; completed steps are skipped"
+REMOVE_DRIFT = "review the differences, then run in mode apply: it removes all but foreign settings"
 
 
 class ChapterMisused(RuntimeError):
@@ -346,7 +347,7 @@ class Chapter:
         if outcome.is_failure:
             raise ChapterFailed(message, RERUN, result=summary)
         if outcome is Outcome.DRIFT:
-            raise DriftFound(message, "review the differences, then run in mode apply to remove them", result=summary)
+            raise DriftFound(message, REMOVE_DRIFT, result=summary)
         return summary
 
     # for subclasses

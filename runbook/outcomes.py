@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from enum import StrEnum
 from typing import Any
 
-from runbook.remote.modes import Mode, Status, Verdict
+from runbook.remote.modes import DIFFERING, Mode, Status, Verdict
 
 
 class Outcome(StrEnum):
@@ -33,6 +33,7 @@ class Outcome(StrEnum):
 _OF_STEP = {
     Status.OK: Outcome.OK,
     Status.SKIPPED: Outcome.OK,
+    Status.KEPT: Outcome.OK,
     Status.CHANGED: Outcome.CHANGED,
     Status.WOULD_CHANGE: Outcome.WOULD_CHANGE,
     Status.FAILED: Outcome.FAILED,
@@ -53,8 +54,8 @@ def of_event(event: Mapping[str, Any], mode: Mode) -> Outcome:
     """
     match event["event"]:
         case "step":
-            outcome = _OF_STEP[Status(event["status"])]
-            return Outcome.DRIFT if outcome is Outcome.WOULD_CHANGE and mode is Mode.VERIFY else outcome
+            status = Status(event["status"])
+            return Outcome.DRIFT if status in DIFFERING and mode is Mode.VERIFY else _OF_STEP[status]
         case "check" if mode is not Mode.PLAN:
             omitted = mode is Mode.VERIFY and verdict(event) is Verdict.NOT_EVALUATED
             return Outcome.OK if event["holds"] or omitted else Outcome.FAILED

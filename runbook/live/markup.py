@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from runbook.events import Event
 from runbook.live.state import Call, LiveState, Part
 from runbook.remote.checks import CheckResult
-from runbook.remote.modes import Status
+from runbook.remote.modes import DIFFERING, Status
 from runbook.remote.results import BAD, Cell, grid, matrix_html
 from runbook.views.marks import LITERAL, MARKS, PENDING
 from runbook.views.tables import Table
@@ -84,7 +84,7 @@ def _urgency(call: Call, host: str) -> int:
     statuses = {call.results[host, step].status for step in call.planned[host] if (host, step) in call.results}
     if statuses & BAD:
         return 0
-    return 1 if statuses & {Status.CHANGED, Status.WOULD_CHANGE} else 2
+    return 1 if statuses & {Status.CHANGED, *DIFFERING} else 2
 
 
 def _order(call: Call) -> str:

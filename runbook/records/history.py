@@ -216,7 +216,7 @@ class History:
         redone = (part for chapter in self.chapters for part in chapter.sections if part not in chapter.counted)
         steps[Status.CHANGED] += sum(step["status"] == Status.CHANGED for part in redone for step in part.steps)
         checks = Counter(outcomes.verdict(check) for section in sections for check in section.checks)
-        skipped = {"not_evaluated": checks[Verdict.NOT_EVALUATED]} if checks[Verdict.NOT_EVALUATED] else {}
+        rare = {"kept": steps[Status.KEPT], "not_evaluated": checks[Verdict.NOT_EVALUATED]}
         return {
             "changed": steps[Status.CHANGED],
             "ok": steps[Status.OK],
@@ -224,7 +224,7 @@ class History:
             "would_change": steps[Status.WOULD_CHANGE],
             "skipped": steps[Status.SKIPPED],
             "checks": checks.total(),
-            **skipped,
+            **{name: count for name, count in rare.items() if count},
         }
 
     @property

@@ -15,7 +15,7 @@ from runbook.outcomes import Outcome
 from runbook.records import files, journal, record, record_json
 from runbook.records.journal import MALFORMED
 from runbook.records.record import RECORD, SEAL
-from runbook.remote.modes import Mode, Status
+from runbook.remote.modes import DIFFERING, Mode
 
 
 class RecordRow(msgspec.Struct, frozen=True, kw_only=True):
@@ -127,8 +127,8 @@ def _of_content(name: str, content: _ListedRecord, closed: bool, seal: str) -> R
 
 
 def _drift(section: _ListedSection) -> int:
-    """Return the number of differences: steps that would change something, or 1 for drift without such a step."""
-    steps = sum(step.status == Status.WOULD_CHANGE for step in section.steps)
+    """Return the number of differences: steps that differ, or 1 for drift without such a step."""
+    steps = sum(step.status in DIFFERING for step in section.steps)
     return steps or int(section.outcome == Outcome.DRIFT)
 
 

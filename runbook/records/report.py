@@ -18,7 +18,7 @@ from runbook.records.history import History, SectionHistory
 from runbook.records.journal import Entry
 from runbook.records.notebook_outputs import outputs_of
 from runbook.records.timeline import timelines
-from runbook.remote.modes import Status
+from runbook.remote.modes import DIFFERING, Status
 from runbook.wording import first
 
 COLUMNS = 12
@@ -69,5 +69,5 @@ def totals(by_host: Mapping[str, Iterable[Entry]]) -> list[tuple[str, list[str]]
     for host, steps in by_host.items():
         for step in steps:
             hosts.setdefault(step["status"], []).append(host)
-    worst = [Status.FAILED, Status.UNREACHABLE, Status.CHANGED, Status.WOULD_CHANGE, Status.SKIPPED, Status.OK]
+    worst = [Status.FAILED, Status.UNREACHABLE, Status.CHANGED, *DIFFERING, Status.SKIPPED, Status.OK]
     return sorted(hosts.items(), key=lambda item: worst.index(Status(item[0])))

@@ -294,8 +294,8 @@ class HostRun:
             summary = f"unknown until '{altered_by.label}' is applied (currently: {now})"
         if run.change and run.change.uploads and self.session.login.relay:
             run.notes.append(NOTICE)
-        kept = run.change is not None and run.change.kept and self.mode is Mode.PLAN
-        status = Status.SKIPPED if kept else Status.WOULD_CHANGE if summary else Status.OK
+        kept = run.change is not None and run.change.kept
+        status = Status.KEPT if kept else Status.WOULD_CHANGE if summary else Status.OK
         self._finish(run, status, summary, diff)
 
     def _judge(self, transcript: Transcript) -> None:
@@ -335,7 +335,7 @@ class HostRun:
         if run.attempted is not None:
             self._finish(run, Status.CHANGED, run.attempted.summary, run.attempted.diff)
         elif run.change is not None:
-            self._finish(run, Status.SKIPPED, run.change.summary, run.change.diff)
+            self._finish(run, Status.KEPT, run.change.summary, run.change.diff)
         else:
             self._finish(run, Status.OK)
 

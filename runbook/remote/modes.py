@@ -17,14 +17,22 @@ class Mode(StrEnum):
 
 
 class Status(StrEnum):
-    """The result of a step on a host."""
+    """The result of a step on a host.
+
+    `kept`: a difference that an administrator made, and that no mode removes. In `verify` it is drift.
+    """
 
     OK = "ok"
     CHANGED = "changed"
     WOULD_CHANGE = "would change"
+    KEPT = "kept"
     FAILED = "failed"
     SKIPPED = "skipped"
     UNREACHABLE = "unreachable"
+
+
+DIFFERING = (Status.WOULD_CHANGE, Status.KEPT)
+"""The statuses of a step whose difference is still there. In `verify` they are drift."""
 
 
 class Verdict(StrEnum):

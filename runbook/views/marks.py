@@ -49,6 +49,7 @@ MARKS: Mapping[str, Mark] = {
     "ok": Mark("✓", Tone.GOOD),
     "changed": Mark("●", Tone.WARNING),
     "would change": Mark("○", Tone.WARNING),
+    "kept": Mark("≠", Tone.WARNING),
     "drift": Mark("≠", Tone.WARNING),
     "failed": Mark("✗", Tone.BAD),
     "died": Mark("✗", Tone.BAD),

@@ -104,13 +104,15 @@ def test_verify_names_manual_changes_and_apply_keeps_them(open_chapter: Open, as
     assert drift.keys() == expected.keys()
     for step, text in expected.items():
         assert text in drift[step]
+    removable = {step.step for step in results if step.status is Status.WOULD_CHANGE}
+    assert removable == {"permissions of mesos-master", "service mesos-slave"}
     assert "ULIMIT=-n 4096 (/etc/default/mesos-master" in drift["foreign flags of mesos-master"]
     assert "MARATHON_MAX_TASKS" in drift["foreign flags of marathon"]
 
     # The slave returns to its flags. What is foreign stays, and is no reason for a restart of Docker.
     applied = [*open_chapter(DockerHosts, "apply").start(), *open_chapter(MesosSlaves, "apply").start()]
     assert [(step.step, step.status) for step in applied if step.status is not Status.OK] == [
-        ("unit of docker", Status.SKIPPED),
+        ("unit of docker", Status.KEPT),
         ("service mesos-slave", Status.CHANGED),
     ]
     assert ask(node, "ls /etc/systemd/system/docker.service.d") == "tcp.conf"

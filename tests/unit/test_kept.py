@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 from fleet import Fleet
 
+from runbook.outcomes import of_event
 from runbook.remote.modes import Mode, Status
 from runbook.remote.shell import facts
 from runbook.remote.step import Change
@@ -37,16 +38,15 @@ class NoForeignFile(ReportOnlyStep):
         return Change(f"foreign file {self.path}", f"+{self.path}\n", kept=True)
 
 
-@pytest.mark.parametrize(
-    ("mode", "status"), [(Mode.PLAN, Status.SKIPPED), (Mode.APPLY, Status.SKIPPED), (Mode.VERIFY, Status.WOULD_CHANGE)]
-)
-def test_foreign_drift_is_reported_and_kept(fleet: Fleet, tmp_path: Path, mode: Mode, status: Status) -> None:
+@pytest.mark.parametrize(("mode", "outcome"), [(Mode.PLAN, "ok"), (Mode.APPLY, "ok"), (Mode.VERIFY, "drift")])
+def test_foreign_drift_is_reported_and_kept(fleet: Fleet, tmp_path: Path, mode: Mode, outcome: str) -> None:
     foreign, other = tmp_path / "foreign", tmp_path / "other"
     foreign.touch()
     steps = [NoForeignFile(str(foreign)), Command("other", f"test -e {other}", f"touch {other}")]
     with fleet.hosts(mode) as hosts:
         report, command = hosts.apply(steps)
-        assert (report.status, report.summary, report.diff) == (status, f"foreign file {foreign}", f"+{foreign}\n")
+        assert (report.status, report.summary, report.diff) == ("kept", f"foreign file {foreign}", f"+{foreign}\n")
+        assert of_event({"event": "step", **report.row()}, mode) == outcome
         assert foreign.exists()
         # The steps after it are not affected.
         assert command.status is (Status.CHANGED if mode is Mode.APPLY else Status.WOULD_CHANGE)
@@ -61,6 +61,6 @@ def test_a_kept_change_is_neither_a_change_nor_a_failure(fleet: Fleet, tmp_path:
     foreign.touch()
     with fleet.hosts(Mode.APPLY) as hosts:
         result = hosts.apply([NoForeignFile(str(foreign))])
-    assert [step.status for step in result] == [Status.SKIPPED]
+    assert [step.status for step in result] == [Status.KEPT]
     assert not result.changed
     assert not result.failed

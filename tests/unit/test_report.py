@@ -9,7 +9,7 @@ import pytest
 from sample_records import HOSTILE, PICTURE, begin, chapter, full, section, step, write
 
 from runbook.interactive import operator
-from runbook.records import record, report
+from runbook.records import closing, listing, record, report
 from runbook.records.history import ChapterHistory, SectionHistory
 from runbook.records.notebook_outputs import outputs_of
 from runbook.records.timeline import timelines
@@ -101,6 +101,18 @@ def test_checks_that_a_plan_did_not_evaluate_are_counted_apart(tmp_path: Path) -
     assert "– not evaluated one leads no answer" in " ".join(page.texts)
     assert "○ does not hold yet it runs no answer" in " ".join(page.texts)
     assert (page.before("checks"), page.before("not evaluated")) == ("3", "1")
+
+
+def test_kept_drift_is_counted_apart_from_what_apply_removes(tmp_path: Path) -> None:
+    directory = begin(tmp_path, Mode.VERIFY)
+    steps = (step("node1", name, status) for name, status in (("a", "kept"), ("b", "would change")))
+    flags = section("1.1", "Flags", "drift", *steps)
+    write(directory, *chapter("1", "Practice", Mode.VERIFY, "drift", *flags))
+    closing.close(directory)
+    page = Page(directory)
+    assert page.before("drift, kept") == "1"
+    assert "≠ kept" in page.texts
+    assert [row.drift for row in listing.rows(tmp_path, {})] == [2]
 
 
 def test_versions_are_a_table(page: Page) -> None:

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from runbook.errors import RunbookError
 from runbook.findings import Finding
 from runbook.remote.hosts import Hosts, Steps
-from runbook.remote.modes import Mode, Status
+from runbook.remote.modes import DIFFERING, Mode, Status
 from runbook.remote.results import ApplyResult
 from runbook.services.common.addresses import CONNECTION_ROLES, connection_file
 from runbook.services.docker import steps as docker
@@ -25,7 +25,7 @@ from runbook.services.syslog import steps as syslog
 from runbook.services.zookeeper import steps as zookeeper
 from runbook.site import Role, Site
 
-_BAD = (Status.WOULD_CHANGE, Status.FAILED)
+_BAD = (*DIFFERING, Status.FAILED)
 
 
 def differences(site: Site, hosts: Hosts) -> Iterator[Finding]:
