@@ -155,6 +155,15 @@ def stopped(open_chapter: Open, lab: Lab, ask: Ask) -> Iterator[Node]:
     chapter.start()
 
 
+def test_a_stopped_member_is_not_started_alone_beside_the_others(
+    open_chapter: Open, stopped: Node, site: Site, tmp_path: Path
+) -> None:
+    hosts = {host.name: {"roles": sorted({*host.roles} - {"zookeeper"})} for host in site.hosts[:-1]}
+    file = changed(site.file, tmp_path, hosts=hosts, zookeeper={"allow_even": True})
+    with pytest.raises(StepFailed, match=f"(?s)members on {stopped.name}: .*lost for good"):
+        open_chapter(ZooKeeper, "apply", file, yes=True)
+
+
 def test_all_faults_of_a_stopped_member_are_found_at_once(
     open_chapter: Open, lab: Lab, stopped: Node, ask: Ask
 ) -> None:

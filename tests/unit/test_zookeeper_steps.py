@@ -365,6 +365,7 @@ def test_running_settings_are_unknown_without_an_answer() -> None:
 # other members than those of the running ensemble
 
 MEMBER = RunningMember("7", "java", ZooCfg(HADOOP))
+STOPPED = RunningMember("", "", ZooCfg(HADOOP), has_served=True)
 NEW = RunningMember("", "", ZooCfg("clientPort=2181\n"))
 
 
@@ -378,6 +379,8 @@ def by_host(members: list[RunningMember]) -> dict[str, RunningMember]:
 
 SPLITTING = {
     "three become one": [MEMBER],
+    "three become one, which is stopped": [STOPPED],
+    "three stopped ones become five": [STOPPED] * 3 + [NEW] * 2,
     "three become five": [MEMBER] * 3 + [NEW] * 2,
     "a successor has another id": [member_with("server.3=198.51.100.13", "server.9=198.51.100.99")] * 2 + [NEW],
     "a successor has the same id": [member_with(".13:", ".99:")] * 2 + [NEW],
@@ -390,7 +393,8 @@ HARMLESS = {
     "drift on one member": [MEMBER, MEMBER, member_with("server.3", "server.9")],
     "one former voter": [member_with("#\n", "server.4=old:2888:3888\n")] * 3,
     "foreign observers": [member_with("#\n", "server.4=a:1:2:observer\nserver.5=b:1:2:observer\n")] * 3,
-    "nothing runs": [RunningMember("", "", ZooCfg(HADOOP))],
+    "all were rebooted": [STOPPED] * 3,
+    "nothing has ever served": [RunningMember("", "", ZooCfg(HADOOP))],
 }
 
 

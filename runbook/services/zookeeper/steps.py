@@ -327,18 +327,23 @@ def service(site: Site, running_settings: RunningSettings | None = None) -> Memb
 
 @dataclass(frozen=True)
 class RunningMember:
-    """The ZooKeeper process on a host, with its command line ('' if none runs), and its zoo.cfg with all members."""
+    """The ZooKeeper process on a host, with its command line ('' if none runs), and its zoo.cfg with all members.
+
+    `has_served`: the member was once part of a quorum. Its data directory then has an epoch above 0 (QuorumPeer.java).
+    """
 
     pid: str
     command: str
     config: ZooCfg
+    has_served: bool = False
 
     @staticmethod
     def probe(site: Site) -> str:
         """Return the sh text that prints what `parse` reads."""
-        path = quote(zoo_cfg_path(site))
+        path, epoch = quote(zoo_cfg_path(site)), quote(f"{site.zookeeper.data_dir}/version-2/currentEpoch")
         return (
             f'{COMMAND_OF}{service(site).probe()}if [ -n "$pid" ]; then echo "command=$(command_of "$pid")"; fi\n'
+            f"if grep -qs '[1-9]' {epoch}; then echo served=yes; fi\n"
             f"if [ -r {path} ]; then\necho \"cfg=$(base64 < {path} | tr -d '\\n')\"\n"
             f"{_of_dynamic_file(path, _PRINT_DYNAMIC)}fi\n"
         )
@@ -349,7 +354,7 @@ class RunningMember:
         values = facts(output)
         config = ZooCfg.parse(base64.b64decode(values.get("cfg", "")))
         dynamic = ZooCfg.parse(base64.b64decode(values["dynamic"])) if "dynamic" in values else None
-        return cls(values.get("pid", ""), values.get("command", ""), config.joined(dynamic))
+        return cls(values.get("pid", ""), values.get("command", ""), config.joined(dynamic), "served" in values)
 
     def settings(self, site: Site, host: HostParameters) -> RunningSettings | None:
         """Return the settings in which the process differs from its files.
@@ -367,19 +372,31 @@ class RunningMember:
 
 
 def refuse_split(site: Site, members: Mapping[str, RunningMember]) -> None:
-    """Raise StepFailed if restarting the running ensemble with the site's members could split it (`could_split`).
+    """Raise StepFailed if starting an existing ensemble with the site's members could split it (`could_split`).
 
-    `members` are by host name. A list that at most half of the running members have is drift, and may be repaired.
+    `members` are by host name. Those that run are compared. If none runs, those that have served are: members that the
+    parameters no longer name may still run. A list that at most half of them have is drift, and may be repaired.
     """
     new_hosts = [host for host, member in members.items() if not member.config.servers]
-    running = {host: member.config for host, member in members.items() if member.pid and len(member.config.voters) > 1}
-    differing = [host for host, config in running.items() if could_split(config, site, new_hosts)]
-    if 2 * len(differing) > len(running):
-        current = ", ".join(f"{key}={value}" for key, value in running[differing[0]].servers.items())
-        desired = ", ".join(f"{key}={value}" for key, value in server_lines(site).items())
-        raise StepFailed(
-            "the parameters change the members of a running ZooKeeper ensemble, which could then elect two leaders; "
-            f"nothing was changed\nmembers on {differing[0]}: {current}\nmembers in the parameters: {desired}",
-            f"correct the parameters, or change one member at a time: runbook operate change_members {site.file} "
-            "-p previous=EARLIER_PARAMETER_FILE",
+    joined = {host: member for host, member in members.items() if len(member.config.voters) > 1}
+    running = [host for host, member in joined.items() if member.pid]
+    compared = running or [host for host, member in joined.items() if member.has_served]
+    differing = [host for host in compared if could_split(joined[host].config, site, new_hosts)]
+    if 2 * len(differing) <= len(compared):
+        return
+    current = ", ".join(f"{key}={value}" for key, value in joined[differing[0]].config.servers.items())
+    desired = ", ".join(f"{key}={value}" for key, value in server_lines(site).items())
+    hint = (
+        f"correct the parameters, or change one member at a time: runbook operate change_members {site.file} "
+        "-p previous=EARLIER_PARAMETER_FILE"
+    )
+    if not running:
+        hint += (
+            ", after chapter 1 has started the members with that file. If a majority of them is lost for good, correct "
+            f"the lines server.N in {zoo_cfg_path(site)} by hand"
         )
+    raise StepFailed(
+        "the parameters change the members of an existing ZooKeeper ensemble, which could then elect two leaders; "
+        f"nothing was changed\nmembers on {differing[0]}: {current}\nmembers in the parameters: {desired}",
+        hint,
+    )
