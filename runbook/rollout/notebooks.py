@@ -16,6 +16,7 @@ from papermill.parameterize import parameterize_notebook
 
 from runbook.errors import COMMAND_LINE, ParameterError, Problem
 from runbook.hashing import file_sha256
+from runbook.paths import upwards
 from runbook.rollout import engine
 from runbook.site import Role
 from runbook.site.values import shortened
@@ -95,9 +96,21 @@ def notebook_of(directory: Path, operation: str) -> Notebook:
     return notebooks[operation]
 
 
-def hashes(site_file: Path, notebooks: Sequence[Notebook]) -> dict[str, str]:
-    """Return the SHA-256 of the parameter file and of each notebook, by file name."""
-    return {path.name: file_sha256(path) for path in (site_file, *(notebook.path for notebook in notebooks))}
+def sources(site_file: Path, notebooks: Sequence[Notebook], parameters: Mapping[str, Any]) -> dict[str, Path]:
+    """Return the files that determine what a rollout does, by their names in its record.
+
+    These are the parameter file, the notebooks, and the earlier parameter file among the `parameters` of an operation.
+    """
+    paths = {path.name: path for path in (site_file, *(notebook.path for notebook in notebooks))}
+    if previous := parameters.get("previous"):
+        path = upwards(str(previous))
+        paths[f"previous/{path.name}"] = path  # it may have the name of the parameter file
+    return paths
+
+
+def hashes(paths: Mapping[str, Path]) -> dict[str, str]:
+    """Return the SHA-256 of each of the `sources` that exists."""
+    return {name: file_sha256(path) for name, path in paths.items() if path.is_file()}
 
 
 def needs(nb: NotebookNode) -> Sequence[Role]:

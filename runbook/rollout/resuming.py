@@ -11,7 +11,7 @@ from runbook.errors import ParameterError, Problem, RecordError
 from runbook.outcomes import Outcome, of_event
 from runbook.records import attempts, closing, record
 from runbook.records.history import ChapterHistory, History
-from runbook.rollout.notebooks import hashes, notebooks_in, operations_in
+from runbook.rollout.notebooks import hashes, notebooks_in, operations_in, sources
 from runbook.rollout.scope import Completed, Scope
 from runbook.secrets import redact_data
 from runbook.site import Site
@@ -37,17 +37,18 @@ class Resumption:
     def of(cls, directory: Path, site_file: Path, notebooks: Path, *, accept_changes: bool = False) -> Self:
         """Return the earlier attempts of the record in `directory`.
 
-        Raises ParameterError if the parameter file or a notebook changed since, unless `accept_changes` is set, and
+        Raises ParameterError if a parameter file or a notebook changed since, unless `accept_changes` is set, and
         RecordError if the record cannot be continued (`closing.resumable`).
         """
         history = closing.resumable(directory)
         recorded = history.inputs["sources"]
-        present = hashes(site_file, (*notebooks_in(notebooks), *operations_in(notebooks)))
+        parameters = history.inputs["options"].get("parameters", {})
+        paths = sources(site_file, (*notebooks_in(notebooks), *operations_in(notebooks)), parameters)
+        present = hashes(paths)
         changed = tuple(name for name, digest in recorded.items() if present.get(name) != digest)
         if changed and not accept_changes:
             hint = "restore the file, or add --accept-changes to continue with it; completed sections are not run again"
             message = f"changed since {record.name_of(directory)} began"
-            paths = {site_file.name: site_file}
             raise ParameterError(
                 Problem(paths.get(name, notebooks / name), 0, "", message if name in present else "missing", hint)
                 for name in changed

@@ -35,7 +35,7 @@ from runbook.rollout.engine import RunbookEngine
 from runbook.rollout.fork_server import ForkServer
 from runbook.rollout.kernel import NotebookKernel
 from runbook.rollout.masking import serialize
-from runbook.rollout.notebooks import KERNEL, Notebook, choose, hashes, needs, notebook_of, notebooks_in
+from runbook.rollout.notebooks import KERNEL, Notebook, choose, hashes, needs, notebook_of, notebooks_in, sources
 from runbook.rollout.recording import Recording
 from runbook.rollout.resuming import Resumption
 from runbook.rollout.scope import EVERYTHING, Scope
@@ -140,7 +140,7 @@ def rollout(
     inputs = {
         "site_file": str(upwards(site_file).absolute()),
         "options": {**options, "notebooks": str(upwards(notebooks).absolute()), **scope.options()},
-        "sources": hashes(upwards(site_file), in_scope),
+        "sources": hashes(sources(upwards(site_file), in_scope, parameters or {})),
     }
     notes = anchors.compare(site, outputs)
     if resumed is None:

@@ -16,6 +16,7 @@ from notebook_runs import SITE, Rollout, kernel_environment, kernels_of
 
 from rehearsal.waiting import until
 from runbook.cli import main
+from runbook.hashing import sha256
 from runbook.records import journal, record
 from runbook.records.verification import verify
 from runbook.remote.modes import Mode
@@ -107,6 +108,24 @@ def test_failed_rollout_is_resumed_unless_its_sources_changed() -> None:
 
     again = invoke("--resume", str(failed.directory))
     assert "nothing to resume: its outcome is changed" in again.result.stderr
+
+
+def test_operation_is_not_resumed_with_another_previous_file() -> None:
+    operations, previous = Path("notebooks/operations"), Path("old/site.yml")
+    for directory in (operations, previous.parent):
+        directory.mkdir()
+    notebook = nbformat.read("notebooks/01_first.ipynb", as_version=4)
+    notebook.cells[0].source += '\nprevious = ""'
+    notebook.cells[1].source = f"del previous\n{notebook.cells[1].source}"
+    nbformat.write(notebook, operations / "move.ipynb")
+    previous.write_text("before")
+    Path("order").write_text("fail")
+    arguments = ["operate", "move", "site.yml", "--mode", "apply", "-p", f"previous={previous}"]
+    failed = Rollout(CliRunner().invoke(main, arguments))
+    assert failed.content["sources"]["previous/site.yml"] == sha256(b"before")
+
+    previous.write_text("after")
+    assert f"{previous}: changed since" in invoke("--resume", str(failed.directory)).result.stderr
 
 
 # without kernels
