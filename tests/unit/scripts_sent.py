@@ -419,7 +419,7 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
         "services.registry_web.diagnose._report_web_ui": lambda: web_diagnose.web_ui_script(
             web_ui, 8400, ("10.0.0.1", 8600)
         ),
-        "services.syslog.steps.delivered": ask(lambda hosts: syslog.delivered(site, hosts)),
+        "services.syslog.steps.delivered.deliver": ask(lambda hosts: syslog.delivered(site, hosts)),
         "services.zookeeper.chapter.ZooKeeper._running_members": ask_in(ZooKeeper, "_running_members"),
         "services.zookeeper.chapter.ZooKeeper._is_back": lambda: zookeeper.service(site).probe(),
         "services.zookeeper.chapter.ZooKeeper.logs": ask_in(ZooKeeper, "logs"),

@@ -13,9 +13,10 @@ from pathlib import PurePosixPath
 
 import pandas as pd
 
+from runbook.concurrency import run_concurrently
 from runbook.errors import ParameterError, Problem
 from runbook.remote.checks import CheckOutcome
-from runbook.remote.hosts import Hosts
+from runbook.remote.hosts import Hosts, Output
 from runbook.remote.probes import values
 from runbook.remote.shell import quote
 from runbook.remote.step import Step
@@ -127,15 +128,16 @@ def daemons(site: Site, host: HostParameters) -> list[str]:
 def delivered(site: Site, hosts: Hosts) -> CheckOutcome:
     """Check that a line logged in the name of each daemon arrives in its file. The line remains there."""
     text = f"runbook: delivery check {secrets.token_hex(8)}"
+
+    def deliver(host: HostParameters) -> Output:
+        programs = " ".join(map(quote, daemons(site, host)))
+        script = _DELIVER.format(programs=programs, text=quote(text), directory=quote(site.syslog.log_dir))
+        return hosts.only(host.name).run(script)[host.name]
+
     rows = []
-    for host in hosts:
-        programs = daemons(site, host)
-        script = _DELIVER.format(
-            programs=" ".join(map(quote, programs)), text=quote(text), directory=quote(site.syslog.log_dir)
-        )
-        output = hosts.only(host.name).run(script)[host.name]
+    for host, output in zip(hosts, run_concurrently(deliver, hosts), strict=True):
         missing = values(output.stdout, "missing")
-        for program in programs:
+        for program in daemons(site, host):
             result = "✗ no line within 5 s" if program in missing else "✓"
             if not output.ok:
                 result = f"✗ {output.failure()}"
