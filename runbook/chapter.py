@@ -58,7 +58,7 @@ if TYPE_CHECKING:
     from runbook.findings import Findings
     from runbook.remote.hosts import Hosts
 
-NOTEBOOK = Path("notebook")  # stands for the file in problems with a notebook's parameters
+NOTEBOOK = Path("notebook")  # the file name shown in a `Problem` with a notebook's parameters
 RENEWAL = 30.0
 """Seconds between two attempts to take the lock in ZooKeeper while the ensemble does not answer."""
 RERUN = "fix the errors above and rerun the chapter; completed steps are skipped"
@@ -353,16 +353,16 @@ class Chapter:
     # for subclasses
 
     def _examine(self) -> None:
-        """Validate, before any host is changed, what the chapter requires; an error fails the chapter."""
+        """Validate the chapter's prerequisites before any host is changed; an error fails the chapter."""
 
     def _diagnose(self, section: str, error: ApplyFailed | CheckFailed) -> Findings | None:
-        """Return the causes of an error in the section with this number, or None if the chapter has no diagnosis."""
+        """Return the causes of an error in the given section, or None if the chapter has no diagnosis."""
         return None
 
     def _store(self, name: str, find: Callable[[], Any]) -> None:
-        """Store a JSON value of one section for a later one, also if the rollout is resumed between them.
+        """Store a JSON value for a later section. The value is kept even if the rollout is resumed in between.
 
-        `find` returns it. A value that an earlier attempt of the rollout stored is not replaced.
+        `find` returns the value. A value stored by an earlier attempt of the rollout is not replaced.
         """
         if self._stored(name) is None:
             self._values[name] = find()
@@ -400,7 +400,7 @@ class Chapter:
             self._hosts.close()
 
     def _abandon(self) -> None:
-        """Close the chapter. If its record cannot be closed, print why, so that this hides nothing that follows."""
+        """Close the chapter. If its record cannot be closed, print the error: raising it could hide another error."""
         try:
             self.close()
         except RecordError as error:
@@ -462,7 +462,7 @@ class Chapter:
 
 
 def _show(section: SectionHistory, error: Exception) -> None:
-    """Show why a section failed if the notebook continues. An unexpected error is shown with its traceback."""
+    """Show the error of a failed section without ending the notebook. An unexpected error gets its traceback."""
     result = getattr(error, "result", None)
     if result is not None and not getattr(error, "displayed", False):
         display(result)

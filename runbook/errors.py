@@ -60,7 +60,7 @@ class ResultError(RunbookError):
 # parameters and secrets
 
 COMMAND_LINE = Path("command line")
-"""Stands for the file in a problem with an option or argument of a command."""
+"""The file name shown in a `Problem` with a command's option or argument."""
 
 
 @dataclass(frozen=True, order=True)
@@ -99,7 +99,7 @@ class ParameterError(RunbookError):
 
 
 class SecretError(RunbookError):
-    """A secret cannot be read from the place that its reference names, or cannot be masked."""
+    """A referenced secret cannot be read, or cannot be masked."""
 
 
 # reaching hosts
@@ -170,8 +170,7 @@ class GateRefused(ResultError):
 
 
 class ServiceError(RunbookError):
-    """A service did not answer as expected. `answer` is its answer (`services.common.http.Answer`), if there was
-    one."""
+    """A service did not answer as expected. `answer` is its response (`services.common.http.Answer`), if any."""
 
     def __init__(self, message: str, hint: str | None = None, *, answer: object = None) -> None:
         super().__init__(message, hint)
@@ -343,7 +342,7 @@ class ChapterFailed(ResultError):
 
 
 class LockHeld(RunbookError):
-    """Another rollout of the same cluster is running. The message names its holder and its start."""
+    """Another rollout of the same cluster is running. The message names the lock's holder and the start time."""
 
 
 class LockUnavailable(RunbookError):

@@ -38,7 +38,7 @@ def subscribe(observer: Observer) -> Callable[[], None]:
 
 
 def emit(**event: Any) -> None:
-    """Send an event to all observers, with known secrets masked. One argument is called `event`."""
+    """Send an event to all observers, with known secrets masked. The argument `event` names its kind."""
     if observers := _observers:
         masked: Event = redact_data(event)
         for observer in observers:

@@ -32,7 +32,7 @@ UNKNOWN_SHA256 = "0" * 64
 
 @dataclass(frozen=True)
 class SavedImage:
-    """The archive of an image. `unchanged`: it already had the SHA-256 of the parameters."""
+    """The archive of an image. `unchanged`: it already matched the SHA-256 in the parameters."""
 
     name: str
     image: ImageParameters
@@ -41,7 +41,7 @@ class SavedImage:
 
     @property
     def matches(self) -> bool:
-        """Whether the archive has the SHA-256 of the parameters."""
+        """Whether the archive matches the SHA-256 in the parameters."""
         return self.sha256 == self.image.sha256
 
     def __str__(self) -> str:
@@ -54,13 +54,13 @@ class SavedImage:
         else:
             result = (
                 "its sum differs from the parameters. Before you copy it there, check that the tag still refers to the "
-                "intended image (another version of Docker also writes other archives)"
+                "intended image (a different Docker version also produces a different sum)"
             )
         return f"{self.name}: {self.image.tag} saved as {self.image.file}: {result}"
 
 
 def lines(saved: Iterable[SavedImage]) -> str:
-    """Return the YAML section `images` with each SHA-256 that differs from the parameters; empty if none does."""
+    """Return the YAML section `images` with each SHA-256 that differs from the parameters; empty if all match."""
     new = [f'  {image.name}:\n    sha256: "{image.sha256}"\n' for image in saved if not image.matches]
     return "".join(["images:\n", *new]) if new else ""
 
@@ -137,7 +137,7 @@ def _pull(client: docker.DockerClient, tag: str, progress: Progress) -> None:
 
 
 def _write(client: docker.DockerClient, image: ImageParameters, progress: Progress) -> str:
-    """Save an image as an archive, which replaces an earlier one once it is complete, and return its SHA-256."""
+    """Save an image as an archive and return its SHA-256. An existing archive is replaced only by a complete one."""
     size = client.images.get(image.tag).attrs["Size"]
     task = progress.add_task(f"save {image.file.name}", total=size)
     image.file.parent.mkdir(parents=True, exist_ok=True)

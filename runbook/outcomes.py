@@ -47,7 +47,7 @@ def worst(outcomes: Iterable[Outcome]) -> Outcome:
 
 
 def of_event(event: Mapping[str, Any], mode: Mode) -> Outcome:
-    """Return the outcome that a `step` or `check` event gives to its section; `ok` for other events.
+    """Return the outcome of a `step` or `check` event for its section; `ok` for other events.
 
     A check that does not hold fails its section, except in a plan. In `verify`, a check that was not evaluated because
     active checks were not allowed does not fail it either.
@@ -107,7 +107,7 @@ def _without_host(event: Mapping[str, Any]) -> str:
 
 
 def first_line(diff: str) -> int | None:
-    """Return the number, from 1, of the first line in the current file that a unified diff removes or adds."""
+    """Return the line number (from 1, in the current file) of the first change in a unified diff."""
     number = None
     for text in diff.splitlines():
         if hunk := re.match(r"@@ -(\d+)(?:,(\d+))? ", text):

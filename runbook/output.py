@@ -29,7 +29,7 @@ PAUSE = 0.05
 RETRY = 1.0
 """Seconds between two attempts to send to a reader that stopped reading."""
 KEPT = 1000
-"""Maximum number of messages without output (status, errors, …) that are kept for a reader that stopped reading."""
+"""Maximum number of non-output messages (status, errors, …) that are kept while the reader is stalled."""
 
 OUTPUT = frozenset({"stream", "display_data", "update_display_data", "execute_result"})
 DELIMITER = b"<IDS|MSG>"  # jupyter_client.session.DELIM
@@ -54,9 +54,9 @@ def keep_all() -> None:
 
 
 def _end_requests(thread: Any) -> None:
-    """End the thread that answers requests, such as the one to shut down, before ipykernel ends its output thread.
+    """Stop the control thread, which answers requests such as shutdown, before ipykernel ends its output thread.
 
-    The former flushes output to the latter after each request. If ipykernel 7 ends the output thread meanwhile, the
+    The control thread flushes output after each request. If ipykernel 7 ends the output thread meanwhile, the
     flush never returns (`IOPubThread.schedule`), and the kernel hangs until it is killed.
     """
     if thread is not None and thread.is_alive():
@@ -108,8 +108,7 @@ class Publisher:
         socket.send_multipart = self.send
 
     def send(self, frames: Sequence[bytes], *flags: Any, **options: Any) -> None:
-        """Send a message, in order. Consecutive printed texts are collected for up to `PAUSE` seconds and sent as
-        one."""
+        """Send a message, in order. Text printed within `PAUSE` seconds is joined into one message."""
         message = self._parsed(frames)
         if message is None or message.kind != "stream":
             self.release()
@@ -157,7 +156,7 @@ class Publisher:
     def _deliver(
         self, frames: Sequence[bytes], options: dict[str, Any], message: Message | None, count: int = 1
     ) -> None:
-        """Send a message that joins `count` printed ones. If the reader has stopped, keep or count it instead."""
+        """Send a message made of `count` printed texts. If the reader is stalled, keep it or count it as lost."""
         import zmq
 
         if not self._stalled or self._resumed():

@@ -42,7 +42,7 @@ LONGEST = 65536
 
 
 class Secret:
-    """A value that only `reveal()` returns. It is masked in text and format strings, and refuses pickle and JSON."""
+    """A value that only `reveal()` returns. It is masked when formatted, and cannot be serialised (pickle, JSON)."""
 
     __slots__ = ("_value",)
 
@@ -356,8 +356,8 @@ Place = tuple[str | int, ...]
 def references(data: Any, names: frozenset[str] = frozenset()) -> Iterable[SecretReference]:
     """Return every reference in JSON-like data: SecretReference objects and mappings such as `{secret: "env:NAME"}`.
 
-    A mapping that contains one of `names`, or of the names that an app in the data defines (`names_of_secrets`), is no
-    reference: it is Marathon's own notation for a secret in its secret store. Raises SecretError for an invalid one.
+    `{secret: NAME}` is not a reference if NAME is in `names` or is defined by an app in the data (`names_of_secrets`):
+    that is Marathon's own notation for its secret store. Raises SecretError for an invalid reference.
     """
     return [reference for _, reference in located_references(data, names=names)]
 
@@ -365,14 +365,14 @@ def references(data: Any, names: frozenset[str] = frozenset()) -> Iterable[Secre
 def located_references(
     data: Any, place: Place = (), names: frozenset[str] = frozenset()
 ) -> list[tuple[Place, SecretReference]]:
-    """Return what `references` returns, each reference with its place. `place` is that of `data` itself."""
+    """Like `references`, but return each reference with its place. `place` is the place of `data` itself."""
     references: list[tuple[Place, SecretReference]] = []
     _replaced(data, lambda *reference: references.append(reference), place, names)
     return references
 
 
 def reveal(data: Any, names: frozenset[str] = frozenset()) -> Any:
-    """Return a copy of JSON-like data with the secrets in place of their references, for the request that sends it.
+    """Return a copy of JSON-like data with each reference replaced by its secret, to be sent in a request.
 
     `names` as for `references`. Raises SecretError if a reference cannot be resolved.
     """

@@ -1,4 +1,4 @@
-"""The operator's own settings, which apply to every site: how records are signed, and what is run when one closes.
+"""The operator's own settings, which apply to every site: how to sign records, and what to run when a record closes.
 
 They are read from `$XDG_CONFIG_HOME/runbook/settings.yml` (without that variable, `~/.config/runbook/settings.yml`), or
 from the file that RUNBOOK_SETTINGS names:
@@ -88,7 +88,7 @@ def override(variable: str, value: str | None) -> Iterator[None]:
 
 
 def signing() -> SigningSettings:
-    """Return how records are signed: as the environment variable RUNBOOK_SIGN and the settings state."""
+    """Return the signing settings. The environment variable RUNBOOK_SIGN overrides the key."""
     settings = load().signing
     if (key := os.environ.get(KEY)) is not None:
         return settings.model_copy(update={"key": key or None})

@@ -15,7 +15,7 @@ LIMIT = 103 if sys.platform == "darwin" else 107
 
 
 def root(below: str) -> Path:
-    """Return the first of TMPDIR, XDG_RUNTIME_DIR and /tmp in which a socket at `below` keeps within LIMIT.
+    """Return the first of TMPDIR, XDG_RUNTIME_DIR and /tmp in which the socket path `below` fits within LIMIT.
 
     `below` is the longest path, relative to the directory. Raises RunbookError if none is short enough and writable.
     """
@@ -36,12 +36,12 @@ def root(below: str) -> Path:
 
 
 def directory(longest: str) -> tempfile.TemporaryDirectory[str]:
-    """Create a private temporary directory in which a socket named `longest` keeps within LIMIT."""
+    """Create a private temporary directory in which the path of a socket named `longest` fits within LIMIT."""
     return tempfile.TemporaryDirectory(prefix="runbook-", dir=root(f"runbook-{'x' * 8}/{longest}"))
 
 
 def check_port(host: str, port: int, option: str, hint: str) -> None:
-    """Raise ParameterError, for this option of the command, if no server can listen on a TCP port."""
+    """Check that a server can listen on a TCP port. If not, raise ParameterError for the command-line `option`."""
     try:
         family, kind, protocol, _, address = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)[0]
         with socket.socket(family, kind, protocol) as listener:

@@ -10,7 +10,7 @@ import sys
 from collections.abc import Iterator
 
 VISIBLE = {code: 0x2400 + code for code in range(32) if chr(code) not in "\n\t"} | dict.fromkeys(range(127, 160), "�")
-"""Table for `str.translate`: control characters of texts from hosts or records must not control a terminal."""
+"""Table for `str.translate` that makes control characters in text from hosts or records harmless in a terminal."""
 
 
 class OutputFailed(OSError):

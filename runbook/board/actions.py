@@ -1,7 +1,7 @@
 """What a user can change on the board: each action is a step behind a gate.
 
 An action ends as soon as Marathon has accepted the change. Its deployment is then visible on the board, where it can be
-rolled back: an action that waited for the end of a deployment would block that.
+rolled back. If the action waited for the deployment to end, it would block the rollback.
 """
 
 from __future__ import annotations
@@ -140,7 +140,7 @@ class KillTask(_BoardStep[bool]):
 
 @dataclass(frozen=True)
 class RollBack(_BoardStep[Mapping[str, Any] | None]):
-    """Cancel a deployment, and restore what was before it."""
+    """Cancel a deployment, and restore the previous state."""
 
     deployment: str
 
@@ -155,7 +155,7 @@ class RollBack(_BoardStep[Mapping[str, Any] | None]):
         if state is None:
             return None
         apps = ", ".join(state["affectedApps"])
-        consequence = f"cancel the deployment of {apps} since {state['version']}, and restore the state before it"
+        consequence = f"cancel the deployment of {apps} (started {state['version']}), and restore the previous state"
         return Change(f"restore {apps}", f"-{self.deployment}\n", gate=CHANGE, consequence=consequence)
 
     def apply(self, client: Marathon, change: Change) -> str:

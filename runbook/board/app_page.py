@@ -41,7 +41,7 @@ class OutputView(anywidget.AnyWidget):
 
 
 class AppPage:
-    """The widgets for the selected app, which is read in its own thread while it is shown.
+    """The widgets for the selected app. A separate thread reads the app while it is shown.
 
     `mesos` returns the last state of Mesos, `read_output` the output of a task (host, task, stream); `start` starts an
     action. `lock` protects the widgets of the page.

@@ -46,7 +46,7 @@ def draw(chart: Any) -> str:
 
 
 def resources(mesos: MesosState, names: Mapping[str, str], labels: Labels) -> Any:
-    """Return the used share of each slave, or, for many slaves, how many have which share."""
+    """Return a chart of each slave's resource usage or, for many slaves, a histogram of the usage."""
     slaves = [slave for slave in mesos.cluster.slaves if slave.active]
     values = [
         {"host": host_name(slave, names), "resource": labels(f"{name}_short"), "share": used / total}
@@ -146,6 +146,6 @@ def _time(form: str) -> Any:
 
 
 def _colour(apps: Iterable[str]) -> Any:
-    """Return the colours of the apps, which are sorted so that each keeps its colour."""
+    """Return the colour encoding of the apps. They are sorted by name, so that each app keeps its colour."""
     names = sorted(set(apps))
     return alt.Color("app:N", title=None, scale=alt.Scale(domain=names, range=_COLOURS[: max(1, len(names))]))

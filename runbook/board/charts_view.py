@@ -1,4 +1,4 @@
-"""The widgets of the charts. A thread of their own draws those that are visible."""
+"""The widgets of the charts. A separate thread draws the visible charts."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ class ChartsView:
         self._worker = Worker("board charts", self._on_error)
 
     def show(self, tab: str) -> None:
-        """Draw the charts of a tab, `slaves` or `apps`, from now on; others have none."""
+        """Draw the charts of this tab from now on. Only the tabs `slaves` and `apps` have charts."""
         self._tab = tab
         self._submit()
 

@@ -84,7 +84,7 @@ LABELS: Mapping[str, tuple[str, str]] = {
     "no_data": ("no data yet", "尚无数据"),
     "last_data": ("last data {} ago", "最近数据 {}前"),
     "no_deployments": ("No deployment is running.", "没有进行中的部署。"),
-    "no_queue": ("No app waits.", "没有等待的应用。"),
+    "no_queue": ("No app is waiting.", "没有等待的应用。"),
     "select_app": (
         "Select an app to see its tasks, its output and its definition.",
         "选择一个应用以查看其任务、输出和定义。",
@@ -145,7 +145,7 @@ _CHINESE = PageTexts(
 
 
 class Labels:
-    """The texts in one language. `texts` are those of the session's widgets. Raises ParameterError for another one."""
+    """The texts in one language. `texts`: for the session's widgets. Raises ParameterError for an unknown language."""
 
     def __init__(self, language: str = "en") -> None:
         if language not in LANGUAGES:

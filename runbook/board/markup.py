@@ -24,8 +24,7 @@ _DOLLAR = re.compile(r"[$](?![^<>]*>)")  # outside of tags
 def put(widget: ipywidgets.HTML, content: str) -> None:
     """Show HTML if it differs from what the widget shows.
 
-    Each dollar sign gets an element of its own: otherwise MathJax would turn the text between two of them into a
-    formula.
+    Each dollar sign is wrapped in its own element, because MathJax renders text between two dollar signs as a formula.
     """
     content = _DOLLAR.sub("<span>$</span>", content)
     if widget.value != content:
@@ -55,7 +54,7 @@ def _source(name: str, reading: Reading[Any], now: float, labels: Labels) -> Mar
 
 
 def _age(seconds: float) -> str:
-    """Return an age in steps, so that the line does not change every second."""
+    """Return a rounded age, so that the line does not change every second."""
     return f"{5 * (seconds // 5 + 1):.0f} s" if seconds < 60 else _minutes(seconds)
 
 

@@ -41,5 +41,5 @@ def tail(hosts: Hosts, host: str, task: str, stream: Stream) -> str:
     if output.error is not None:
         raise output.error
     if not output.ok:
-        raise StepFailed(f"{host}: no output of {task}: {failure(output)}", "select a task that runs")
+        raise StepFailed(f"{host}: no output of {task}: {failure(output)}", "select a running task")
     return decoded(facts(output.stdout).get("output", ""))

@@ -159,7 +159,7 @@ class BoardPage:
         self._charts.close()
 
     def join(self, seconds: float) -> bool:
-        """Wait for the end of the threads after `stop`. Returns False if one needs more than `seconds`."""
+        """Wait for the threads to end after `stop`. Returns False if a thread takes longer than `seconds`."""
         self._painter.join(seconds)
         return not self._painter.is_alive() and all(source.join(seconds) for source in self._sources.values())
 
@@ -193,7 +193,7 @@ class BoardPage:
             self._closed.wait(PAUSE)
 
     def _paint(self, names: set[str]) -> None:
-        """Show the data of the sources with these names, and the ages of all."""
+        """Show the data of the named sources, and the age of every source's data."""
         readings: Mapping[str, Reading[Any]] = {name: source.reading for name, source in self._sources.items()}
         for name in names:
             if (data := readings[name].data) is not None:

@@ -45,9 +45,9 @@ if TYPE_CHECKING:
 EVENTS = 500
 """Number of events that are kept."""
 REPOSITORIES = 1000
-"""Number of repositories whose images are read: each costs several requests."""
+"""Maximum number of repositories whose images are read: each costs several requests."""
 EXPLAINED = 20
-"""Number of waiting apps whose reason is determined: each is compared with all slaves."""
+"""Maximum number of waiting apps for which a reason is determined: each app is compared with all slaves."""
 
 
 def zookeeper_members(site: Site) -> Sequence[MemberState]:
@@ -90,7 +90,7 @@ def mesos_state(masters: Masters) -> MesosState:
 
 
 def slaves_frame(cluster: ClusterState) -> pd.DataFrame:
-    """Return the slaves as `services.mesos.slaves_table` does, with which the fit of an app is determined."""
+    """Return the slaves in the format of `services.mesos.slaves_table`, to determine where an app fits."""
     from runbook.services.mesos.tables import slaves_table
 
     return slaves_table({"slaves": msgspec.to_builtins(cluster.slaves), "frameworks": []})
@@ -135,7 +135,7 @@ def reason_to_wait(app: Mapping[str, Any], tasks: Sequence[Mapping[str, Any]], s
 def marathon_events(
     marathon: Marathon, publish: Publish[Sequence[MarathonEvent]], events: deque[MarathonEvent]
 ) -> None:
-    """Publish the events of Marathon's event bus as they happen, the last one first, for as long as it is connected."""
+    """Publish the events of Marathon's event bus as they happen, newest first, until the connection ends."""
     for content in marathon.events():
         if content is not None:
             events.appendleft(event_of(content))

@@ -1,6 +1,6 @@
 """The tables of the board: their columns, and their rows made from the snapshots.
 
-Values stay numbers, so that they can be sorted; `Column.show` writes those of the visible rows.
+Values stay numbers, so that they can be sorted; `Column.show` formats them for the visible rows only.
 """
 
 from __future__ import annotations
@@ -74,7 +74,7 @@ def _port_count(ranges: str) -> int:
 
 
 def host_name(slave: SlaveRecord, names: Mapping[str, str]) -> str:
-    """Return the name that the parameters give to the host of a slave, or else the slave's own hostname."""
+    """Return the name of a slave's host in the parameters, or else the slave's own hostname."""
     return names.get(slave.hostname) or names.get(slave.address) or slave.hostname
 
 
@@ -102,7 +102,7 @@ def task_columns(labels: Labels) -> Sequence[Column]:
 
 
 def task_rows(mesos: MesosState, names: Mapping[str, str]) -> Sequence[Row]:
-    """Return a row for each task of any framework, with the time at which a task of the same name failed last."""
+    """Return a row for each task of any framework, with the time of the last failure of a task with that name."""
     hosts = {slave.id: host_name(slave, names) for slave in mesos.cluster.slaves}
     failures: dict[str, float | None] = {}
     for failure in mesos.cluster.failures:  # the last one first

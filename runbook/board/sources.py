@@ -1,4 +1,4 @@
-"""The sources of the board: for each system, one thread that reads it again and again.
+"""The sources of the board: for each system, one thread that polls it.
 
 A source sends one request after the other, so that requests never pile up, and a slow or dead system delays only its
 own source. After an error it waits longer each time, and keeps its last data.

@@ -1,4 +1,4 @@
-"""Snapshots of the cluster, as the sources of the board read them. They never change; each reading makes another one.
+"""Snapshots of the cluster, as the sources of the board read them. They are immutable; each reading creates a new one.
 
 The state of Mesos is decoded to structures that have only the fields that the board needs: for 20,000 tasks, this takes
 a fraction of the time of parsing the whole JSON. Fields that older or later versions lack have a default.
@@ -21,7 +21,7 @@ from runbook.services.marathon.client import InstanceView
 from runbook.services.mesos.election import MasterView
 
 FAILED = frozenset(f"TASK_{state}" for state in ("FAILED", "LOST", "ERROR", "DROPPED", "GONE"))
-"""The states of tasks that ended by a failure, so that their framework starts another one."""
+"""The task states that mean a failure, after which the framework starts a replacement."""
 
 
 # ZooKeeper
@@ -230,7 +230,7 @@ class ContainerRecord:
 
 @dataclass(frozen=True)
 class Containers:
-    """The running containers of all hosts that answered, and why the others did not, by host name."""
+    """The running containers of all hosts that answered, and the error of each other host, by host name."""
 
     running: Sequence[ContainerRecord]
     errors: Mapping[str, str]

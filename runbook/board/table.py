@@ -1,4 +1,4 @@
-"""A table of any length whose visible rows alone are sent to the browser. Searching and sorting happen here."""
+"""A table of any length. Only the visible rows are sent to the browser; searching and sorting happen in Python."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class Share(NamedTuple):
 class Column:
     """A column: its title, its relative width, what its values are, and how they are written.
 
-    A `state` is a word that is shown with its mark; the values of a `share` are of that type.
+    In a `state` column, each word is shown with its mark. In a `share` column, the values are of type `Share`.
     """
 
     title: str

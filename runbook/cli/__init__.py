@@ -73,7 +73,7 @@ class Commands(click.Group):
             formatter.write_dl(list(EXIT_STATUSES.items()))
 
     def main(self, *args: Any, **kwargs: Any) -> Any:
-        atexit.register(gc.freeze)  # a last search for garbage would take up to half a second after the last line
+        atexit.register(gc.freeze)  # a final garbage collection would delay the exit by up to half a second
         with robust_output():
             return super().main(*args, **kwargs)
 

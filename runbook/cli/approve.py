@@ -16,8 +16,8 @@ from runbook.cli.common import DIRECTORY
 def approve(record: Path, gate: str, key: str | None) -> None:
     """Approve a gate as the second person.
 
-    Shows the plan at which the rollout that writes RECORD waits. With --sign, signs it, and the rollout goes on. The
-    key must be in the site's `allowed_signers` file.
+    RECORD is the record directory of the waiting rollout. Shows the plan that needs approval. With --sign, signs the
+    plan so that the rollout continues. The key must be in the site's `allowed_signers` file.
     """
     import pandas as pd
 

@@ -14,7 +14,7 @@ from rich.console import Console
 Decorator = Callable[[Callable[..., None]], Callable[..., None]]
 
 WIDE = 10_000
-"""Columns of a pipe or file: tables are as wide as their content there, so that other programs find whole names."""
+"""Output width for a pipe or file: wide enough that no table is truncated, so that other programs see whole names."""
 
 
 def print_table(table: Any) -> None:
@@ -29,7 +29,7 @@ UNITS = {"m": "minutes", "h": "hours", "d": "days", "w": "weeks"}
 
 
 def record_path(reference: str) -> Path:
-    """Return the directory of a record, from its path, its name in `outputs` or the beginning of that, or `last`.
+    """Return the directory of a record, from its path, its name in `outputs`, a prefix of that name, or `last`.
 
     Raises RecordError if there is none, or several.
     """

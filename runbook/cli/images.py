@@ -24,8 +24,8 @@ def images_save(site: Path, names: tuple[str, ...], no_pull: bool) -> None:
     """Pull the images of SITE and save them as archives.
 
     Needs Docker and internet access. Each image is pulled by its tag and saved as the archive that SITE names. An
-    archive that already has the SHA-256 of SITE is left alone. Sums that SITE lacks are printed last, to be copied
-    into its section `images`.
+    archive that already matches its SHA-256 in SITE is left alone. Checksums that SITE lacks are printed last; copy
+    them into its section `images`.
     """
     from runbook import images
     from runbook.site import Site

@@ -101,8 +101,8 @@ def record_sign(directory: Path, key: str | None) -> None:
 def record_close(directory: Path, reason: str | None) -> None:
     """Close RECORD after its rollout was cut off.
 
-    For a rollout that ended by a full disk, a kill or a power loss. The record's outcome becomes `died`, with the
-    cause. A record that was modified, or that a rollout still writes, is refused.
+    Use it after a full disk, a killed process or a power loss. The record's outcome becomes `died`, with the
+    cause. A record that was modified, or is still being written, is refused.
     """
     from runbook.records.closing import close_abandoned
 

@@ -51,13 +51,13 @@ FIXED = ("chapters", "mode", "from", "to", "hosts", "outputs", "active_checks", 
     "--max-concurrency",
     metavar="N|P%",
     help="How many hosts are changed at the same time: a number, or a percentage of the hosts of a step. Services that "
-    "are restarted one host at a time stay so.  [default: 32]",
+    "are restarted one host at a time are not affected.  [default: 32]",
 )
 @click.option(
     "--max-errors",
     metavar="N|P%",
-    help="How many hosts may fail before the changes of further hosts are not started: with 3, the fourth error stops "
-    "them. Changes that are running are completed.  [default: no limit]",
+    help="How many hosts may fail: with 3, no further change is started after the fourth failure. Changes that are "
+    "already running are completed.  [default: no limit]",
 )
 @click.option(
     "--resume",
@@ -66,7 +66,7 @@ FIXED = ("chapters", "mode", "from", "to", "hosts", "outputs", "active_checks", 
     "again. Give --yes again if it is needed.",
 )
 @click.option(
-    "--accept-changes", is_flag=True, help="Resume although the parameters or notebooks changed, and record it."
+    "--accept-changes", is_flag=True, help="Resume even if the parameters or notebooks changed; this is recorded."
 )
 @click.option(
     "--retry-failed",

@@ -57,7 +57,7 @@ def open(site: Path, mode: str, port: int | None, no_browser: bool, outputs: Pat
 @click.option("--user", help="User for SSH.  [default: root]")
 @click.option("--known-hosts", metavar="FILE", help="File with the hosts' keys.  [default: ~/.ssh/known_hosts]")
 @click.option(
-    "--upgrade", is_flag=True, help="Only install the notebooks of this version, beside those that you changed."
+    "--upgrade", is_flag=True, help="Only install the notebooks of this version; copies that you changed are kept."
 )
 def init(
     directory: Path, name: str | None, hosts: tuple[str, ...], user: str | None, known_hosts: str | None, upgrade: bool

@@ -40,7 +40,7 @@ class SearchResult:
 
 @dataclass(frozen=True)
 class SearchQuery:
-    """Words in the name of a repository, and a part of a tag or a digest.
+    """A search query: words to find in repository names, and optionally a partial tag or a digest.
 
     Written like references in Docker: `web shop`, `shop:1.2`, `shop@sha256:…`, optionally after the registry's address.
     """
@@ -137,7 +137,7 @@ class CatalogIndex:
             self._replace(replace(self.state, names=tuple(sorted((*self.state.names, repository)))))
 
     def forget_tags(self, repository: str | None = None) -> None:
-        """Discard the tags in memory of a repository, by default of all. The next search for a tag reads them again."""
+        """Discard the cached tags of one repository (default: all repositories). The next tag search rereads them."""
         with self._lock:
             if repository is None:
                 self._tags, self._tag_count = {}, 0

@@ -1,4 +1,4 @@
-"""The live view of a section at work in a notebook: hosts and steps, uploads, the current host, and running checks.
+"""The live view of a running section in a notebook: hosts and steps, uploads, the current host, and running checks.
 
 state   the state of the section, built from its events
 markup  its HTML

@@ -45,7 +45,7 @@ def status(state: LiveState, seconds: float) -> str:
 
 
 def parts(state: LiveState) -> str:
-    """Return the steps so far, with a symbol for each that has no result. The status shows the last check."""
+    """Return the steps so far; those without a result are marked as pending. The last check is shown by `status`."""
     return _joined(_matrix(part) for part in state.parts if isinstance(part, Call))
 
 
@@ -104,7 +104,7 @@ def _upload(event: Event) -> str:
 
 
 def _checks(checks: list[CheckResult]) -> str:
-    """Return checks below a line that counts them. They are open if one does not hold."""
+    """Return the checks as a collapsible list headed by their count. It is expanded if any check does not hold."""
     if not checks:
         return ""
     holding = sum(check.holds for check in checks)

@@ -14,7 +14,7 @@ from runbook.remote.results import ApplyResult, StepResult
 
 @dataclass
 class Call:
-    """The steps of one call on hosts, or a step that uses a service's API and is not announced in `planned`.
+    """A group of steps that run together on hosts, or a single API step. For an API step, `planned` is empty.
 
     planned: the labels of the steps by host.
     order, current: the hosts of a rolling change, and the one that is being changed.

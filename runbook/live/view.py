@@ -1,4 +1,4 @@
-"""The outputs of a cell that show a section while it runs, and its end."""
+"""The cell outputs that show a section's progress and its final state."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from runbook.live import markup
 from runbook.live.state import LiveState
 
 INTERVAL = 0.25
-"""Seconds between two updates. What ends sooner is not shown live."""
+"""Seconds between two updates. A section that ends sooner is not shown live."""
 
 Result = TypeVar("Result")
 
@@ -32,7 +32,7 @@ class _CellOutput:
         self.shown = False
 
     def show(self, html: str, text: str) -> None:
-        """Show HTML; `text` is for frontends without it."""
+        """Show HTML; `text` is the fallback for frontends that cannot display HTML."""
         if html != self._html:
             content = {"text/html": html, "text/plain": text}
             display(content, raw=True, display_id=self._id, update=self.shown)

@@ -14,7 +14,7 @@ from runbook.site import HostParameters, Site
 
 
 class Validation:
-    """Collects the problems of several values. At the end of a `with` block, raises one ParameterError with all."""
+    """Collects the problems of several values. Raises them as one ParameterError at the end of a `with` block."""
 
     def __init__(self) -> None:
         self.problems: list[Problem] = []
@@ -40,7 +40,7 @@ class Validation:
     def hosts(
         self, name: str, value: object, known: Sequence[HostParameters], noun: str = "host", *, required: bool = False
     ) -> list[HostParameters]:
-        """Return the hosts that a list, or a text with commas, names. `noun` is what the `known` hosts are."""
+        """Return the hosts named in a list or comma-separated string. Messages call a `known` host `noun`."""
         words = value if isinstance(value, list | tuple) else str(value or "").split(",")
         names = list(dict.fromkeys(filter(None, (str(word).strip() for word in words))))
         by_name = {host.name: host for host in known}

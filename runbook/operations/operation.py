@@ -47,7 +47,7 @@ class Operation(Chapter):
             self._check(claim, probe, deadline)
 
     def _changes(self) -> Table:
-        """Return the steps of the running section that found a difference, in their order."""
+        """Return the running section's steps that found a difference, in order."""
         assert self._running is not None
         steps = self._running.steps
         rows = [step for step in steps if step["status"] != Status.OK]

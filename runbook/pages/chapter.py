@@ -54,7 +54,7 @@ class PageChapter(Chapter):
         if mode == Mode.VERIFY:
             problems.append(Problem(NOTEBOOK, 0, "mode", "this page has no verify mode", "use plan or apply"))
         if yes is True:
-            message = "this page asks at its gates on the page, every time"
+            message = "this page asks for approval of every action"
             problems.append(Problem(NOTEBOOK, 0, "yes", message, "use False"))
         return problems
 

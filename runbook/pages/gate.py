@@ -25,7 +25,7 @@ class PageGate:
         self.require_reason = False
 
     def ask(self, question: GateRequest, require_reason: bool) -> GateAnswer:
-        """Show a question and return its answer. Without one within `BUTTON_DEADLINE` seconds, it is refused."""
+        """Show a question and return its answer. No answer within `BUTTON_DEADLINE` seconds counts as a refusal."""
         self._answer = GateAnswer(False)
         self._answered.clear()
         if self._closed:

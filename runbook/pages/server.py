@@ -1,4 +1,4 @@
-"""A page as a web page, served by Voilà to people without JupyterLab: `runbook console` and `runbook board`.
+"""Serve a page with Voilà, for users without JupyterLab: `runbook console` and `runbook board`.
 
 Voilà runs the notebook in a new Jupyter kernel each time someone opens the page, so that all visitors have their own
 session and record. By default the server listens on the loopback interface only. Access requires the token in the URL
@@ -194,7 +194,7 @@ def _settings(notebook: Path, prepared: NotebookNode, bind: str, port: int, toke
 
 
 def _rules(bind: str) -> list[Rule]:
-    """Return the rules that refuse foreign hosts and template paths other than static files, and accept the token."""
+    """Return the routing rules: refuse foreign `Host:` headers and non-static template paths, and accept the token."""
     from jupyter_server.base.handlers import JupyterHandler
 
     class ExchangeToken(JupyterHandler):
@@ -225,7 +225,7 @@ _FOREIGN_STYLE = re.compile(rb'<link\b[^>]*\bhref="https?://[^>]*>')
 
 
 class _WithoutForeignStyles(OutputTransform):
-    """Removes links to style sheets on other servers, as Voilà's template has for icons.
+    """Removes links to style sheets on other servers, such as the icon styles in Voilà's template.
 
     The browser would refuse to load them (POLICY), and report an error for each. Voilà sends the page in chunks.
     """

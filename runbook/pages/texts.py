@@ -19,7 +19,7 @@ class PageTexts:
     gate: str = "gate {}"
     actions: str = "Actions of this session"
     no_actions: str = "No actions yet."
-    earlier: str = "and {} earlier; the record has all"
+    earlier: str = "and {} earlier; the record lists them all"
     more: str = "and {} more"
     action: str = "action"
     result: str = "result"

@@ -1,4 +1,4 @@
-"""Gates that need two persons: the second one signs the plan in the record, and the waiting rollout goes on.
+"""Gates that need two approvers: the second one signs the plan in the record, and the waiting rollout continues.
 
 For each such gate, `approvals/GATE-PLAN.json` in the directory of the record is a DSSE envelope (`runbook.signing`).
 Its payload has the question and the table with their SHA-256 (`plan`); the first signature is that of the operator.
@@ -67,7 +67,7 @@ class SecondApproval:
         return poll(lambda: self._signer(path, envelope), seconds=self.deadline, interval=1.0, waiting=show)
 
     def _signer(self, path: Path, asked: Envelope) -> str | None:
-        """Return the second signer if the file has the payload that was asked for and another signature that counts."""
+        """Return the second signer if the file still has the requested payload and an acceptable second signature."""
         try:
             signed = Envelope.parse(files.read(path))
         except (FileNotFoundError, ValueError):
@@ -115,7 +115,7 @@ class PendingApproval:
 
     @classmethod
     def find(cls, directory: Path, gate: str) -> PendingApproval:
-        """Return the plan at a gate that was asked for last. Raises RecordError if none waits for a second person."""
+        """Return the newest plan of a gate that still needs a second signature. Raises RecordError if there is none."""
         pending = [item for item in cls._all(directory, gate) if len(item.envelope.signatures) == 1]
         if not pending:
             message = f"{directory}: no plan at the gate '{gate}' waits for a second person"
@@ -129,7 +129,7 @@ class PendingApproval:
                 envelope = Envelope.parse(files.read(path))
                 content = json.loads(envelope.payload)
             except ValueError as error:
-                raise RecordError(f"{path}: damaged: {error}", "look at who changed the file") from error
+                raise RecordError(f"{path}: damaged: {error}", "find out who changed the file") from error
             if content["gate"] == gate:
                 yield cls(path, envelope, content)
 

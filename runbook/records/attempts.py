@@ -1,9 +1,9 @@
 """Attempts: a record that was closed as failed or died, and then continued.
 
-The journal goes on after its entry `record_closed` with an entry `attempt_started`. The files that closed the earlier
-attempt N move to `attempts/N/`; so does its notebook of each chapter that is run again, before the chapter starts. The
-earlier `record.json` still proves what it proved: it contains the hash of the journal up to its own end, and of every
-file, wherever that file is.
+The journal goes on after its entry `record_closed` with an entry `attempt_started`. The closing files (`CLOSING`) of
+the earlier attempt N move to `attempts/N/`. Before a chapter runs again, its executed notebook moves there too. The
+earlier `record.json` can still be verified: it contains the hash of the journal up to the end of that attempt, and the
+hash of every file, even if the file was moved.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ def last_start(text: bytes) -> int:
 
 
 def is_just_started(text: bytes) -> bool:
-    """Return whether nothing happened in the journal after the start of an attempt.
+    """Return whether the last entry of the journal is `attempt_started`, ignoring torn lines.
 
     If the process was killed then, the closing files of the attempt before may not have been moved yet.
     """
@@ -63,7 +63,7 @@ def is_just_started(text: bytes) -> bool:
 
 
 def move_closing_files(directory: Path, attempt: int) -> None:
-    """Move the files that closed an attempt to the directory of that attempt. Files that were moved are left there."""
+    """Move the `CLOSING` files of an attempt to its directory. Files that were already moved are skipped."""
     for name in CLOSING:
         if os.path.lexists(directory / name):
             move(directory, name, attempt)

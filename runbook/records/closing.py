@@ -107,8 +107,8 @@ def close_dead(outputs: Path, notify: str | None = None) -> Iterator[tuple[Path,
 
     `notify` is the command of a site, as in `notification.send`.
 
-    Yields the directory and the evidence that they ended. Records that are still written, that were modified, or whose
-    processes ran elsewhere are left alone.
+    Yields the directory and the evidence that they ended. Records that are still being written, that were modified, or
+    whose processes ran elsewhere are left alone.
     """
     for directory in record.all_of(outputs):
         if not record.is_closed(directory) and (evidence := _evidence_of_death(directory)):
@@ -118,7 +118,7 @@ def close_dead(outputs: Path, notify: str | None = None) -> Iterator[tuple[Path,
 
 
 def _evidence_of_death(directory: Path) -> str | None:
-    """Return why no process writes the record any more; None if one may."""
+    """Return the evidence that all processes writing the record have ended; None if any may still be running."""
     try:
         entries = journal.read(directory / journal.NAME)
         starts = [entry for entry in entries if "process" in entry]
@@ -133,8 +133,8 @@ def _evidence_of_death(directory: Path) -> str | None:
 def resumable(directory: Path) -> History:
     """Return the history of a record that can be continued, after closing it if its rollout was killed.
 
-    Raises RecordError if it cannot: it is still written, was modified, did not fail, or a later record contains its
-    hash, which a continued record would contradict.
+    Raises RecordError if the record is still being written, was modified or did not fail, or if a later record contains
+    its hash (continuing would change that hash).
     """
     if record.is_record(directory) and not record.is_closed(directory) and record.claim(directory):
         record.release(directory)
@@ -162,10 +162,10 @@ def resumable(directory: Path) -> History:
 
 
 def reopen(directory: Path, entry: Mapping[str, Any]) -> None:
-    """Continue a closed record: begin the next attempt in its journal, and move the files that closed it.
+    """Reopen a closed record: start the next attempt in its journal, and move the closing files to `attempts/N/`.
 
-    `entry` has the fields of the journal entry beside those of `record.origin`. Raises RecordError if another process
-    continues the record.
+    `entry` has extra fields for the journal entry, in addition to those of `record.origin`. Raises RecordError if
+    another process is writing the record.
     """
     if not record.claim(directory):
         raise RecordError(f"{directory}: another process writes this record", "wait until it ends")
@@ -195,8 +195,8 @@ def _contents(directory: Path, history: History, text: bytes, note: Callable[[st
 
 
 def _last_closed(directory: Path) -> dict[str, str] | None:
-    """Return the name of the most recently closed record beside this one, and the hashes of its `record.json` and of
-    the envelope with its statement; None if there is none."""
+    """Return the most recently closed record in the same directory: its name, and the hashes of its `record.json` and
+    its statement envelope. None if there is no such record."""
     closed = []
     for path in verification.neighbours(directory):
         with contextlib.suppress(OSError):

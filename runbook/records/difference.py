@@ -58,7 +58,7 @@ def compare(before: History, after: History) -> dict[str, list[str]]:
 
 
 def _only_in(history: History, other: History) -> list[str]:
-    """Return the chapters that another record does not contain, and the sections if it contains their chapter."""
+    """Return the chapters that `other` lacks and, for chapters in both records, the sections that it lacks."""
     chapters = {chapter.number: {_title(section) for section in chapter.sections} for chapter in other.chapters}
     lines = []
     for chapter in history.chapters:

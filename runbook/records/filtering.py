@@ -1,4 +1,4 @@
-"""Attributes with which the report's filter finds what happened on one host, what changed and what failed.
+"""HTML attributes for filtering the report by host, by changes and by failures.
 
 `data-all`, `data-changed` and `data-failed` list the positions of hosts; `all` stands for the whole cluster. The script
 of the report turns a choice into one CSS rule, so that the browser does the work at once, also for 300 hosts.

@@ -1,4 +1,4 @@
-"""Group the results of steps, for pages and terminals: what happened on many hosts alike is shown once."""
+"""Group step results for pages and terminals: a result that is the same on many hosts is shown once."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def alike(steps: Iterable[Entry], order: Sequence[str]) -> Iterator[tuple[Entry,
 
 
 def diff_lines(diff: str) -> list[tuple[str, str]]:
-    """Return the lines of a diff, each after its kind: `head`, `hunk`, `out` (removed), `in` (added) or `same`."""
+    """Return (kind, line) for each line of a diff: `head`, `hunk`, `out` (removed), `in` (added) or `same`."""
     kinds = {"@": "hunk", "-": "out", "+": "in"}
     heads = 2 if diff.startswith("--- ") else 0  # a diff of named values has no head
     return [

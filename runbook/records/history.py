@@ -82,7 +82,7 @@ class SectionHistory:
 
 @dataclass
 class ChapterHistory:
-    """A run of a chapter. `reason` states why the chapter failed or died, unless its sections do.
+    """A run of a chapter. `reason` states why it failed or died, unless its sections give the reason.
 
     A chapter can run again in two ways. A resumed rollout continues it: there is one ChapterHistory, whose `attempt` is
     the last one and whose `sections` are those of all attempts. In JupyterLab it starts over: each run has its own
@@ -107,7 +107,7 @@ class ChapterHistory:
 
     @property
     def achieved(self) -> Outcome:
-        """What the runs so far did to the hosts: `changed` also if the section that made a change did not end."""
+        """The outcome of the runs so far. It is `changed` even if only an unfinished section made a change."""
         sections = (section.outcome for section in self.sections if section.completed)
         steps = (step["status"] for section in self.sections for step in section.steps)
         return outcomes.worst((*sections, Outcome.CHANGED if Status.CHANGED in steps else Outcome.OK))
@@ -209,7 +209,7 @@ class History:
     def counts(self) -> dict[str, int]:
         """The number of steps by status, and the number of checks. `failed` includes steps on unreachable hosts.
 
-        Of a section that was run again, only the last run counts, and the changes that were made before.
+        If a section was run again, only its last run counts, plus the changes made by its earlier runs.
         """
         sections = [section for chapter in self.chapters for section in chapter.counted]
         steps = Counter(Status(step["status"]) for section in sections for step in section.steps)

@@ -1,6 +1,6 @@
 """The index of the records in a directory: `index.html`, one page that needs no network and no other file.
 
-It has a row per closed record, taken from `record.json`. The page also contains its rows as JSON, so that the next one
+It has a row per closed record, taken from `record.json`. The page also contains its rows as JSON, so that an update
 reads only the records that were closed since.
 """
 
@@ -79,7 +79,7 @@ def _seconds(row: RecordRow) -> float:
 
 
 def _known(outputs: Path) -> dict[str, RecordRow]:
-    """Return the rows in the index of a directory by record; none if there is no index, or another version wrote it."""
+    """Return the rows of a directory's index by record name; empty if it is missing or from another version."""
     try:
         data = DATA.search(files.read(outputs / INDEX))
         listed = msgspec.json.decode(data[1], type=list[RecordRow]) if data else []

@@ -202,7 +202,8 @@ def verify(path: Path, last: object = None, text: bytes | None = None) -> list[F
     """Return the faults of a journal, in the order of its lines.
 
     The hash of each line is in the next line or, if the next line is torn, in the `torn_line` entry after it. If the
-    line with the hash is itself faulty, it proves nothing about the earlier line, and only the later fault is reported.
+    line that holds the hash is itself faulty, it proves nothing about the earlier line, and only the later fault is
+    reported.
 
     `last` is the hash of the last line according to a closed record; without it, a change or removal of the last line
     cannot be detected. `text` is the content of the file, if it was already read. Raises the same errors as

@@ -1,4 +1,4 @@
-"""Records as rows of a list: what `record.json` contains about each, or would if the record were closed."""
+"""Records as rows of a list, taken from `record.json` or, for an open record, derived from its journal."""
 
 from __future__ import annotations
 
@@ -76,7 +76,7 @@ class _ListedRecord(msgspec.Struct):
 def rows(outputs: Path, known: Mapping[str, RecordRow]) -> list[RecordRow]:
     """Return a row for each record in a directory, oldest first.
 
-    `known` are rows by record. They are used again if the seal of the record is still the same.
+    `known` has cached rows by record name. A cached row is reused if the record's seal is unchanged.
     """
     return [_row(directory, known.get(directory.name)) for directory in record.all_of(outputs)]
 
@@ -150,7 +150,7 @@ def matches(
 
 
 def contains(directory: Path, text: str) -> bool:
-    """Return whether a value in the journal of a record contains a text, in upper or lower case.
+    """Return whether a value in the journal of a record contains `text`, ignoring case.
 
     The first entry of an attempt is left out: its parameters contain the names of all services.
     """

@@ -1,6 +1,6 @@
 """Outputs of executed notebooks that a report shows: tables of the live state, and pictures.
 
-They are shown with the section that their cell ran, in frames without scripts.
+Each output is shown with the section that produced it, in a frame without scripts.
 """
 
 from __future__ import annotations
@@ -61,9 +61,9 @@ class _Cell:
 def outputs_of(directory: Path, chapter: ChapterHistory) -> Outputs:
     """Return the outputs that a run of a chapter left in its notebook. `directory` is that of the record.
 
-    Outputs outside any section belong to the last run: the notebook keeps those of one run for each cell.
+    Outputs outside any section belong to the last run: a notebook keeps only the latest outputs of each cell.
     """
-    # of a chapter, of an operation, and of an operation in `runbook open`
+    # notebook names: a chapter, an operation, and an operation in `runbook open`
     names = (f"{chapter.number.zfill(2)}_*.ipynb", f"{chapter.number}.ipynb", f"operations/{chapter.number}.ipynb")
     path = next((path for name in names for path in sorted(directory.glob(name))), None)
     if path is None:

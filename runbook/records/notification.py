@@ -1,7 +1,7 @@
-"""Run a command of the operator when a record closes: a mail, a webhook, a metric. See docs/how-to/notify.md.
+"""Run the operator's command when a record closes: a mail, a webhook, a metric. See docs/how-to/notify.md.
 
-The command is that of `--notify`, else that of the site's parameters, else that of the operator's settings. It never
-comes from a record, because records may have been written by others.
+The command comes from `--notify`, the site's parameters or the operator's settings, in that order of precedence. It
+never comes from a record, because records may have been written by others.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Remove old records, so that the rest stays verifiable: only from the old end of the chain, and only intact ones."""
+"""Remove old records. Only the oldest ones are removed, and only if intact, so that the rest stays verifiable."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class Pruning:
     def of(cls, outputs: Path, before: datetime) -> Pruning:
         """Find the records in a directory that were closed before a time.
 
-        Verification accepts that the oldest records are missing, but none from among the others. So the first record
+        Verification tolerates missing records at the start of the chain, but not gaps in it. So the first record
         that was not closed or is not intact, and all later ones, are kept. The newest record is always kept: the next
         one contains its hash.
         """
@@ -51,7 +51,7 @@ class Pruning:
         Raises RecordError if a record cannot be removed.
         """
         try:
-            for left in self.outputs.glob(f"{REMOVED}*"):  # by a process that was killed
+            for left in self.outputs.glob(f"{REMOVED}*"):  # left by a process that was killed
                 shutil.rmtree(left)
             with tempfile.TemporaryDirectory(prefix=REMOVED, dir=self.outputs) as place:
                 for directory in self.directories:

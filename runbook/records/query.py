@@ -73,7 +73,7 @@ def select(sql: str, directories: Iterable[Path]) -> QueryResult:
 
 
 def _load(connection: duckdb.DuckDBPyConnection, directory: Path) -> None:
-    """Copy a journal. Lines that a power loss tore are left out."""
+    """Copy a journal. Incomplete lines, as after a power loss, are left out."""
     try:
         text = files.read(directory / journal.NAME).decode(errors="replace")
     except FileNotFoundError:

@@ -34,7 +34,7 @@ FORMAT = 3
 """Format of new records; to be increased when the same journal leads to a different `record.json`."""
 RECORD, SEAL, REPORT = "record.json", "record.sha256", "report.html"
 LAST = 4096
-"""Bytes at the end of a journal that contain the entry `record_closed`."""
+"""Number of bytes to read from the end of a journal to find the entry `record_closed`."""
 NAME = re.compile(r"\d{8}T\d{6}Z-.+-[0-9a-f]{6}")
 """Pattern of the names that `new_name` returns."""
 
@@ -113,7 +113,7 @@ def journal_of(directory: Path) -> Journal:
 
 
 def origin() -> dict[str, Any]:
-    """Return the fields of the journal that state who runs which version of this package in which process."""
+    """Return the journal fields that identify the operator, the version of this package, and the process."""
     commit, dirty = source()
     return {"operator": operator(), "commit": commit, "dirty": dirty, "process": ProcessIdentity.here().row()}
 

@@ -19,7 +19,7 @@ WORDS: Mapping[int, Mapping[str, str]] = {
     2: {},
     3: {},
 }
-"""By format, the earlier names of today's words. Old records must be derived with them, or they appear modified."""
+"""The wording that each format used for today's terms. Old records must be derived with it, or they appear modified."""
 
 GATE = ("name", "answer", "by", "how", "reason", "hosts", "plan")
 """Fields of a gate: the answer, by whom and how, and the SHA-256 of the plan for which it was asked."""

@@ -36,9 +36,9 @@ def envelopes(statements: Mapping[str, bytes], note: Callable[[str], None]) -> d
 
 @contextmanager
 def signing_with(reference: str | None) -> Iterator[None]:
-    """Sign the records that are closed in the `with` block, also by processes that it starts, with a key.
+    """Use the key `reference` to sign all records that are closed in the `with` block, including by child processes.
 
-    None: the key of the settings. Raises ParameterError, before anything is done, if the key cannot be used.
+    None selects the key in the settings. Raises ParameterError, before anything is done, if the key cannot be used.
     """
     if reference is not None and reference.partition(":")[0] != keys.AGENT:  # kernels have another working directory
         reference = str(Path(reference).expanduser().absolute())
@@ -56,12 +56,12 @@ def signing_with(reference: str | None) -> Iterator[None]:
 def add(directory: Path, reference: str | None, note: Callable[[str], None]) -> str:
     """Sign the statements of a closed record, and return the fingerprint of the key.
 
-    `reference` names the key (`keys.load`); None: the key of the settings. A key that signed already does not sign
-    again. Raises RecordError if the record has no statements, and SigningError if the key cannot sign.
+    `reference` names the key (`keys.load`); None selects the key in the settings. A key never signs twice. Raises
+    RecordError if the record has no statements, and SigningError if the key cannot sign.
     """
     signing = settings.signing()
     if (reference := reference or signing.key) is None:
-        raise SigningError("no key is named", "use --key, or set signing.key in the settings")
+        raise SigningError("no signing key is given", "use --key, or set signing.key in the settings")
     key = keys.load(reference)
     # The record's own statement is last: if this is interrupted, the same call completes it.
     present = {name: _read(directory / name) for name in reversed(statement.STATEMENTS) if (directory / name).exists()}
@@ -105,8 +105,8 @@ def _signed(
 def describe(result: Verification, signers: AllowedSigners | None, authorities: Path | None) -> tuple[bool, list[str]]:
     """Return whether a signature of a verified record counts, and a line about each signature.
 
-    `signers` decides whose signature counts; without it, all do. The key must have been valid at the time of a
-    timestamp that is verified with `authorities`, a PEM file with root certificates. Otherwise the time is unknown,
+    `signers` decides whose signature counts; without it, all do. If a timestamp can be verified with `authorities` (a
+    PEM file with root certificates), the key must have been valid at that time. Otherwise the signing time is unknown,
     and the key must have been valid at the end of the record or be valid today.
     """
     counts, lines = signers is None and bool(result.signatures), []

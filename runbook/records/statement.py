@@ -1,4 +1,4 @@
-"""The in-toto statements of a record: what was run with what (SLSA Provenance), and what `verify` found to hold (SVR).
+"""The in-toto statements of a record: the run and its inputs (SLSA Provenance), and the results of `verify` (SVR).
 
 They follow from `record.json` alone, so that everyone can check them. docs/record-format.md describes the fields.
 

@@ -78,8 +78,8 @@ def _timeline(attempt: int, sections: list[tuple[str, SectionHistory]], order: l
 def _bars(section: SectionHistory) -> Iterator[tuple[_Bar, str]]:
     """Yield the bars of a section with their hosts.
 
-    The `seconds` of a step count from the start of the call that contains it, so a step began when the one before it on
-    the same host ended.
+    A step's `seconds` value is measured from the start of the whole call, not of the step. Each step is therefore taken
+    to start when the previous step on the same host ended.
     """
     last: dict[str, _Bar] = {}
     for step in section.steps:

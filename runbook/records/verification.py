@@ -27,7 +27,7 @@ from runbook.signing.envelope import IN_TOTO, Envelope, EnvelopeSignature
 UNFINISHED = "missing: removed, or the rollout was killed while it closed the record"
 
 Chain = Mapping[str, Mapping[str, Any] | None]
-"""By the name of each record, the name and hashes of the record that was closed before it."""
+"""Maps the name of each record to the name and hashes of the record that was closed before it."""
 
 
 @dataclass
@@ -71,7 +71,7 @@ class Verification:
 
     @contextlib.contextmanager
     def reading(self, path: Path) -> Iterator[None]:
-        """Add errors to the result that occur while `path` is read in the `with` block. An error ends the block."""
+        """Catch errors from reading `path` in the `with` block, and add them to the result. An error ends the block."""
         try:
             yield
         except FileNotFoundError:
@@ -175,7 +175,7 @@ def _verify_attempt(result: Verification, number: int, text: bytes) -> set[Path]
     if difference := _first_difference(path, data, derived):
         result.faults.append(difference)
     elif not derived:
-        result.faults.append(Fault(path, 0, "modified: the journal leads to another one"))
+        result.faults.append(Fault(path, 0, "modified: does not match the journal"))
     with result.reading(seal):
         if files.read(seal) != record_json.seal(data):
             result.faults.append(Fault(seal, 0, f"modified, or {RECORD} was: the hashes differ"))
@@ -213,7 +213,7 @@ def _verify_closed(result: Verification, text: bytes, chain: Chain) -> None:
         elif seal is not None and seal != record_json.seal(data):
             faults.append(Fault(path, 0, f"modified, or {SEAL} was: the hashes differ"))
         elif not derived and not newer and not faults:
-            faults.append(Fault(path, 0, "modified: the journal leads to another one"))
+            faults.append(Fault(path, 0, "modified: does not match the journal"))
         result.faults += faults
         if newer:
             message = f"{path}: written by a newer version of runbook (format {content['format']}, supported {FORMAT})"
@@ -264,7 +264,7 @@ def _first_difference(path: Path, data: bytes, derived: bytes) -> Fault | None:
     lines = zip_longest(data.split(b"\n"), derived.split(b"\n"), fillvalue=b"the end")
     for number, (line, expected) in enumerate(lines if derived not in (b"", data) else (), 1):
         if line != expected:
-            return Fault(path, number, f"modified: the other files lead to {expected.decode().strip()}")
+            return Fault(path, number, f"modified: according to the other files, expected {expected.decode().strip()}")
     return None
 
 
@@ -282,7 +282,7 @@ def _verify_statements(result: Verification, data: bytes) -> None:
             if name not in expected:
                 result.faults.append(Fault(path, 0, "added after the record was closed"))
             elif (envelope.payload, envelope.payload_type) != (expected[name], IN_TOTO):
-                result.faults.append(Fault(path, 0, f"modified: {RECORD} leads to another statement"))
+                result.faults.append(Fault(path, 0, f"modified: the statement does not match {RECORD}"))
             elif invalid := envelope.invalid():
                 message = f"modified: the signature with {invalid[0].key.fingerprint} does not match the statement"
                 result.faults.append(Fault(path, 0, message))
@@ -296,7 +296,7 @@ def _verify_statements(result: Verification, data: bytes) -> None:
 
 
 def chain_in(outputs: Path) -> Chain:
-    """Return what each closed record in a directory contains about the record before it, by name."""
+    """Return each record's link to its predecessor (name and hashes), by record name; None if it has no link."""
     chain: dict[str, Mapping[str, Any] | None] = {}
     for directory in record.all_of(outputs):
         chain[directory.name] = None
@@ -308,16 +308,16 @@ def chain_in(outputs: Path) -> Chain:
 
 
 def later(directory: Path, chain: Chain) -> dict[str, Mapping[str, Any]]:
-    """Return what later records contain about this one, by their names."""
+    """Return the links that point to this record, by the name of the later record that contains each link."""
     name = record.name_of(directory)
     links = ((other, previous) for other, previous in chain.items() if previous and other != name)
     return {other: previous for other, previous in links if previous["record"] == name}
 
 
 def _verify_neighbours(result: Verification, data: bytes, previous: Any, chain: Chain) -> None:
-    """Compare the previous record with its hashes in this one, and this record with its hashes in later ones.
+    """Check the hash links from this record to the previous one, and from later records to this one.
 
-    `data` is the content of `record.json`, `previous` the name and hashes of the previous record in it.
+    `data` is the content of `record.json`, `previous` its link to the previous record (name and hashes).
     """
     directory, name = result.directory, record.name_of(result.directory)
     match previous:
@@ -338,7 +338,7 @@ def _verify_neighbours(result: Verification, data: bytes, previous: Any, chain: 
 
 
 def _compare(result: Verification, directory: Path, digest: str, later: str, link: Mapping[str, Any]) -> None:
-    """Compare a record with `link`, the hashes of it that a later record contains. `digest`: of its `record.json`."""
+    """Compare a record with the hashes in `link`, from a later record. `digest` is the hash of its `record.json`."""
     message = f"modified after {later} was closed, which contains its hash"
     if digest != link["sha256"]:
         result.faults.append(Fault(directory / RECORD, 0, message))
@@ -347,7 +347,7 @@ def _compare(result: Verification, directory: Path, digest: str, later: str, lin
 
 
 def _report_missing(result: Verification, earlier: str, chain: Chain) -> None:
-    """Report that the previous record is missing. The oldest records may be removed, but none from among the others."""
+    """Report that the previous record is missing. This is a fault only if older records still exist."""
     name = record.name_of(result.directory)
     if any(other < earlier for other in chain):
         message = f"removed: {name} was closed after it, and older records are still there"
@@ -357,7 +357,7 @@ def _report_missing(result: Verification, earlier: str, chain: Chain) -> None:
 
 
 def envelope_digests(directory: Path) -> list[str]:
-    """Return the hashes that the envelope of a record's statement had, before and after each signature; none if it is
+    """Return the hashes of a record's statement envelope: unsigned, then after each signature; empty if the file is
     missing."""
     try:
         data = files.read(directory / PROVENANCE)

@@ -24,7 +24,7 @@ FALSE_START = 5.0
 HANDSHAKES = 8
 """Concurrent connections through a gateway: its sshd starts to refuse them at 10 (MaxStartups 10:30:100)."""
 OPENING = 64
-"""Maximum number of connections that this process sets up at the same time, and of hosts that it reads at once."""
+"""Maximum number of connections that this process opens at once; also the limit on hosts that it reads at once."""
 KEEPALIVE = 15
 """Seconds between two keepalive messages."""
 

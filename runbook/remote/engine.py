@@ -1,4 +1,4 @@
-"""The life of steps on one host: probe, plan, change, and probe again, in as few executions as possible.
+"""The life cycle of steps on one host: probe, plan, change, and probe again, in as few executions as possible.
 
 The first execution of a script on the host probes all steps, which share their queries (`queries.py`). The next one
 makes the changes, and probes each step again after its change.
@@ -172,7 +172,7 @@ class HostRun:
     def skip(self, reason: str, steps: Sequence[Step] = ()) -> None:
         """Skip the remaining steps because of `reason`.
 
-        If `steps` is given, `reason` concerns only these; the results of the others refer to another step of this host.
+        If `steps` is given, `reason` concerns only these; the other steps report it as that of another step.
         """
         for run in self._left:
             concerned = not steps or run.step in steps

@@ -62,7 +62,7 @@ def ask_person(request: GateRequest, require_reason: bool, deadline: float) -> G
 
 
 def _typed(request: GateRequest, require_reason: bool) -> GateAnswer:
-    prompt = f"This frontend cannot press buttons of a cell that runs. Type {request.name} to approve: "
+    prompt = f"Buttons do not work in this frontend while a cell runs. Type {request.name} to approve: "
     approved = input(prompt) == request.name
     reason = input("Reason: ").strip() if approved and require_reason else ""
     return GateAnswer(approved and bool(reason or not require_reason), "typed", reason)

@@ -30,8 +30,8 @@ BUTTON_DEADLINE = 600.0
 class Approval:
     """How gates are approved: all of them with `yes`, those that `approvals` cover, and others by a person.
 
-    With `require_reason` an approval counts only if it has a reason, which `yes` has not. The gates in `two_persons`
-    also need a second person: `second` waits for one, and returns the name or None.
+    With `require_reason` an approval counts only if it has a reason, which `yes` does not give. The gates in
+    `two_persons` also need a second person: `second` waits for one, and returns the name or None.
     """
 
     yes: bool = False

@@ -35,7 +35,7 @@ from runbook.wording import plural
 DEADLINE = 300.0
 """Default number of seconds that a call may take on each host."""
 UPLOAD_DEADLINE = 3600.0
-"""Seconds for steps that upload images or packages: they are large, and links to a closed network slow."""
+"""Seconds for steps that upload images or packages: the files are large, and links to a closed network are slow."""
 
 Steps = Sequence[Step] | Callable[[HostParameters], Sequence[Step]]
 """The steps for every host, or a function that returns the steps of one host."""
@@ -185,7 +185,7 @@ class Hosts:
         are changed, how many at the same time, and how many may fail before no further change is started.
 
         Raises ApplyFailed if a step failed or a host could not be reached. Raises GateRefused if a change was not
-        approved; the hosts concerned then skip all changes of that wave and the later ones. Both errors carry the
+        approved; the hosts concerned then skip all changes of that wave and of later waves. Both errors carry the
         results of all hosts. Raises ValueError if two steps of a host have the same label.
         """
         runs = self._runs(steps, deadline)
@@ -210,9 +210,9 @@ class Hosts:
         until: evaluates whether a host is back. This must hold after the host was changed, before the next one.
         patience: seconds within which `before` and `until` must hold.
 
-        If one of them does not hold, or a host fails or cannot be reached, the remaining hosts are not changed. Gates
-        that the first wave needs are asked once for all hosts. In plan and verify mode this is the same as `apply`.
-        Raises ApplyFailed, GateRefused and CheckFailed with the results of all hosts.
+        If one of them does not hold, or a host fails or cannot be reached, the remaining hosts are not changed.
+        Approval for the first wave is requested once for all hosts. In plan and verify mode this is the same as
+        `apply`. Raises ApplyFailed, GateRefused and CheckFailed with the results of all hosts.
         """
         if self.mode is not Mode.APPLY:
             return self.apply(steps, name, deadline)
@@ -295,7 +295,7 @@ class Hosts:
 
 @dataclass
 class _Gates:
-    """The gates of one call. Each is asked once for the hosts that need it, and stays approved for them."""
+    """The gates of one call. Approval is requested once per gate, and remains valid for the hosts that it covered."""
 
     approval: Approval
     _approved: set[tuple[str, str]] = field(default_factory=set)
@@ -313,7 +313,7 @@ class _Gates:
         refused: GateRefused | None = None
         for gate, changes in gates.items():
             changes = [change for change in changes if not change[0].finished]
-            if changes:  # otherwise another gate of all these hosts was refused
+            if changes:  # otherwise all these hosts were skipped because another gate was refused
                 refused = self._ask(gate, changes) or refused
         return refused
 
@@ -348,7 +348,8 @@ def _look(runs: Sequence[HostRun]) -> None:
 def _relay(runs: Sequence[HostRun], workers: int | None) -> None:
     """Relay each file that several hosts with `ssh.relay` need for their next wave.
 
-    A relay has as much time as the hosts have left, but does not use it up: they need it if the relay fails.
+    A relay may take as long as the hosts have left. Its time is not deducted from theirs, because they need that time
+    for a direct upload if the relay fails.
     """
     needed: dict[Upload, dict[str, HostRun]] = {}
     for run in runs:

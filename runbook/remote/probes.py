@@ -125,7 +125,7 @@ def ahead(output: Output) -> tuple[float, float]:
 
 
 def skew(output: Output) -> float:
-    """Return the seconds by which a host's clock is at least ahead (negative: behind); 0 if it may be right.
+    """Return the smallest possible offset of a host's clock in seconds (negative: behind); 0 if it may be right.
 
     `output` is that of a `timed` script.
     """

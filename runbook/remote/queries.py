@@ -1,8 +1,8 @@
 """Queries that the probes of one execution share: one `stat` for ten files instead of ten.
 
 Answers are kept in variables of the script's shell, and only in scripts that change nothing, so no probe after a change
-can read one. A probe that finds no answer runs its own command. It therefore prints the same alone as among others, and
-reports its own errors. A query that hangs is reported for the first step that needs it.
+can read one. A probe that finds no answer runs its own command. It therefore prints the same output whether it runs
+alone or with other probes, and reports its own errors. A query that hangs is reported for the first step that needs it.
 """
 
 from __future__ import annotations
@@ -36,11 +36,11 @@ IFS=$_ifs; set +f
 
 @dataclass(frozen=True)
 class Query:
-    """A read-only command that answers for many subjects at once, such as paths or packages.
+    """A read-only command that looks up many subjects at once, such as paths or packages.
 
     `command` is sh text that gets the subjects as `"$@"`. For each subject that it has an answer for, it prints a line
-    as `sha256sum` does: the answer, two blanks, the subject. Of several such lines the last one counts. Other output
-    and the exit status are ignored.
+    as `sha256sum` does: the answer, two blanks, the subject. If a subject has several lines, the last one counts. Other
+    output and the exit status are ignored.
     """
 
     command: str

@@ -86,9 +86,9 @@ def relay(
 ) -> dict[str, Delivery]:
     """Upload a file to one of the hosts, relay it to the others, and return the outcomes by host name.
 
-    `deadline` is a value of `time.monotonic()`; `workers` limits the copies that run at the same time. After a failed
-    copy its sender sends no further one; hosts that remain without a sender have no outcome.
-    Raises only RecordError.
+    `deadline` is a value of `time.monotonic()`; `workers` limits the copies that run at the same time. A host whose
+    copy to another host failed is not used as a sender again; hosts left without a sender have no outcome. Raises only
+    RecordError.
     """
     deliveries: dict[str, Delivery] = {}
     with ExitStack() as stack:

@@ -88,7 +88,7 @@ class ApplyResult:
 
     @property
     def changed(self) -> bool:
-        """Whether anything was changed, or would be by mode `apply`."""
+        """Whether anything was changed, or would be changed in mode `apply`."""
         return bool(self.having(Status.CHANGED, Status.WOULD_CHANGE))
 
     @property

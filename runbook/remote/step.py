@@ -23,7 +23,7 @@ def state_path(*names: str) -> str:
 
 
 ANYTHING = "*"
-"""Stands in `Step.touches` for effects that cannot be foreseen, such as those of a package's scriptlets."""
+"""The value in `Step.touches` for effects that cannot be foreseen, such as those of a package's scriptlets."""
 
 
 @dataclass(frozen=True)
@@ -80,7 +80,7 @@ class Step(ABC):
 
     @property
     def queries(self) -> Queries:
-        """The queries whose answers the probe uses if they are there. The probes of one execution share them."""
+        """The queries that this probe shares with other probes. If an answer is missing, it runs its own command."""
         return ()
 
     @property
@@ -137,7 +137,7 @@ class StateStep(Step):
 def check_name(name: str, what: str) -> None:
     """Raise ValueError if a program could take `name` for an option or for several words.
 
-    `what` says in the message what the name is for, such as `a service`.
+    `what` describes the named thing in the error message, such as `a service`.
     """
     if not re.fullmatch(r"[^-\s\0][^\s\0]*", name):
         raise ValueError(f"{name!r} is not the name of {what}")

@@ -42,7 +42,7 @@ class Targets:
     """The limits of a rollout on its hosts.
 
     selected: the names of the hosts that may be changed; None for all. The others can still be read.
-    max_errors: how many hosts may fail in a call before the changes of the others are not started; None for any number.
+    max_errors: how many hosts may fail in a call; after one more, no further change starts. None for no limit.
     max_concurrency: how many hosts are changed at the same time; None for the default.
     """
 

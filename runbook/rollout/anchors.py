@@ -1,8 +1,8 @@
-"""Anchors: the hash of each closed record, kept where the workstation alone cannot change it.
+"""Anchors: copies of each closed record's hash, stored outside the workstation so that tampering can be detected.
 
 After an `apply`, the SHA-256 of the envelope with the record's statement goes to a znode of the site and to the system
 log of each host that was changed. A record that was replaced or removed later differs from its anchor, even if it is
-the newest. Nothing here fails a rollout: what cannot be anchored or compared is a note.
+the newest. Nothing here fails a rollout: if an anchor cannot be written or compared, that is reported as a note.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ class Anchor:
 
 
 def publish(site: Site, lock: SiteLock | None, directory: Path, history: History, note: Callable[[str], None]) -> None:
-    """Anchor a closed record in ZooKeeper and on the hosts that it changed.
+    """Write the hash of a closed record to ZooKeeper and to the system logs of the changed hosts.
 
     `lock` is the lock of the cluster, whose session is used if it is open. `note` is called with what went wrong.
     """
@@ -68,10 +68,10 @@ def publish(site: Site, lock: SiteLock | None, directory: Path, history: History
             if client is not None:
                 _add(client, _path(site), anchor)
     except (KazooException, KazooTimeoutError, SecretError) as error:
-        note(f"{directory.name} is not anchored in ZooKeeper: {type(error).__name__} {error}".rstrip())
+        note(f"{directory.name}: could not write its hash to ZooKeeper: {type(error).__name__} {error}".rstrip())
     if changed:
         for host, problem in log(site, changed, anchor).items():
-            note(f"{directory.name} is not anchored in the system log of {host}: {problem}")
+            note(f"{directory.name}: could not write its hash to the system log of {host}: {problem}")
 
 
 def compare(site: Site, outputs: Path, everywhere: bool = False) -> list[str]:
@@ -158,7 +158,7 @@ def _read(client: KazooClient, path: str) -> tuple[list[Anchor], int]:
 
 
 def _add(client: KazooClient, path: str, anchor: Anchor) -> None:
-    """Add an anchor to a znode, in the place of an earlier one of the same record."""
+    """Add an anchor to a znode, replacing any earlier anchor of the same record."""
     for _ in range(3):  # sites of the same name may share an ensemble
         anchors, version = _read(client, path)
         kept = [other for other in anchors if other.record != anchor.record]

@@ -44,7 +44,7 @@ class NotebookState(NotebookExecutionManager):  # type: ignore[misc]
         self._holding = False
 
     def cell_start(self, cell: NotebookNode, cell_index: int | None = None, **options: Any) -> None:
-        """Record the start of a cell. The file has all earlier outputs already, and is not written."""
+        """Record the start of a cell. The file is not rewritten, because it already has all earlier outputs."""
         self._holding = True
         super().cell_start(cell, cell_index, **options)
         self._holding = False

@@ -30,9 +30,9 @@ from dataclasses import dataclass
 from typing import Any, Self
 
 ENVIRONMENT = ("PATH", "HOME", "USER", "LOGNAME", "LANG", "LC_", "TZ", "TMPDIR", "PYTHON", "VIRTUAL_ENV", "LD_LIBRARY_")
-"""The beginnings of the names of variables that Python and libraries read when they are started or imported."""
+"""Name prefixes of the environment variables that Python and libraries read at startup or import."""
 FIRST = ("ipykernel.ipkernel", "ipykernel.kernelapp", "ipykernel.zmqshell", "ipykernel.debugger")
-"""Modules without which no kernel is forked."""
+"""Modules that are imported before the first kernel is forked."""
 
 
 def relevant(environment: Mapping[str, str]) -> dict[str, str]:
@@ -51,7 +51,7 @@ def started() -> Iterator[ForkServer | None]:
 
 
 class ForkServer:
-    """The server as the rollout uses it; a context manager that ends it."""
+    """The rollout's handle on the fork server. As a context manager, it stops the server on exit."""
 
     def __init__(self) -> None:
         self.environment = relevant(os.environ)
@@ -79,7 +79,7 @@ class ForkServer:
     def fork(self, arguments: list[str], environment: Mapping[str, str], cwd: str, stdout: int, stderr: int) -> Kernel:
         """Start a kernel with the arguments of ipykernel. `stdout` and `stderr` are file descriptors.
 
-        Raises OSError if the server ended, or the kernel before it was ready.
+        Raises OSError if the server has ended, or if the kernel ended before it was ready.
         """
         ours, theirs = socket.socketpair()
         try:
@@ -118,7 +118,7 @@ class Kernel:
         if self.returncode is None:
             try:
                 self.returncode = _number(self._connection, b"ended")
-            except OSError:  # the server was killed, and ipykernel ended because its parent did, with this status
+            except OSError:  # the server was killed; ipykernel exits with status 1 when its parent dies
                 self.returncode = 1
             self._connection.close()
         return self.returncode
@@ -214,7 +214,7 @@ def _report(running: dict[int, socket.socket]) -> None:
     for pid in list(running):
         ended, status = os.waitpid(pid, os.WNOHANG)
         if ended:
-            with running.pop(pid) as connection, contextlib.suppress(OSError):  # the rollout may wait no longer
+            with running.pop(pid) as connection, contextlib.suppress(OSError):  # the rollout may have stopped waiting
                 connection.sendall(b"ended %d\n" % os.waitstatus_to_exitcode(status))
 
 
@@ -235,7 +235,7 @@ def run_kernel(request: Request) -> None:
     sys.argv = ["ipykernel_launcher", *content["arguments"]]
     application: Any = IPKernelApp.instance(parent_handle=os.getppid())
     application.initialize(content["arguments"])
-    # The connection stays open: if the server is killed, its end shows the rollout that this process ended.
+    # Keep the connection open: if the server is killed, the rollout sees it close when this process ends.
     request.connection.sendall(b"ready %d\n" % os.getpid())
     application.start()
 

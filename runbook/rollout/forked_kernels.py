@@ -24,14 +24,14 @@ LAUNCHER = ["-m", "ipykernel_launcher"]
 
 
 def is_installed() -> bool:
-    """Return whether jupyter_client finds the provisioner: not after an update without a new installation."""
+    """Return whether jupyter_client finds the provisioner. False if the package was updated but not reinstalled."""
     return NAME in entry_points(group="jupyter_client.kernel_provisioners").names
 
 
 class ImpatientClient(AsyncKernelClient):
     """A client that is ready when the kernel answers.
 
-    jupyter_client's own waits for 0.2 s without output after that. nbclient ignores output that belongs to no cell.
+    jupyter_client's own client also waits for 0.2 s of silence. nbclient ignores output that belongs to no cell.
     """
 
     async def wait_for_ready(self, timeout: float | None = None) -> None:
@@ -51,7 +51,7 @@ class ImpatientClient(AsyncKernelClient):
 
 
 class ForkedProvisioner(LocalProvisioner):
-    """Starts kernels by fork where `server` can, and as jupyter_client's own provisioner does otherwise."""
+    """Forks kernels from `server` if possible; otherwise starts them like jupyter_client's own provisioner."""
 
     server = Instance(ForkServer, allow_none=True)
 
@@ -66,7 +66,7 @@ class ForkedProvisioner(LocalProvisioner):
         return self.connection_info
 
     async def shutdown_requested(self, restart: bool = False) -> None:
-        """Wait briefly for the kernel, which ends at once as a rule; jupyter_client looks every 0.1 s only."""
+        """Wait briefly for the kernel to exit, which is usually immediate; jupyter_client polls only every 0.1 s."""
         for _ in range(50):
             if await self.poll() is not None:
                 break

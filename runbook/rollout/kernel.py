@@ -34,7 +34,7 @@ class NotebookKernel:
         self, name: str, environment: Mapping[str, str], notebook: str | None, server: ForkServer | None
     ) -> None:
         self.environment = dict(environment)
-        if notebook is not None:  # as Jupyter names the notebook to its kernel
+        if notebook is not None:  # Jupyter passes the notebook's path to its kernel in the same way
             self.environment["JPY_SESSION_NAME"] = os.path.abspath(notebook)
         self._name, self._server = name, server
         self._directory = sockets.directory("kernel-ipc-99")
@@ -47,7 +47,7 @@ class NotebookKernel:
         futures.wait([self._started])
 
     def manager(self) -> AsyncKernelManager:
-        """Return the manager of the kernel. One that died while it waited is replaced. Raises NoSuchKernel."""
+        """Return the manager of the kernel. A kernel that died while idle is replaced. Raises NoSuchKernel."""
         if not run_sync(self._started.result().is_alive)():
             self._end()
             self._started = self._thread.submit(self._start)

@@ -21,7 +21,7 @@ from runbook.rollout.holder import Holder, lock_held
 from runbook.site import Site
 
 VARIABLE = "RUNBOOK_LOCKS"
-"""Environment variable with a directory to use instead of /run/lock, where all users of the machine can write."""
+"""Environment variable with a directory to use instead of /run/lock. All users must be able to write to it."""
 NAMED = 1.0
 """Seconds to wait for a process that locked a file to write its name into the file."""
 

@@ -1,4 +1,4 @@
-"""The notebook from which a chapter was opened by hand, for the record that the chapter leaves."""
+"""Copy the notebook of a chapter that is run by hand into the chapter's record."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def keep(directory: Path, chapter: str, note: Callable[[str], None]) -> None:
     """Copy the notebook that runs in this Jupyter kernel to a record, with secrets masked.
 
     Jupyter writes a notebook to its file from time to time, so that the copy may lack the last outputs: a note states
-    when the file was written, or why there is no copy. Does nothing in a process that is no Jupyter kernel.
+    when the file was written, or why there is no copy. Does nothing in a process that is not a Jupyter kernel.
     """
     if not is_kernel():
         return

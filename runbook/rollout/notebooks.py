@@ -81,7 +81,7 @@ def notebooks_in(directory: Path) -> tuple[Notebook, ...]:
 
 
 def operations_in(directory: Path) -> tuple[Notebook, ...]:
-    """Return the notebooks of the operations that end by themselves, in alphabetical order: not the pages."""
+    """Return the operation notebooks in alphabetical order, except interactive pages (`Notebook.stays_open`)."""
     notebooks = (Notebook(path) for path in sorted((directory / "operations").glob("*.ipynb")))
     return tuple(notebook for notebook in notebooks if not notebook.stays_open)
 
@@ -114,7 +114,7 @@ def hashes(paths: Mapping[str, Path]) -> dict[str, str]:
 
 
 def needs(nb: NotebookNode) -> Sequence[Role]:
-    """Return the roles without which the chapter has nothing to do, from the notebook's metadata."""
+    """Return the roles that the chapter requires, from the notebook's metadata."""
     roles: Sequence[Role] = nb.metadata.get("runbook", {}).get("needs", ())
     return roles
 

@@ -34,7 +34,7 @@ class Recording:
         self.show = show
         self._terminal = show  # a rollout replaces `show` by its display, which ends before the record is closed
         self._site, self._mode = site, mode
-        self.history = History()  # of the record, when it is closed
+        self.history = History()  # set when the record is closed
         self.journal = record.journal_of(directory)
         self._owned = owned
         self._renewed_at = time.monotonic()
@@ -53,7 +53,7 @@ class Recording:
         chapter: str = "",
         inputs: Mapping[str, Any] | None = None,
     ) -> Self:
-        """Begin a record in `outputs`, or continue the record `continued` of the rollout that started this process.
+        """Begin a record in `outputs`, or append to `continued`, the record of the rollout that started this process.
 
         `resumed` is a closed record to continue with another attempt instead. `inputs` is passed to `record.begin`
         or `closing.reopen`. Records that killed processes left in `outputs` are closed first.

@@ -17,15 +17,16 @@ from runbook.secrets import redact_data
 from runbook.site import Site
 
 UPTIME = "echo $(( $(cut -d . -f 1 /proc/uptime) - $(cut -d ' ' -f 22 /proc/1/stat) / $(getconf CLK_TCK) ))"
-"""Prints the seconds since process 1 began. /proc/uptime alone is that of the machine around a container."""
+"""Prints the seconds since process 1 started. In a container, /proc/uptime alone gives the uptime of the machine."""
 
 
 @dataclass(frozen=True)
 class Resumption:
-    """The earlier attempts of a rollout that is continued in its record.
+    """The earlier attempts of a rollout that is being resumed.
 
-    `accepted` names the files that changed since, with the consent of the operator. `rebooted` names the members of
-    ZooKeeper whose hosts were started again since. Nothing starts ZooKeeper at boot, so no section counts as completed.
+    `accepted` names the changed files that the operator accepted with `--accept-changes`. `rebooted` names the
+    ZooKeeper hosts that were rebooted since the rollout began. If there are any, all sections run again, because
+    ZooKeeper does not start at boot.
     """
 
     directory: Path
@@ -57,11 +58,11 @@ class Resumption:
 
     @property
     def attempt(self) -> int:
-        """The number of the attempt that begins."""
+        """The number of the new attempt."""
         return len(self.history.attempts) + 1
 
     def entry(self, site: Site) -> dict[str, Any]:
-        """Return the fields with which the journal describes the attempt that begins."""
+        """Return the journal fields that describe the new attempt."""
         parameters = redact_data(site.model_dump(mode="json"))
         changed = parameters != self.history.opened["parameters"]
         return {"accepted": list(self.accepted), **({"parameters": parameters} if changed else {})}
@@ -80,7 +81,7 @@ class Resumption:
         return replace(scope, attempt=self.attempt, completed=completed, outcome=outcome)
 
     def set_aside(self, notebook: str) -> None:
-        """Move the executed notebook of a chapter that is run again to the directory of the attempt before."""
+        """Move a chapter's executed notebook to the previous attempt's directory, before the chapter runs again."""
         if (self.directory / notebook).exists():
             attempts.move(self.directory, notebook, self.attempt - 1)
 
@@ -89,7 +90,7 @@ class Resumption:
 
 
 def _rebooted(site: Site, history: History) -> tuple[str, ...]:
-    """Return the hosts with ZooKeeper that answer, and were started after the rollout began."""
+    """Return the reachable ZooKeeper hosts that were booted after the rollout began."""
     from runbook.remote.hosts import Hosts  # a first attempt need not load SSH in this process
 
     began = datetime.fromisoformat(history.started).timestamp()
@@ -99,7 +100,7 @@ def _rebooted(site: Site, history: History) -> tuple[str, ...]:
 
 
 def failed_part(directory: Path, history: History) -> Scope:
-    """Return the hosts that failed in a rollout, from the first chapter that failed to the last one that was run.
+    """Return the scope of a retry: the failed hosts, and the chapters from the first failed one to the last one run.
 
     Raises RecordError if no host failed, or if the record is that of an operation.
     """

@@ -99,9 +99,9 @@ def rollout(
     `chapters` is a list as in `notebooks.choose`. Without it, chapters about a role that no host has are left out.
     `operation` is the name of an operation to run instead, with its own `parameters`.
     `yes` approves all gates in advance. `active_checks` allows `verify` to run checks that write something temporary.
-    `cell_timeout` is in seconds. `scope` limits sections and hosts. `resumed` are the earlier attempts of a rollout
-    that is continued in its record. `server` forks the kernels if it can. Progress is shown on
-    `console`, by default on standard error.
+    `cell_timeout` is in seconds. `scope` limits sections and hosts. `resumed` has the earlier attempts if the rollout
+    is being resumed. `server` forks the kernels if it can. Progress is shown on `console`, by default on standard
+    error.
 
     Raises, before anything is changed, ParameterError (parameter file, chapters, a notebook without a cell for the
     parameters, a secret that cannot be resolved), LockHeld and LockUnavailable. A failed chapter raises nothing: see
@@ -273,7 +273,7 @@ class _Rollout:
 
 
 def _idle(site: Site, prepared: Mapping[Notebook, NotebookNode]) -> dict[Notebook, list[Problem]]:
-    """Return the chapters about a role that no host has, each with the problems that name the role."""
+    """Return the chapters that need a role that no host has, each with a problem for every missing role."""
     idle = {notebook: site.lacking(notebook.number, needs(nb)) for notebook, nb in prepared.items()}
     return {notebook: problems for notebook, problems in idle.items() if problems}
 
@@ -295,7 +295,7 @@ def _insert_banner(nb: NotebookNode, chapter: ChapterHistory) -> None:
 
 @contextlib.contextmanager
 def _signals() -> Iterator[None]:
-    """Raise Interrupted for the first signal. Later ones show that the record is being closed, and end nothing."""
+    """Raise Interrupted for the first signal. Later signals only print that the record is being closed."""
 
     def interrupt(number: int, frame: FrameType | None) -> None:
         _hold_signals()
@@ -313,6 +313,6 @@ def _hold_signals() -> None:
     """Answer signals with a message instead of ending this process."""
 
     def explain(number: int, frame: FrameType | None) -> None:
-        os.write(2, CLOSING.encode())  # print() may fail in a handler: the signal may have interrupted another one
+        os.write(2, CLOSING.encode())  # print() may fail in a handler: the signal may have interrupted a print()
 
     signals.handle(explain)

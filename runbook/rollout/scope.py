@@ -36,13 +36,13 @@ class Completed:
 
 @dataclass(frozen=True)
 class Scope:
-    """What a rollout runs. Texts are as given on the command line, and empty if they were not.
+    """What a rollout runs. Strings are as given on the command line; empty if the option was omitted.
 
     first, last: numbers of chapters or sections (`4`, `4.2`), both included.
     hosts: the names of the hosts that may be changed; all if empty.
     max_errors, max_concurrency: see `Targets`.
     attempt: the number of the attempt, from 1.
-    completed: the sections of one chapter that are not run again, and `outcome`, what earlier attempts did there.
+    completed, outcome: the sections of one chapter that are not run again, and the chapter's outcome so far.
     """
 
     first: str = ""

@@ -1,4 +1,4 @@
-"""The signals that end a command which has a record to close."""
+"""Handle termination signals, so that a command can close its record before it exits."""
 
 from __future__ import annotations
 

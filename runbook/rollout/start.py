@@ -17,7 +17,7 @@ from runbook.remote.modes import Mode
 from runbook.rollout import fork_server
 from runbook.rollout.scope import Scope
 
-if TYPE_CHECKING:  # these import papermill, for which the start of the fork server does not wait
+if TYPE_CHECKING:  # these import papermill, which must not delay the start of the fork server
     from runbook.rollout.resuming import Resumption
     from runbook.rollout.run import Finished
 
@@ -64,7 +64,7 @@ def resume(directory: Path, site_file: Path | None, given: Options, *, accept_ch
 def retry_failed(directory: Path, site_file: Path | None, given: Options) -> Finished:
     """Begin a rollout on the hosts that failed in the record in `directory` (`resuming.failed_part`).
 
-    It has the mode and options of that rollout, except those that are `given`. Raises RecordError if no host failed.
+    It has the mode and options of that rollout, unless `given` overrides them. Raises RecordError if no host failed.
     """
     from runbook.rollout import resuming
 

@@ -60,7 +60,7 @@ class Envelope:
         except (LookupError, TypeError, AttributeError, RecursionError) as error:
             raise ValueError(f"not an envelope: {error!r}") from error
         if envelope.serialize() != data:
-            raise ValueError("not in the form in which envelopes are written")
+            raise ValueError("not byte for byte the JSON that runbook writes for a DSSE envelope")
         return envelope
 
     def serialize(self) -> bytes:
@@ -91,7 +91,7 @@ class Envelope:
         return [signature for signature in self.signatures if not signature.key.verifies(signature.value, text)]
 
     def digests(self) -> list[str]:
-        """Return the SHA-256 of the envelope's file with its first 0, 1, … signatures; the last is that of today."""
+        """Return the SHA-256 of the envelope's file with its first 0, 1, … signatures; the last is the current hash."""
         earlier = (replace(self, signatures=self.signatures[:count]) for count in range(len(self.signatures) + 1))
         return [sha256(envelope.serialize()) for envelope in earlier]
 

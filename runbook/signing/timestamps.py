@@ -68,7 +68,7 @@ def _openssl(*arguments: str, stdin: bytes = b"") -> bytes:
     try:
         return subprocess.run(["openssl", "ts", *arguments], input=stdin, capture_output=True, check=True).stdout
     except FileNotFoundError as error:
-        raise SigningError("openssl is missing, which timestamps need", "install openssl") from error
+        raise SigningError("timestamps need openssl, which is not installed", "install openssl") from error
     except subprocess.CalledProcessError as error:
         lines = error.stderr.decode(errors="replace").strip().splitlines()
         raise SigningError(f"openssl ts {arguments[0]}: {lines[-1] if lines else 'failed'}", _HINT) from error

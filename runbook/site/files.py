@@ -22,13 +22,13 @@ UPLOADS: Mapping[str, tuple[Role, str]] = {
 
 
 def undeclared(section: str, declared: Collection[str], name: str) -> tuple[str, str]:
-    """Return message and hint for an image or artifact that its section does not declare."""
+    """Return message and hint for an image or artifact that is not declared in its section."""
     hint = did_you_mean(name, declared) or f"add {name} under {section}, with its file and sha256"
     return f"no {name} is declared under {section}", hint
 
 
 def missing_files(site: SiteParameters, file: ParameterFile, roles: Collection[Role]) -> Iterator[Problem]:
-    """Yield a problem for each unusable file that hosts with one of the roles need.
+    """Yield a problem for each file that is needed for `roles` but unusable.
 
     A file is unusable if it is not declared, is missing, cannot be read, or has a wrong SHA-256.
     """

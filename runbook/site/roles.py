@@ -20,7 +20,7 @@ class RoleFacts:
     title: str
     needs: Role | None = None  # the role that at least one host of the site must have
     ports: tuple[str, ...] = ()  # the fields with the ports on which it listens
-    public_port: str | None = None  # the one of `ports` that browsers and API clients outside the cluster use
+    public_port: str | None = None  # the entry of `ports` used by browsers and API clients outside the cluster
     process: str = ""  # part of the command line of the process that listens there
     logs_to_syslog: bool = False  # whether its start script sends all output to syslog, under the name in `process`
     # MB of memory that the role itself needs: Java's heap and overhead, or a daemon with room for its state. For a

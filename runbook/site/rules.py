@@ -50,7 +50,7 @@ def rule(*fields: str) -> Callable[[Rule], Rule]:
 
 
 def violations(site: SiteParameters, file: ParameterFile) -> Iterator[Problem]:
-    """Check the rules that read no refused field, and yield a problem for each violation."""
+    """Yield a problem for each violation of a rule. Rules that read a refused field are skipped."""
     refused = {".".join(part for part in location if isinstance(part, str)) for location in file.refused}
     for fields, check in _RULES:
         if not any(_overlap(field, other) for field in fields for other in refused):
@@ -58,7 +58,7 @@ def violations(site: SiteParameters, file: ParameterFile) -> Iterator[Problem]:
 
 
 def _overlap(name: str, other: str) -> bool:
-    """Whether one of two dotted names is the other or contains it."""
+    """Whether two dotted names are equal, or one is a parent of the other."""
     return f"{name}.".startswith(f"{other}.") or f"{other}.".startswith(f"{name}.")
 
 
@@ -145,7 +145,7 @@ def zookeeper_majority(site: SiteParameters, file: ParameterFile) -> Iterator[Vi
     members = site.having("zookeeper")
     voting = [host for host in members if not host.observer]
     if len(voting) < min(2, len(members)):
-        message = f"{plural(len(voting), 'voting member')}: ZooKeeper accepts observers only beside at least 2"
+        message = f"{plural(len(voting), 'voting member')}: ZooKeeper needs at least 2 to accept observers"
         yield "hosts", message, "remove `observer: true` from some zookeeper hosts"
     elif not site.zookeeper.allow_even:
         yield from _even(len(voting), "zookeeper", "zookeeper.allow_even")
@@ -160,10 +160,10 @@ def master_majority(site: SiteParameters, file: ParameterFile) -> Iterator[Viola
 def _even(count: int, role: Role, permission: str) -> Iterator[Violation]:
     if not count or (count > 1 and count % 2):
         return
-    message = f"{count} {role} hosts survive the loss of {(count - 1) // 2}, the same as {count - 1}"
+    message = f"{count} {role} hosts tolerate no more failures ({(count - 1) // 2}) than {count - 1} would"
     if count == 1:
-        message = f"one {role} host is not fault tolerant: the cluster stops with it"
-    yield "hosts", message, f"use an odd number from 3 on, or accept this with {permission}: true"
+        message = f"one {role} host is not fault tolerant: if it fails, the cluster stops"
+    yield "hosts", message, f"use an odd number, at least 3, or accept this with {permission}: true"
 
 
 # ports
@@ -207,7 +207,7 @@ def public_ports_are_open(site: SiteParameters, file: ParameterFile) -> Iterator
         if field and site.having(role) and site.value(field) not in site.open_ports:
             port = f"{field} {site.value(field)}"
             message = f"{port} is outside open_ports {site.open_ports}: it is not reachable from outside the cluster"
-            hint = "choose a port within open_ports, or extend them if the firewall opens this one"
+            hint = "choose a port within open_ports, or add this port to open_ports if the firewall allows it"
             yield field if file.gives(field) else "open_ports", message, hint
 
 
@@ -219,7 +219,7 @@ def offered_ports_are_open(site: SiteParameters, file: ParameterFile) -> Iterato
             "mesos.slave.ports" if file.gives("mesos.slave.ports") else "open_ports",
             f"mesos.slave.ports {ranges} exceed open_ports {site.open_ports}: tasks would get ports that are not "
             "reachable from outside the cluster (section 3.3)",
-            "choose ranges within open_ports, or extend them if the firewall opens these",
+            "choose ranges within open_ports, or add these ports to open_ports if the firewall allows them",
         )
 
 
@@ -268,7 +268,7 @@ def web_ui_reaches_registry(site: SiteParameters, file: ParameterFile) -> Iterat
 
 @rule("images", "artifacts", *UPLOADS)
 def uploads_are_declared(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
-    """Check the names that the file gives. Defaults are checked when a chapter needs them."""
+    """Check the names that are set in the file. Defaults are checked when a chapter needs them."""
     for field, (_, section) in UPLOADS.items():
         name, declared = site.value(field), getattr(site, section)
         if file.gives(field) and name not in declared:
@@ -350,7 +350,7 @@ def approvals_name_hosts(site: SiteParameters, file: ParameterFile) -> Iterator[
 def second_approvers_have_keys(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
     if max(site.approvers.values(), default=1) > 1 and site.allowed_signers is None:
         hint = "set `allowed_signers` to a file with their keys, in the format of ssh-keygen"
-        yield "approvers", "the keys of the second persons are unknown", hint
+        yield "approvers", "the keys of the second approvers are unknown", hint
 
 
 @rule("approvals", "require_reason")
@@ -384,7 +384,7 @@ def _environment(app: AppDefinition, location: Location) -> Iterator[Violation]:
     names = secrets.names_of_secrets(app)
     for name in sorted(names):
         if _reference_error(name) is None:
-            message = "the name of a secret of Marathon must not look like a reference"
+            message = "the name of a Marathon secret must not look like a reference"
             hint = "choose a name that does not begin with env:, file: or keyring:"
             yield (*location, "secrets", name), message, hint
     environment = app.get("env", {})

@@ -193,7 +193,7 @@ class MesosMasterParameters(DaemonParameters):
     port: Port = 8150  # for slaves, frameworks and the web UI; one of the open ports (2.2.5)
     work_dir: LastingPath = "/var/lib/mesos"  # contains the replicated log; the default is that of the package
     log_dir: HostPath = "/var/log/mesos"  # the directory of the log files (2.2.7)
-    # accept an even number of masters, or one. With one, a later quorum of 2 requires deleting the log.
+    # accept an even number of masters, or one. With one, raising the quorum to 2 later requires deleting the log.
     allow_even: Switch = False
 
 
@@ -218,7 +218,7 @@ class MesosSlaveParameters(DaemonParameters):
     ports: PortRanges = PortRanges.parse("[8401-8599,8601-9100]")
     cpus: Cpus | None = None  # CPUs for tasks; null: all, although masters and ZooKeeper on the same host need some
     mem: Megabytes | None = None  # MB for tasks; null: all memory less 1 GB
-    attributes: dict[AttributeName, Attribute] = {}  # by which frameworks can choose slaves, for instance {rack: r1}
+    attributes: dict[AttributeName, Attribute] = {}  # labels for choosing slaves, for instance {rack: r1}
 
 
 def _cluster(text: str) -> str:
@@ -324,7 +324,7 @@ class RegistryParameters(Parameters):
     container_port: Port = 5000  # in the container
     data_dir: LastingPath = "/opt/registry"  # a directory on the host, so that images outlive the container (7.3)
     delete_enabled: Switch = True  # whether tags can be deleted: REGISTRY_STORAGE_DELETE_ENABLED (7.5.2)
-    # insecure: plain HTTP, which every Docker host is configured to accept (7.2) | tls: what 7.2 omits for now
+    # insecure: plain HTTP, which every Docker host is configured to accept (7.2) | tls: HTTPS, not in the document
     security: Literal["insecure", "tls"] = "insecure"
     tls: RegistryTlsParameters | None = None  # required with `security: tls`, otherwise ignored
     # the user that the registry requires with `security: tls` (htpasswd); null: no authentication
@@ -384,7 +384,7 @@ class ApprovalParameters(Parameters):
 
 
 def _for_each_gate(value: object) -> object:
-    """Return a number of approvers as a mapping with every gate."""
+    """Expand a single number of approvers to a mapping that has this number for every gate."""
     return value if isinstance(value, dict) else dict.fromkeys(GATES, value)
 
 
@@ -437,7 +437,7 @@ class SiteParameters(Parameters):
     require_reason: Switch = False  # whether an approval needs a reason
     # how many persons must approve a gate; in the file, one number stands for all gates
     approvers: Annotated[dict[Gate, Literal[1, 2]], BeforeValidator(_for_each_gate)] = dict.fromkeys(GATES, 1)
-    allowed_signers: LocalPath | None = None  # the keys of the second persons, in the format of ssh-keygen
+    allowed_signers: LocalPath | None = None  # the keys of the second approvers, in the format of ssh-keygen
     notify: str | None = None  # a command that is run when a record closes
 
     def value(self, field: str) -> Any:
@@ -449,7 +449,7 @@ class SiteParameters(Parameters):
         return tuple(host for host in self.hosts if role in host.roles)
 
     def listening(self, host: HostParameters) -> dict[str, int]:
-        """Return the ports on which the roles of a host listen, by the field of each (`mesos.master.port`)."""
+        """Return the ports on which the roles of a host listen, keyed by field name (`mesos.master.port`)."""
         ports = {field: self.value(field) for role in ROLES if role in host.roles for field in ROLES[role].ports}
         return {field: port for field, port in ports.items() if port is not None}
 

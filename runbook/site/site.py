@@ -32,7 +32,7 @@ _SECRETS: Mapping[str | int, tuple[frozenset[str], tuple[Role, ...]]] = {
     "mysql": (frozenset({"6"}), ("mesos_slave", "marathon")),
     "registry": (frozenset({"7", "8"}), ("registry",)),
 }
-"""The sections whose secrets only some chapters need, with the numbers of these chapters and the roles they require."""
+"""Sections with secrets that only some chapters need: the numbers of those chapters, and the roles they require."""
 
 
 class Site(SiteParameters):
@@ -152,7 +152,7 @@ class Site(SiteParameters):
         return declared[name]
 
     def missing_files(self, roles: Collection[Role] = tuple(ROLES)) -> list[Problem]:
-        """Return a problem for each unusable file that hosts with one of the roles need.
+        """Return a problem for each file that is needed for `roles` but unusable.
 
         A file is unusable if it is not declared, is missing, cannot be read, or has a wrong SHA-256. All files are read
         completely; no host is contacted.
@@ -170,7 +170,7 @@ class Site(SiteParameters):
         """Return a problem for each secret that the chapters need and that cannot be resolved.
 
         Causes are a missing variable, file or keyring entry, a file that others can read, and a value that cannot be
-        masked. `chapters` are numbers (`{"6"}`); None: all chapters for which hosts have roles. The values of resolved
+        masked. `chapters` are numbers (`{"6"}`); None: all chapters whose roles the site has. The values of resolved
         secrets are masked from then on. No host is contacted.
         """
         problems: list[Problem] = []

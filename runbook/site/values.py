@@ -19,9 +19,9 @@ from pydantic import AfterValidator, BeforeValidator, Field, ValidationInfo
 from pydantic_core import PydanticCustomError
 
 LONGEST_PATH, LONGEST_NAME = 4000, 255
-"""The largest number of characters in a path and in each name of it.
+"""The maximum length, in characters, of a path and of each of its components.
 
-Linux allows 4096 (PATH_MAX), part of which is left for file names that are appended, and 255 (NAME_MAX).
+Linux allows 4096 (PATH_MAX) and 255 (NAME_MAX). The lower path limit leaves room for appended file names.
 """
 
 
@@ -107,7 +107,7 @@ def _local_path(path: Path, info: ValidationInfo) -> Path:
     try:
         return Path(os.path.abspath(getattr(info.context, "directory", Path()) / path.expanduser()))
     except RuntimeError:
-        raise refusal(f"no user {path.parts[0][1:]} on this machine", "write the home directory out") from None
+        raise refusal(f"no user {path.parts[0][1:]} on this machine", "write the full path instead of ~") from None
 
 
 def _image_tag(text: str) -> str:

@@ -30,7 +30,7 @@ LARGEST_FILE = 4 << 20
 LONGEST_NUMBER = 40
 """The largest number of characters in a number. No parameter needs more, and Python converts at most 4,300 digits."""
 LARGEST, SMALLEST = 2.0**63, 1e-9
-"""The bounds of numbers other than 0: what 64-bit JSON readers hold, and a nanosecond or a billionth of a CPU."""
+"""The bounds of non-zero numbers: the limit of 64-bit JSON readers, and a nanosecond or a billionth of a CPU."""
 DEEPEST = 50
 """The largest depth of nested lists and mappings."""
 
@@ -155,7 +155,7 @@ def _syntax_error(problem: str) -> tuple[str, str]:
     if "undefined alias" in problem or "undefined tag handle" in problem:
         return "a value begins with * or !, which have a special meaning in YAML", "put the value in quotes"
     if "found another document" in problem:
-        return "the file has several YAML documents", "keep one, and no line `---` after its beginning"
+        return "the file has several YAML documents", "keep one document; `---` may only appear at its beginning"
     return (
         f"not valid YAML: {problem}",
         "check this line and the one before it: indentation, a missing `: `, quotes",

@@ -87,8 +87,8 @@ def run(
     approval, and not made if it differs from the approved one. `exclusive` returns a context manager, such as a lock,
     that is held during the change.
 
-    Raises GateRefused, and in apply and plan mode the error that ended the step, after the result was recorded; the
-    `result` of GateRefused and ApplyFailed holds it. In plan mode, a service that does not answer is no error if
+    Raises GateRefused and, in apply and plan mode, the error that ended the step. The result is recorded first;
+    GateRefused and ApplyFailed carry it as `result`. In plan mode, a service that does not answer is not an error if
     `step.foreseen()` returns a change. In a rollout on selected hosts (`--hosts`) the step is skipped.
     """
     began = time.monotonic()

@@ -1,4 +1,4 @@
-"""Options of a container that were not requested, from `docker inspect`, named as the options of `docker run`.
+"""Find container options that were not requested: read from `docker inspect`, reported by their `docker run` names.
 
 Everything that `docker inspect` shows is compared, including options of later versions of Docker. Depending on the
 version, an unset option reads `null`, `[]`, `""` or `0`; other defaults are listed here.
@@ -27,7 +27,7 @@ Pair = tuple[str, str]
 
 @dataclass(frozen=True)
 class DockerDefaults:
-    """The defaults of a host's Docker for containers that request nothing else.
+    """The defaults that Docker on a host applies to new containers.
 
     settings: the daemon's daemon.json and command line as one text, which may contain log options.
     proxies: True if the Docker client adds proxy variables to containers.
@@ -112,7 +112,7 @@ _OPTIONS: Mapping[str, str] = {
     "OpenStdin": "interactive",
     "WorkingDir": "workdir",
 }
-"""The option that sets a field, where its name is not derived from that of the field."""
+"""The `docker run` option for each field whose name differs from the option's."""
 _BYTES = frozenset({"Memory", "MemoryReservation", "MemorySwap", "KernelMemory", "KernelMemoryTCP", "ShmSize"})
 
 
@@ -169,7 +169,7 @@ def _text(field: str, value: Any) -> str:
 
 
 def _networks(inspected: Mapping[str, Any], host: Mapping[str, Any]) -> Iterator[tuple[str, Pair]]:
-    """Return the networks to which a container in the default network was added (`docker network connect`)."""
+    """Return the additional networks (`docker network connect`) of a container on the default network."""
     if host.get("NetworkMode") in (None, "", *_DEFAULTS["NetworkMode"]):
         for name in (inspected.get("NetworkSettings") or {}).get("Networks") or ():
             if name != "bridge":

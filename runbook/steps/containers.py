@@ -89,7 +89,7 @@ def published(output: str) -> tuple[Published, ...]:
 
 
 def way_out(holder: Published) -> str:
-    """Return the hint for a port that `holder`, a container of another image, publishes."""
+    """Return the hint for a port conflict with `holder`, a container that runs a different image."""
     if holder.is_task:
         return (
             "restart its app in Marathon, after taking this port out of the port range that the slaves offer to tasks "
@@ -105,18 +105,19 @@ def way_out(holder: Published) -> str:
 class Container(Step):
     """A running container with this image, restart policy and command.
 
-    ports: the TCP ports in the container, by the port of the host that publishes them.
+    ports: maps each host port to a TCP port in the container.
     environment: variables. A Secret is compared and set but never shown, and no value appears in a command line.
-    volumes: the directories in the container, by the directory of the host that is mounted there.
+    volumes: maps each host directory to its mount point in the container.
     command: empty means the command of the image.
-    gate: the approval that replacing the container needs.
+    gate: the approval required to replace the container.
 
     Everything that `docker inspect` shows is compared, including options that were not requested (see `unrequested`). A
     stopped container is started, and a different restart policy is changed in place. Any other difference replaces the
     container; if the new one does not stay up, its last log lines are shown and the previous one is started again.
 
-    If no container with this name runs, one of the same image that publishes a desired port is renamed and compared. If
-    anything else holds the port, StepFailed names it. A new container that cannot be started is removed.
+    If no container with this name runs but another one with the same image publishes a desired port, that container is
+    renamed and compared. If anything else holds the port, StepFailed names the holder. A new container that cannot be
+    started is removed.
     """
 
     name: str
@@ -244,7 +245,7 @@ class Container(Step):
         (other,) = others
         holder = Published(other["Id"], _name(other), other["Config"]["Image"], frozenset(self.ports))
         if holder.is_task or not holder.same_image(self.image, image_id, other["Image"]):
-            reason = "a task of Mesos" if holder.is_task else f"which is not of the image {self.image}"
+            reason = "a task of Mesos" if holder.is_task else f"which does not run the image {self.image}"
             raise StepFailed(f"{self._at} is held by {holder}, {reason}", way_out(holder))
         if own is not None and (own["State"].get("Status") != "created" or own["State"].get("Running")):
             raise StepFailed(
@@ -351,7 +352,7 @@ class Container(Step):
         return f"{created}\n{_START.format(otherwise=otherwise)}"
 
 
-# The probe looks for other holders of the ports only if the container does not run with all of them. A process in a
+# The probe looks for other holders of the ports only if the container does not publish all of them. A process in a
 # container that shares the host's network is identified by its cgroup.
 _PROBE = """\
 config() {{ docker inspect --type image -f '{{{{.Id}}}} {{{{json .Config}}}}' "$1" 2>/dev/null; }}
@@ -414,7 +415,7 @@ def _defaults(state: str) -> DockerDefaults:
 
 
 START_TRIES = 50
-"""Maximum number of checks, 0.2 s apart, whether a starting container runs steadily."""
+"""Maximum number of times, 0.2 s apart, to check whether a starting container stays up."""
 LOOPS = 5
 """Number of restarts by Docker after which a container counts as looping.
 

@@ -20,7 +20,7 @@ from runbook.remote.shell import Facts, facts, heredoc, quote
 from runbook.remote.step import FSYNC, Change, StateStep, Step, check_name, check_path, state_path
 
 CONTENT_CAP = 256 * 1024
-"""Maximum size in bytes of a file whose content a probe returns for the diff; of larger files it returns the hash."""
+"""Size limit in bytes up to which a probe returns a file's content for the diff; above it, only the hash."""
 
 _ATTRIBUTES = "mode=%a\nowner=%U\ngroup=%G\nuid=%u\ngid=%g"  # a format of stat(1)
 
@@ -121,7 +121,7 @@ def _attributes(mode: str, owner: str, group: str) -> dict[str, str]:
 
 
 def _current_attributes(present: Facts, desired: Mapping[str, str]) -> dict[str, str]:
-    """Return the current mode, owner and group; the latter two as numbers if these equal the desired values."""
+    """Return the current mode, owner and group. Owner and group are numeric if the desired value is that uid or gid."""
     numbers = {"owner": present["uid"], "group": present["gid"]}
     return {name: value if value == numbers.get(name) else present[name] for name, value in desired.items()}
 
@@ -264,7 +264,7 @@ class File(_FileStep):
 
 
 class EditedFile(_FileStep):
-    """A file that others own, of which the runbook changes a part.
+    """A file that others own and that the runbook changes only in part.
 
     Mode and owner are preserved. A new file is created with mode 0644 and owner root.
     """

@@ -38,7 +38,7 @@ NO_DOCKER = "echo 'Docker does not answer on this host: chapter 5 installs and s
 """The script of a change that needs Docker on a host where it does not answer."""
 
 _IDENTITY = "{{.Id}} {{json .RepoDigests}}"
-# If all images exist, Docker prints a line for each, in order. Otherwise each probe asks for itself.
+# If all images exist, Docker prints a line for each, in order. Otherwise each probe runs its own query.
 _IMAGES = Query(
     f"shown=$(timeout 10 docker inspect --type image -f '{_IDENTITY}' \"$@\") || return\n"
     r"""printf '%s\n' "$shown" | for tag; do read -r image && printf '%s  %s\n' "$image" "$tag"; done"""
@@ -58,9 +58,9 @@ def archived_id(file: Path, tag: str) -> str | None:
 
 
 def archived(file: Path) -> Mapping[str, str]:
-    """Return the images in an archive of `docker save` (1.10 or later): their ids by tag, as `familiar` shortens it.
+    """Return the image ids in a `docker save` archive (1.10 or later), by tag. Tags are shortened by `familiar`.
 
-    Raises StepFailed if the file cannot be read or is no such archive.
+    Raises StepFailed if the file cannot be read or is not such an archive.
     """
     try:
         return _archived(file)
@@ -163,7 +163,7 @@ class Image(Step):
         desired = images.get(familiar(self.tag))
         if desired is None:
             raise StepFailed(
-                f"{self.file.name} does not contain {self.tag}, but {', '.join(images) or 'no image with a tag'}",
+                f"{self.file.name} does not contain {self.tag}; it has {', '.join(images) or 'no image with a tag'}",
                 "save the image under this tag (as `runbook images save` does), or correct the parameters",
             )
         if later := once_docker_answers(f"load {self.file.name}", present, f"+{self.tag}: {desired}\n"):
@@ -195,7 +195,7 @@ class Image(Step):
 def by_tag_only(image_id: str, digests: str) -> bool:
     """Return whether the id of an image is the digest of a manifest, as in containerd's image store.
 
-    Such an id cannot be compared with an archive. `digests` is the JSON of the image's RepoDigests; only in that store
-    does it contain the id.
+    Such an id cannot be compared with an archive. `digests` is the JSON of the image's RepoDigests; it contains the id
+    only in that store.
     """
     return f"@{image_id}" in digests

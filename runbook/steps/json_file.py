@@ -25,7 +25,7 @@ class JsonMembers(EditedFile):
 
     members: a merge patch (RFC 7396): an object is merged with the current one, any other value replaces the current
         one, and None removes the member.
-    included, excluded: for the name of a list, the elements that it must and must not contain. A list that becomes
+    included, excluded: the elements that each named list must and must not contain. A list that becomes
         empty is kept.
     bom: whether the program that reads the file accepts a byte order mark. If so, the mark is kept; otherwise a file
         with a mark is refused. Docker accepts it from version 23 on (moby, daemon/config: 'remove UTF-8 BOM').

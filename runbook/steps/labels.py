@@ -36,7 +36,7 @@ _SETTINGS = "/etc/docker/daemon.json"
 
 @dataclass(frozen=True)
 class ContainerDirectory(StateStep):
-    """A directory of the host with an SELinux label, also on its content, that allows containers to write to it.
+    """A host directory, labelled recursively so that SELinux allows containers to write to it.
 
     `files` are the files in it that other steps write.
     """

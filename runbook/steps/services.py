@@ -14,10 +14,10 @@ from runbook.remote.shell import Facts, facts, quote
 from runbook.remote.step import Change, StateStep, check_name, check_path
 
 STEADY = 2.0
-"""Seconds that a service must run after its start to count as started: a wrong flag ends it within one second."""
+"""Seconds that a service must stay up to count as started: with a wrong flag it exits within one second."""
 
 _PROPERTIES = "LoadState,ActiveState,SubState,UnitFileState,MainPID,ActiveEnterTimestampMonotonic,NeedDaemonReload"
-"""What is read of a unit. No value contains a blank."""
+"""The unit properties that the probe reads. No value contains a blank."""
 
 # systemctl prints a paragraph for each unit. An alias gets no answer, because Id is the primary name.
 _UNITS = Query(
@@ -75,7 +75,7 @@ def newer(
         modified, path = line.split(" ", 1)
         if float(modified) > now + 1:
             raise StepFailed(
-                f"{path} is dated {float(modified) - now:.0f} s in the future: {name} may or may not run with it",
+                f"{path} is dated {float(modified) - now:.0f} s in the future: cannot tell if {name} has loaded it",
                 f"set the host's clock, then `touch {path}`",
             )
         if float(modified) > began and path not in newer:
@@ -93,8 +93,8 @@ class Service(StateStep):
 
     enabled: None leaves enablement as it is.
     restart_if_newer: the paths of the watched files.
-    gate: the approval that a restart or stop needs.
-    consequence: what a restart or stop does to others; the gate shows it.
+    gate: the approval required for a restart or stop.
+    consequence: the side effects of a restart or stop, shown at the gate.
 
     Sources: systemctl(1); the units of Mesos have Restart=always.
     """
@@ -314,7 +314,7 @@ class CommandService(StateStep):
     """Seconds within which the process must appear after `start`, and end after `stop`."""
     directory: str = "/"
     locale: str = "en_US.UTF-8"
-    """By default that of the units of Mesos and Marathon. On hosts that lack it, programs use the C locale."""
+    """The default is the locale of the Mesos and Marathon units. On hosts that lack it, programs use the C locale."""
 
     def __post_init__(self) -> None:
         for path in (self.pid_file, *self.restart_if_newer):

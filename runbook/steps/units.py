@@ -45,7 +45,7 @@ HIDE = (
 }
 """
 )
-"""Defines the sh function `hide TEXT NAME VALUE`: print the text and the value (of a secret: its hash) as a line."""
+"""Defines the sh function `hide TEXT NAME VALUE`: print TEXT and VALUE on one line; secrets are hashed."""
 
 
 def shown(value: str) -> str:
@@ -57,7 +57,7 @@ class ReportOnlyStep(Step):
     """A step that reports drift and never removes it: all its changes are `kept`."""
 
     def script(self, change: Change) -> str:
-        """Raise StepFailed. The engine runs no script for a change that is kept."""
+        """Raise StepFailed. The engine never calls this: a `kept` change is only reported, not applied."""
         raise StepFailed(f"{self.label}: not changed by the runbook")
 
 
@@ -110,7 +110,7 @@ class UnitFile:
 
 @dataclass(frozen=True)
 class PackagedUnit(ReportOnlyStep):
-    """The unit of a service as its package contains it, with no drop-ins but those of the runbook.
+    """The unit of a service as shipped in its package, with no drop-ins except the runbook's.
 
     own: the paths of the drop-ins that the runbook writes.
     allowed: the file names of drop-ins that the parameters accept, such as `proxy.conf`.
@@ -199,7 +199,7 @@ class PackagedUnit(ReportOnlyStep):
 
 
 def _starts_only(text: str, command: str) -> bool:
-    """Return whether the only command of a unit is one that `command` matches, and it sets no environment or user."""
+    """Return whether a unit has exactly one command, which matches `command`, and sets no environment or user."""
     starts = re.findall(r"(?m)^ExecStart=(.*)$", text)
     others = re.search(r"(?m)^(Exec(?!Start=)|Environment|PassEnvironment|User|Group|Sockets)\w*=", text)
     return len(starts) == 1 and re.fullmatch(command, starts[0].strip()) is not None and others is None
@@ -210,7 +210,7 @@ def _starts_only(text: str, command: str) -> bool:
 
 @dataclass(frozen=True)
 class SafePaths(StateStep):
-    """Files and directories of a daemon that belong to root and that only their owner may write to.
+    """A daemon's files and directories, which must be owned by root and writable only by their owner.
 
     Absent paths are ignored, and stricter modes are kept. `owners` are other users that are accepted as owners.
     """
@@ -265,10 +265,10 @@ def command_probe(unit: str) -> str:
 
 
 def other_command(state: str) -> tuple[list[str], list[str]] | None:
-    """Return the options of a unit's process and those that the unit gives, or None if they are the same.
+    """Return the options of the running process and those configured in its unit, or None if they are the same.
 
     `state` is the output of `command_probe`. Also returns None if there is no process, or if the unit runs a shell: the
-    process may then have another command line than the unit.
+    command line of the process may then differ from the unit's.
     """
     present = facts(state)
     match = re.search(r"argv\[\]=(.*?) ; (?:ignore_errors|flags)=", present.get("unit_ExecStart", ""))

@@ -32,7 +32,7 @@ class ServiceLane:
 
     @property
     def terms(self) -> list[tuple[float, float, str | None]]:
-        """Begin, end and leader of each period with the same leader, or without one."""
+        """Start, end and leader of each period with the same leader, or without one."""
         firsts = [next(group) for _, group in groupby(self.samples, key=lambda sample: sample.leader)]
         return [(first.seconds, end.seconds, first.leader) for first, end in pairwise([*firsts, *self.samples[-1:]])]
 
@@ -49,7 +49,7 @@ class ServiceLane:
 
 @dataclass(frozen=True)
 class Availability:
-    """A picture with a lane for each service. `fault`: its begin and end in seconds."""
+    """A picture with a lane for each service. `fault`: its start and end in seconds."""
 
     lanes: Sequence[ServiceLane]
     fault: tuple[float, float]

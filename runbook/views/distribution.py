@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 ROW_HOLDS = 10
 """Maximum number of boxes in a row. If any host has more instances, all hosts are drawn with a bar instead."""
 FEW = 40
-"""Maximum number of hosts for which hosts without instances are shown as well."""
+"""Up to this number of hosts, hosts without instances are shown as well."""
 _TOP, _LEFT, _ROW, _BOX = 26, 130, 28, 70
 
 

@@ -19,7 +19,7 @@ _LEFT, _BAR, _ROW = 330, 300, 20
 
 @dataclass(frozen=True)
 class Gauge:
-    """A measured value. `share` is its part of the limit, from 0; `severity` a word of `marks.MARKS`."""
+    """A measured value. `share` is the value as a fraction of its limit; `severity` is a key of `marks.MARKS`."""
 
     subject: str
     name: str
@@ -34,7 +34,7 @@ class Gauge:
 
 @dataclass(frozen=True)
 class Headroom:
-    """A picture of gauges. A line marks the limit; values above it end there."""
+    """A picture of gauges. A line marks the limit; longer bars are cut off at the line."""
 
     gauges: Sequence[Gauge]
 

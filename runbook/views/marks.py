@@ -7,7 +7,7 @@ from enum import Enum
 from typing import NamedTuple
 
 LITERAL = "mathjax_ignore tex2jax_ignore"
-"""Classes of an HTML element in which text between dollar signs is no formula.
+"""CSS classes that stop MathJax from rendering text between dollar signs as a formula.
 
 They are the defaults of `ignoreHtmlClass` in MathJax 3 (JupyterLab) and of `ignoreClass` in MathJax 2 (nbconvert).
 """
@@ -72,7 +72,7 @@ _STATES = {
     Tone.BAD: ("lost", "does not answer", "no answer", "down", "unhealthy", "inactive", "not registered", "error"),
     Tone.QUIET: ("not installed", "stopped", "suspended", "finished", "killed"),
 }
-"""States of services. Tables show them in colour only, pages with the symbol of the colour as well."""
+"""States of services. Tables show them in colour only; pages add the tone's symbol."""
 
 _TONES = {
     **{word: tone for tone, words in _STATES.items() for word in words},

@@ -26,9 +26,9 @@ if TYPE_CHECKING:  # pandas and rich take longer to import than most chapters ta
 LARGE = 31
 """Minimum number of rows for a table that can be searched and sorted."""
 WIDEST = 100
-"""Maximum number of columns of a table in a message, even if the terminal is wider."""
+"""Maximum width of a table in a message, in characters, even if the terminal is wider."""
 READABLE = 12
-"""Columns that a cell needs at least, unless its text is shorter. Narrower tables are shown as a list."""
+"""Minimum width of a cell in characters, unless its text is shorter. A table that does not fit is shown as a list."""
 
 
 @dataclass(frozen=True, repr=False)
@@ -121,7 +121,7 @@ def folded(frame: pd.DataFrame, width: int | None = None) -> str:
     """Return the frame as text for messages, in lines of at most `width` characters. Long cells are wrapped, not cut.
 
     If the columns do not fit, each row is shown as a list of `column: value`. Without `width` the text fits the
-    terminal, and has at most `WIDEST` columns.
+    terminal, and is at most `WIDEST` characters wide.
     """
     from rich.console import Console
     from rich.text import Text
@@ -140,7 +140,7 @@ def folded(frame: pd.DataFrame, width: int | None = None) -> str:
 
 
 def _least_width(rows: list[dict[str, str]]) -> int:
-    """Return the number of columns that a table needs in which no text is broken into pieces below `READABLE`."""
+    """Return the minimum width of a table, in characters, at which no cell wraps at less than `READABLE`."""
 
     def least(texts: Iterable[str]) -> int:
         return min(max(map(len, texts)), READABLE)
@@ -184,7 +184,7 @@ _STYLES: list[CSSDict] = [
     {"selector": "td", "props": "text-align:left;vertical-align:top;max-width:46em;overflow-wrap:break-word"},
 ]
 _SORTED_BY_VALUE = "iufM"
-"""The kinds of dtypes that a searchable table gets as they are, and not as text: numbers and times."""
+"""The dtype kinds (numbers and times) that are passed to a searchable table without conversion to text."""
 _LITERAL = "font-family:monospace;font-size:90%;white-space:pre-wrap"
 
 # DataTables uses its dark colours if the page has the class `dark`, which JupyterLab does not set.

@@ -22,7 +22,7 @@ USERS_BOTTOM = 58
 """Lower edge of the box for users."""
 BOX_HEIGHT = 74
 MANY = 60
-"""Number of hosts up to which each has a card even if states are shown."""
+"""Maximum number of hosts that are drawn as cards when states are shown."""
 _SQUARE, _PITCH = 15, 20
 
 States = Mapping[tuple[str, Role], str]

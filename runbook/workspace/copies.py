@@ -118,7 +118,7 @@ def _prepare(notebook: NotebookNode, values: Mapping[str, Any]) -> None:
 
 
 def _is_used(copy: NotebookNode, original: NotebookNode) -> bool:
-    """Return whether a cell of a copy was run, or has another text than in the original, apart from parameters."""
+    """Return whether any cell of a working copy was run or edited. Edits to the parameters cell do not count."""
 
     def texts(notebook: NotebookNode) -> list[str]:
         return [cell.source for cell in notebook.cells if not has_parameters(cell)]

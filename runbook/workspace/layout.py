@@ -24,7 +24,7 @@ FILES = Path(__file__).parent / "files"
 """The files to install. In the repository they are symbolic links to its own notebooks and parameters."""
 MANIFEST = ".runbook.json"
 ONCE = "README.md"
-"""Written only if it is missing, as `.gitignore`: both belong to the user."""
+"""Written only if it is missing, like `.gitignore`: both belong to the user."""
 GITIGNORE = "/outputs/*\n!/outputs/README.md\n.ipynb_checkpoints/\n"
 MEMBERS = 3
 """The number of hosts with ZooKeeper, a master and Marathon, as in the document. Further hosts are only slaves."""
@@ -55,8 +55,8 @@ def create(directory: Path, name: str, hosts: Sequence[str], user: str, known_ho
 def upgrade(directory: Path) -> list[str]:
     """Install the notebooks and examples of this version. Return a line for each file that the user had changed.
 
-    A changed file is kept beside the newer one, as `changed-NAME`. It stays as it is if this version has no newer one.
-    Parameter files of the user and records are never touched.
+    If a file that the user changed has a newer version, the user's copy is renamed to `changed-NAME`; otherwise it is
+    left alone. Parameter files of the user and records are never touched.
     """
     installed = _installed(directory)
     notes, hashes = [], {}

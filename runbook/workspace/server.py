@@ -1,7 +1,7 @@
 """`runbook open`: JupyterLab on working copies of the notebooks, in the directory of a new record.
 
 JupyterLab runs in this process, which therefore notices its end and closes the record. If the process is killed, its
-Jupyter kernels end as well, and the record can be closed as one of any killed rollout.
+Jupyter kernels end as well, and the record can be closed like that of any killed rollout.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from runbook.site import Site
 from runbook.workspace import copies, settings
 
 PORT = 8888
-"""The default port, as of JupyterLab. If it is in use, one of the following is taken."""
+"""JupyterLab's default port. If it is in use, the next free port is taken."""
 
 
 def serve(

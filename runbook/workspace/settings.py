@@ -1,7 +1,7 @@
 """The configuration of the JupyterLab that `runbook open` starts.
 
-It is quiet and private: it listens on the loopback, shows no news, looks for no updates, and asks no other host. The
-operator's own JupyterLab keeps its settings and its workspaces.
+It is quiet and private: it listens on the loopback, shows no news, looks for no updates, and contacts no other host.
+The operator's own JupyterLab keeps its settings and its workspaces.
 """
 
 from __future__ import annotations

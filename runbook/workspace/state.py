@@ -1,4 +1,4 @@
-"""The chapters of a record that is written step by step: how each ended the last time, and what to run next."""
+"""The state of the chapters in a `runbook open` session: the last outcome of each, and what to run next."""
 
 from __future__ import annotations
 

@@ -183,7 +183,7 @@ def test_all_faults_of_a_stopped_member_are_found_at_once(
     assert {finding.subject for finding in findings} == {stopped.name}
     evidence = {finding.cause: finding.evidence for finding in findings}
     expected = {
-        "stale pid file: another process has its number now": rf"{sleeper}, which is `sleep 3600`",
+        "stale pid file: another process now has that pid": rf"{sleeper}, which is `sleep 3600`",
         "the list of members is wrong": rf"server\.2={first}:2888:3888, expected {second}:2888:3888",
         "myid is wrong": rf"the id of {first}",
         "another process uses its port": rf"pid {listener} \(nc -lk 2181\) listens at port 2181",

@@ -178,7 +178,7 @@ def test_differences_name_the_hosts_that_share_them() -> None:
     results = [StepResult(f"node{n}", "file /x", changed, "edit", "-a\n+b\n") for n in (1, 2)]
     results += [StepResult("node1", "y", failed, "it is broken\n  hint: mend it"), StepResult("node2", "y", Status.OK)]
     findings = [*findings_of("2.1", ApplyResult("", Mode.VERIFY, tuple(results)))]
-    accept = "accept what a rollout changes there, or correct the parameters"
+    accept = "let a rollout make this change, or correct the parameters"
     assert findings == [
         Finding("node1, node2", "2.1: file /x", "edit\n-a\n+b", accept),
         Finding("node1", "2.1: y", "it is broken", "mend it"),

@@ -110,7 +110,7 @@ def test_modified_and_removed_records_differ_from_their_anchors(
         ensemble.conflicts = 1
         publish(site, directory, notes)
     assert logged == [f"node1 {directory.name}" for directory in (oldest, first, newest)]
-    assert notes[0] == f"{oldest.name} is not anchored in the system log of node1: no route"
+    assert notes[0] == f"{oldest.name}: could not write its hash to the system log of node1: no route"
     assert anchors.compare(site, outputs) == []
 
     shutil.rmtree(newest)
@@ -141,7 +141,7 @@ def test_missing_ensemble_is_a_note(tmp_path: Path, site: Site, ensemble: Ensemb
     ensemble.lost = True
     directory = closed(tmp_path / "outputs")
     publish(site, directory, notes)
-    assert notes == [f"{directory.name} is not anchored in ZooKeeper: ConnectionLoss"]
+    assert notes == [f"{directory.name}: could not write its hash to ZooKeeper: ConnectionLoss"]
     assert anchors.compare(site, directory.parent) == ["anchors in ZooKeeper were not compared: ConnectionLoss"]
 
 

@@ -97,7 +97,7 @@ def test_the_number_of_approvers_is_for_all_gates_or_for_some() -> None:
 
 
 def test_two_approvers_need_a_file_of_keys() -> None:
-    with pytest.raises(ParameterError, match="the keys of the second persons are unknown"):
+    with pytest.raises(ParameterError, match="the keys of the second approvers are unknown"):
         Site.parse(f"{HOST}approvers: 2\n", Path("demo.yml"))
     with pytest.raises(ParameterError) as refused:
         Site.parse(f"{HOST}approvers: 3\n", Path("demo.yml"))

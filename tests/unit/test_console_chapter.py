@@ -243,7 +243,7 @@ def test_the_page_is_created_once(open_console: Open) -> None:
 
 @pytest.mark.parametrize(
     ("mode", "yes", "message"),
-    [("verify", False, "no verify mode"), ("plan", True, "asks at its gates on the page"), ("do", False, "mode")],
+    [("verify", False, "no verify mode"), ("plan", True, "approval of every action"), ("do", False, "mode")],
 )
 def test_unsupported_parameters_are_refused_before_a_record_begins(
     site: Path, registry: FakeRegistry, mode: str, yes: bool, message: str

@@ -85,7 +85,7 @@ def test_only_tags_are_compared_in_containerds_store(tiny: tuple[Image, str]) ->
 def test_an_archive_without_the_tag_is_refused_before_its_upload(tmp_path: Path) -> None:
     digest, _ = archive(tmp_path / "registry.tar", "registry:latest")
     step = Image("registry:2.3.0", tmp_path / "registry.tar", digest)
-    with pytest.raises(StepFailed, match=r"registry\.tar does not contain registry:2\.3\.0, but registry:latest"):
+    with pytest.raises(StepFailed, match=r"registry\.tar does not contain registry:2\.3\.0; it has registry:latest"):
         step.plan("image=\nstaged=no\n")
 
 
@@ -414,7 +414,7 @@ def test_a_container_that_never_ran_makes_room_for_the_holder() -> None:
 @pytest.mark.parametrize(
     ("name", "image", "why", "hint"),
     [
-        ("/web", "nginx:1.9", "the container web (nginx:1.9), which is not of the image", "docker stop web"),
+        ("/web", "nginx:1.9", "the container web (nginx:1.9), which does not run the image", "docker stop web"),
         ("/mesos-4c5-S1.fdaf", TAG, f"the container mesos-4c5-S1.fdaf ({TAG}), a task of Mesos", "3.3"),
     ],
 )

@@ -83,7 +83,7 @@ def test_images_are_compared_with_their_archives(tmp_path: Path, monkeypatch: py
     table = tables.images_table(site, Hosts.of(site).only("node1", "node2")).frame
     states = {(row["host"], row["image"]): row["state"] for row in table.to_dict("records")}
     assert states["node1", "centos:7.2.1511"] == "✓ as in its archive"
-    assert states["node1", "mysql:5.7.13"] == "✗ another image than in its archive"
+    assert states["node1", "mysql:5.7.13"] == "✗ differs from its archive"
     assert states["node1", "registry:2.3.0"].startswith("✓ by its tag")
     assert states["node1", "hyper/docker-registry-web:v0.0.4"] == "✗ missing"
     assert states["node1", "<none>:<none>"] == "– without a tag"

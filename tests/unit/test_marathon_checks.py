@@ -64,7 +64,7 @@ def test_members_are_parsed_in_the_forms_of_all_versions() -> None:
 def test_the_leader_is_the_one_that_all_name() -> None:
     healthy = instances()
     assert healthy.leader == "node1"
-    assert healthy.led().text == f"node1 ({FIRST}) leads by member_0000000000, named by 3 of 3 instances"
+    assert healthy.led().text == f"node1 ({FIRST}) leads (znode member_0000000000), named by 3 of 3 instances"
     assert healthy.complete().holds
 
 
@@ -95,7 +95,9 @@ def test_if_no_instance_answers_the_leader_in_zookeeper_is_to_be_restarted() -> 
     outcome = instances(*map(down, ADDRESSES)).led()
     assert not outcome.holds
     assert not outcome.evaluated
-    assert outcome.hint == ("restart the leader in ZooKeeper, node1 (systemctl restart marathon), then read its log")
+    assert outcome.hint == (
+        "ZooKeeper names node1 as the leader: run systemctl restart marathon there, then read its log"
+    )
 
 
 @pytest.mark.parametrize(
@@ -126,7 +128,7 @@ def test_a_leader_outside_the_site_is_reported() -> None:
         *(view(name, leader="other:8080") for name in ADDRESSES), znodes=("other:8080", "node1", "node2", "node3")
     )
     assert foreign.led().text.startswith(
-        "an instance that does not belong to this site (other:8080) leads by member_0000000000"
+        "an instance that does not belong to this site (other:8080) leads (znode member_0000000000)"
     )
     assert "an instance that does not belong to this site: other:8080" in foreign.complete().text
 

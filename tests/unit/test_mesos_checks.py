@@ -50,7 +50,7 @@ def test_the_recorded_leader_leads() -> None:
     assert led.holds
     assert complete.holds
     assert led.text == (
-        "node1 (127.0.0.1:15050) leads by json.info_0000000001, named by 3 of 3 masters, "
+        "node1 (127.0.0.1:15050) leads (znode json.info_0000000001), named by 3 of 3 masters, "
         "with 3 log replicas for a quorum of 2"
     )
 
@@ -117,7 +117,7 @@ def test_during_an_election_no_master_is_stopped_unless_none_led_before() -> Non
     ("changes", "gone", "text"),
     [
         ({"node2": DOWN}, (), "Connection refused"),
-        ({}, ("127.0.0.1:15051",), "2 of 3 log replicas online, that of node2 (127.0.0.1:15051) is missing"),
+        ({}, ("127.0.0.1:15051",), "2 of 3 log replicas online, the one on node2 (127.0.0.1:15051) is missing"),
         ({"node2": replace(STANDBY, leader=None)}, (), "node2 knows no leader"),
     ],
 )

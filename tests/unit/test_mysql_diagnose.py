@@ -40,7 +40,7 @@ LOGS = {
         "chown: changing ownership of '/var/lib/mysql/': Permission denied",
         "mysqld: Can't create/write to file '/var/lib/mysql/is_writable' (Errcode: 13 - Permission denied)",
     ],
-    "the data directory contains other files than the data of a server": [
+    "the data directory contains files that are not MySQL data": [
         "2016-08-03T07:32:17Z 0 [ERROR] --initialize specified but the data directory has files in it. Aborting.",
     ],
     "the data was initialised only in part, or by another version": [

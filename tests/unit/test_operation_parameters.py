@@ -56,7 +56,7 @@ def transition(directory: Path, before: str, after: str, lost: str = "", more: s
         ("move_registry previous=site.yml retire=please", "expected true or false"),
         ("failover_drill drill=fire", "'fire' is not a drill"),
         ("failover_drill drill=slave", "no host is named"),
-        ("failover_drill drill=quorum host=node1", "affects the host that leads"),
+        ("failover_drill drill=quorum host=node1", "always targets the leader"),
         ("failover_drill drill=host host=node1,node2", "a drill affects one host"),
         ("failover_drill drill=partition host=node1", "runs on a lab only"),
         ("collect hours=-1", "-1 is not a number above 0"),

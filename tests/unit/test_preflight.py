@@ -153,7 +153,7 @@ def test_the_own_clock_is_suspected_if_all_hosts_agree() -> None:
     late = report(first=str(NOW + 7200), last=str(NOW + 7200.1))
     results = evaluate(SITE, [late, late, late])["clock"]
     assert {result.severity for result in results} == {WARNING}
-    assert "of this machine, whose own clock may be wrong" in results[0].evidence
+    assert ": the clock of this machine may be wrong" in results[0].evidence
 
 
 def test_a_system_other_than_centos_7_is_a_warning() -> None:

@@ -81,7 +81,7 @@ OTHER = f"sha256:{'b' * 64}"
         ("own", "own", None, ""),
         ("own", OTHER, None, "node1: node1:5000/a:1 and lab/userland:1 are different images"),
         ("own", "", "own", ""),
-        ("own", "", "other", "a:1 in the registry is another image than lab/userland:1 on node1"),
+        ("own", "", "other", "a:1 in the registry differs from lab/userland:1 on node1"),
         ("", "", "other", ""),  # the push will report that there is no such image
     ],
 )

@@ -206,7 +206,7 @@ def test_pages_that_form_a_circle_end() -> None:
     def reply(request: Request) -> Piece:
         return linked("a", link=f"/v2/_catalog?last={'a' if 'last=b' in request.target else 'b'}")
 
-    with registry(reply) as (client, server), pytest.raises(UnexpectedAnswer, match="form a circle"):
+    with registry(reply) as (client, server), pytest.raises(UnexpectedAnswer, match="form a loop"):
         list(client.repositories())
     assert len(server.requests) == 3
 

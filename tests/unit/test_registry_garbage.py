@@ -102,13 +102,13 @@ def test_a_registry_without_garbage_has_nothing_to_collect() -> None:
 def test_2_3_cannot_collect_garbage() -> None:
     version = "/bin/registry github.com/docker/distribution v2.3.0"
     result = read(Output(f"directory=/opt/registry\nrunning=true\nversion={version}\ncan=\n", "", 0))
-    assert result.refused == "registry v2.3.0 has no garbage collection, which began with 2.4"
+    assert result.refused == "registry v2.3.0 has no garbage collection (added in 2.4)"
     assert "it can use /opt/registry" in result.hint
     assert str(result).startswith("no garbage can be collected: registry v2.3.0")
 
 
 def test_manifests_without_a_tag_need_2_7() -> None:
-    assert "which began with 2.7" in read(dry_run("", can="collect"), untagged=True).refused
+    assert "added in 2.7" in read(dry_run("", can="collect"), untagged=True).refused
 
 
 def test_a_stopped_container_is_an_error() -> None:

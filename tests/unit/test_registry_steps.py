@@ -195,7 +195,7 @@ def test_a_container_older_than_its_files_is_restarted(started: str, pending: tu
 
 
 def test_a_file_from_the_future_causes_no_endless_restarts() -> None:
-    with pytest.raises(StepFailed, match=r"key\.pem is dated 60 s in the future: registry may or may not run with it"):
+    with pytest.raises(StepFailed, match=r"key\.pem is dated 60 s in the future: cannot tell if registry has loaded"):
         RestartIfFilesNewer("registry", ("/etc/registry/key.pem",)).plan(
             "started=2000.5\nnow=3000\nuptime=9\nwatched=3060.0 /etc/registry/key.pem\n"
         )
@@ -286,7 +286,7 @@ def test_an_expired_ca_is_reported(tmp_path: Path) -> None:
 def test_a_key_that_others_can_read_is_refused(tmp_path: Path) -> None:
     write(tmp_path, *CA.sign(ADDRESS), CA.pem)
     (tmp_path / "k.pem").chmod(0o640)
-    with pytest.raises(ParameterError, match=r"may be used by others than its owner \(mode 640\)"):
+    with pytest.raises(ParameterError, match=r"is accessible to users other than its owner \(mode 640\)"):
         Certificate.of(site(TLS, directory=tmp_path))
 
 

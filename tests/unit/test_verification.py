@@ -71,7 +71,7 @@ def test_records_of_earlier_versions_are_intact(directory: Path, tmp_path: Path)
     path = copy / RECORD
     path.write_text(path.read_text().replace('"hosts": {', '"hosts": { '))
     line = path.read_text().splitlines().index('  "hosts": { ') + 1
-    assert f'{RECORD}:{line}: modified: the other files lead to "hosts": {{' in faults(copy)
+    assert f'{RECORD}:{line}: modified: according to the other files, expected "hosts": {{' in faults(copy)
 
 
 # one modification
@@ -93,7 +93,7 @@ def test_resealed_record_json_is_found_with_its_line(alone: Path) -> None:
     path = alone / RECORD
     path.write_text(path.read_text().replace('"changed": 1', '"changed": 7'))
     seal_again(alone)
-    assert faults(alone) == [f'{RECORD}:3: modified: the other files lead to "changed": 1,']
+    assert faults(alone) == [f'{RECORD}:3: modified: according to the other files, expected "changed": 1,']
 
 
 def test_removed_and_added_files_are_found(alone: Path) -> None:

@@ -262,7 +262,7 @@ def test_observers_do_not_count_towards_the_majority() -> None:
     assert five.led().holds
     assert ensemble("leader", "follower", "follower", "observer", observers=(4,)).can_spare("node1").holds
     alone = ensemble("not serving", "no answer", "no answer", "not serving", observers=(4,))
-    assert "1 of the 2 members" in alone.is_back("node1").text
+    assert "1 running, quorum needs 2" in alone.is_back("node1").text
 
 
 @pytest.mark.parametrize(

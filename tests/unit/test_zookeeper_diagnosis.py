@@ -116,7 +116,7 @@ def test_a_pid_file_without_a_process_is_stale(member: Member) -> None:
 
 def test_a_pid_file_of_another_process_is_stale(member: Member) -> None:
     finding = member.finding(member.changed(pidfile="4711", pidprocess="sleep 600"), *QUORUM)
-    assert finding.cause == "stale pid file: another process has its number now"
+    assert finding.cause == "stale pid file: another process now has that pid"
     assert "4711, which is `sleep 600`" in finding.evidence
     assert finding.hint.startswith(f"rm {member.data}/zookeeper_server.pid ")
     assert "do not run zkServer.sh stop" in finding.hint
@@ -145,7 +145,7 @@ def test_a_zookeeper_with_another_zoo_cfg(member: Member) -> None:
 def test_a_member_whose_own_name_is_the_loopback(member: Member) -> None:
     # only the name in zoo.cfg matters
     finding = member.finding(member.changed(maps=["node3.example 127.0.1.1 2", "198.51.100.13 127.0.0.1 3"]), *ALL)
-    assert finding.cause == "its own name is the loopback"
+    assert finding.cause == "its own name resolves to a loopback address"
     assert "line 3 maps 198.51.100.13 to 127.0.0.1" in finding.evidence
 
 

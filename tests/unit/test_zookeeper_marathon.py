@@ -61,7 +61,7 @@ def test_an_unchanged_deployment_must_end(mesos: Mesos, monkeypatch: pytest.Monk
     with running() as (site, fake):
         probe = MarathonProbe(site, deploy=True)
         outcome = probe.check()
-        assert (outcome.holds, outcome.text.endswith("an unchanged deployment of /hello ended")) == (True, True)
+        assert (outcome.holds, outcome.text.endswith("a no-op test deployment of /hello completed")) == (True, True)
         assert [line for line in fake.asked if not line.startswith("GET")] == ["PUT /v2/apps/hello"]
         # a deployment that does not end is not repeated
         under_way = [{"id": "d1", "version": VERSION, "affectedApps": ["/hello"], "steps": [], "currentActions": []}]
@@ -69,7 +69,7 @@ def test_an_unchanged_deployment_must_end(mesos: Mesos, monkeypatch: pytest.Monk
         fake.asked.clear()
         probe = MarathonProbe(site, deploy=True)
         first, second = probe.check(), probe.check()
-        assert "the unchanged deployment of /hello does not end" in first.text
+        assert "a no-op test deployment of /hello is stuck" in first.text
         assert (first.holds, second.holds, second.final) == (False, False, False)
         assert second.hint is not None
         assert "curl -X DELETE http://m:8080/v2/leader" in second.hint

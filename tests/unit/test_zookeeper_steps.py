@@ -227,7 +227,7 @@ def test_an_observer_of_the_parameters_observes_in_zoo_cfg() -> None:
 
 
 def test_observers_need_voters_and_the_role() -> None:
-    with pytest.raises(ParameterError, match="1 voting member: ZooKeeper accepts observers only beside at least 2"):
+    with pytest.raises(ParameterError, match="1 voting member: ZooKeeper needs at least 2 to accept observers"):
         with_observer(1)
     with pytest.raises(ParameterError, match="no effect, because a does not have the role zookeeper"):
         Site.parse("name: x\nhosts: [{name: a, address: a, roles: [docker], observer: true}]\n", Path("x.yml"))

@@ -23,12 +23,12 @@ from runbook.services.marathon.steps import PORT
 from runbook.site import Site
 
 ENTRIES = ("apps", "artifacts", "images")
-"""Sections of which a whole entry is left out if one of its values is refused."""
+"""Sections in which one invalid value causes the whole entry to be left out."""
 
 
 @dataclass(frozen=True)
 class Adoption:
-    """The parameter file of a cluster, and what it could not express or what is wrong with the cluster."""
+    """The parameter file of a cluster, with findings: settings that it cannot express, and problems of the cluster."""
 
     text: str
     site: Site
@@ -73,7 +73,7 @@ def adopt(addresses: Sequence[str], access: Access, path: Path) -> Adoption:
 
 
 def accepted(draft: Draft, path: Path) -> tuple[str, Site]:
-    """Return the text of the parameter file and its site. Values that the parameters refuse become findings.
+    """Return the text of the parameter file and its site. Invalid values are removed and become findings.
 
     Raises ParameterError if the hosts or their roles are refused.
     """
@@ -91,7 +91,7 @@ def accepted(draft: Draft, path: Path) -> tuple[str, Site]:
 
 
 def _removed(data: Section, problem: Problem) -> bool:
-    """Remove the value that a problem is about, or the whole entry of an app, image or artifact, from the data."""
+    """Remove the invalid value from the data; for an app, image or artifact, remove the whole entry."""
     parent: Any = data
     rest, depth = problem.field, 0
     while True:
@@ -130,7 +130,7 @@ def _apps(discovery: Discovery) -> tuple[Sequence[App], list[str]]:
 
 def _unanswered(discovery: Discovery, problems: Sequence[str]) -> Iterator[Finding]:
     for address, reason in discovery.unreachable.items():
-        hint = "make it reachable, then run `adopt` again: its roles are those that other hosts report"
+        hint = "make it reachable, then run `adopt` again: its roles were taken from what other hosts report"
         yield Finding(address, "the host did not answer", reason, hint)
     for problem in (*discovery.problems, *problems):
         hint = "give this machine access to the service, then run `adopt` again: hosts or apps may be missing"

@@ -48,7 +48,7 @@ class AdoptedApps:
 
 
 def adopted(running: Sequence[App], slaves: Mapping[str, str]) -> AdoptedApps:
-    """Return the apps that Marathon returned as parameters. `slaves`: the names of the slaves by address."""
+    """Convert Marathon's app definitions to parameters. `slaves` maps addresses to the names of the slaves."""
     result = AdoptedApps()
     for app in running:
         name = app["id"].strip("/")
@@ -62,7 +62,7 @@ def adopted(running: Sequence[App], slaves: Mapping[str, str]) -> AdoptedApps:
         for variable, value in environment.items():
             if isinstance(value, str) and (is_secret(variable, value) or _shows_secret(variable, value)):
                 environment[variable] = {"secret": f"env:{reference(name, variable)}"}
-                result.findings.append(_readable(name, f"env.{variable}", f"set {reference(name, variable)} to it"))
+                result.findings.append(_readable(name, f"env.{variable}", f"put it in {reference(name, variable)}"))
         others = {key: value for key, value in definition.items() if key != "env"}
         if any(_shows_secret(key, text) for key, text in _texts("", others)):
             hint = "add the app to the parameters with the secret in a variable of `env`"
@@ -75,7 +75,7 @@ def adopted(running: Sequence[App], slaves: Mapping[str, str]) -> AdoptedApps:
 
 
 def _add_document_apps(result: AdoptedApps) -> None:
-    """Add the apps that chapters 4 and 5 run, as in the document, if the cluster does not have them."""
+    """Add the document's example apps, which chapters 4 and 5 run, if the cluster does not have them."""
     document: dict[str, App] = SiteParameters.model_fields["apps"].get_default(call_default_factory=True)
     for name in document.keys() - result.apps.keys():
         section = "4.3" if name == "hello" else "5.3"
@@ -144,7 +144,7 @@ def _shows_secret(name: str, text: str) -> bool:
 
 def _readable(app: str, place: str, hint: str) -> Finding:
     cause = "a secret in the definition of an app"
-    return Finding("", cause, f"{app}: {place}", f"{hint}; change the secret, which Marathon's API shows")
+    return Finding("", cause, f"{app}: {place}", f"{hint}; change the secret, because Marathon's API exposes it")
 
 
 # 6
@@ -174,7 +174,7 @@ def _volume(app: App) -> str | None:
 def _mistakes_of_mysql(app: App) -> Iterator[Finding]:
     environment = app.get("env") or {}
     if any(isinstance(value, str) and is_secret(name, value) for name, value in environment.items()):
-        hint = "change the passwords; chapter 6 keeps them in files of root"
+        hint = "change the passwords; chapter 6 stores them in files owned by root"
         yield Finding("", "6.2: passwords in the definition of MySQL's app", "Marathon's API shows them", hint)
     if "MYSQL_DB" in environment and "MYSQL_DATABASE" not in environment:
         evidence = "the image ignores MYSQL_DB, so the database is missing"

@@ -49,7 +49,7 @@ def findings_of(section: str, result: ApplyResult) -> Iterator[Finding]:
     for (step, summary, diff), names in hosts.items():
         message, _, hint = summary.partition("\n  hint: ")  # the text of an error has its own hint
         evidence = "\n".join(filter(None, [message, diff]))
-        hint = hint or "accept what a rollout changes there, or correct the parameters"
+        hint = hint or "let a rollout make this change, or correct the parameters"
         yield Finding(", ".join(names), f"{section}: {step}", evidence, hint)
 
 

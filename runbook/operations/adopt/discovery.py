@@ -97,7 +97,7 @@ class Discovery:
             self.announced.setdefault(address, set()).add(role)
 
     def unsurveyed(self) -> list[str]:
-        """Return the announced addresses at which no host was asked yet."""
+        """Return the announced addresses that have not been surveyed yet."""
         return [address for address in self.announced if not self.host(address) and address not in self.unreachable]
 
 
@@ -131,7 +131,7 @@ def members(surveys: Iterable[HostSurvey]) -> Iterator[str]:
 
 
 def _ask_services(discovery: Discovery, access: Access) -> None:
-    """Announce the masters, slaves and instances of Marathon that ZooKeeper and the leading master name."""
+    """Ask ZooKeeper and the leading master for the masters, slaves and Marathon instances, and note their roles."""
     ensemble = next((host.ensemble for host in discovery.surveys if host.ensemble), None)
     if ensemble is None:
         return

@@ -24,7 +24,7 @@ Location = tuple[str | int, ...]
 
 @dataclass(frozen=True)
 class ClusterHost:
-    """A host with the name, address and roles that it gets in the parameters. Without a survey, it did not answer."""
+    """A host with its name, address and roles for the parameters. `survey` is None if the host did not answer."""
 
     name: str
     address: str
@@ -42,7 +42,7 @@ class Draft:
     findings: list[Finding] = field(default_factory=list)
 
     def having(self, role: Role | None = None) -> dict[str, HostSurvey]:
-        """Return the hosts with a role, or all, that answered, by name."""
+        """Return the surveys of the hosts that answered, by name; with `role`, only for hosts with that role."""
         return {host.name: host.survey for host in self.hosts if host.survey and (role is None or role in host.roles)}
 
     def entry(self, host: str) -> Section:
@@ -51,9 +51,9 @@ class Draft:
         return entry
 
     def common(self, name: str, values: Mapping[str, Value]) -> Value | None:
-        """Return the value of a parameter that most hosts have, and note the hosts with another one.
+        """Return a parameter's most common value, and add a finding for each host with a different value.
 
-        `values`: the value of each host by its name. None if there is no host.
+        `values` maps host names to values. Returns None if it is empty.
         """
         counts = Counter(values.values())
         if not counts:
@@ -62,7 +62,7 @@ class Draft:
         for host, value in values.items():
             if value != most:
                 evidence = f"{name} is {value}, and {most} on most hosts"
-                hint = "a rollout would change this host: make the hosts alike first if that is not intended"
+                hint = "a rollout would change this host: if that is not intended, give all hosts the same value first"
                 self.findings.append(Finding(host, "the parameter applies to all hosts", evidence, hint))
         return most
 

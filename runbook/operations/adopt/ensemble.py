@@ -1,4 +1,4 @@
-"""The section `zookeeper`, and what it adds to the hosts.
+"""The section `zookeeper`, and the ZooKeeper parameters of individual hosts.
 
 Source: the defaults of ZooKeeper 3.4.6 (QuorumPeerConfig).
 """

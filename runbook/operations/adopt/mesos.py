@@ -1,7 +1,7 @@
-"""The section `mesos`, and the resources of single slaves.
+"""The section `mesos`, and the resources of individual slaves.
 
-What a daemon does without a flag is a value like any other: a slave without `--containerizers` has `containerizers:
-mesos`. Source: the defaults of Mesos 0.28 (`src/master/flags.cpp`, `src/slave/flags.cpp`).
+If a flag is not set, its default counts as its value: a slave without `--containerizers` has `containerizers: mesos`.
+Source: the defaults of Mesos 0.28 (`src/master/flags.cpp`, `src/slave/flags.cpp`).
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from runbook.services.mesos.slave_info import DEFAULT_PORT, DEFAULT_PORTS
 
 
 def mesos(draft: Draft) -> Section:
-    """Return the section for masters and slaves. The hosts get the resources in which their slaves differ."""
+    """Return the section for masters and slaves. Resources that differ between slaves are set per host."""
     masters, slaves = draft.having("mesos_master"), draft.having("mesos_slave")
     versions = {host: survey.packages.get("mesos") for host, survey in (masters | slaves).items()}
     paths = {host: survey.ensemble[1] for host, survey in draft.having().items() if survey.ensemble}
@@ -65,7 +65,7 @@ def _flags(hosts: Mapping[str, HostSurvey], unit: str, name: str, default: str |
 
 
 def _resources(draft: Draft, slaves: Mapping[str, HostSurvey]) -> Section:
-    """Return the resources and attributes that the slaves share, and give the others to their hosts."""
+    """Return the resources and attributes common to the slaves, and add the others to each host's entry."""
     ports: dict[str, str] = {}
     amounts: dict[str, dict[str, Value | None]] = {"cpus": {}, "mem": {}}
     attributes: dict[str, dict[str, str]] = {}
@@ -84,7 +84,7 @@ def _resources(draft: Draft, slaves: Mapping[str, HostSurvey]) -> Section:
             values[host] = offered.pop((name, "*"), None)
         if offered:
             evidence = ", ".join(f"{name}({role})" for name, role in offered)
-            hint = "parameters have cpus, mem and ports of the role *: a rollout would remove the others"
+            hint = "the parameters cover only cpus, mem and ports of role *: a rollout would remove the others"
             draft.findings.append(Finding(host, "resources without a parameter", evidence, hint))
     shared: Section = {"ports": draft.common("mesos.slave.ports", ports)}
     own: dict[str, Section] = {host: {} for host in ports}

@@ -1,6 +1,6 @@
-"""Mistakes of the source document in a cluster that was set up as it describes, each with its section.
+"""Mistakes that a cluster inherited from the source document, each with the section that caused it.
 
-`leftovers` finds those that left files or containers behind; these are the others.
+`leftovers` finds the mistakes that left files or containers behind; this module finds the rest.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ def _mistakes(draft: Draft) -> Iterator[tuple[str, str, str, str]]:
 
 
 def left_behind(site: Site, hosts: Hosts) -> Iterator[Finding]:
-    """Yield what a manual installation by the document left on each host that answers."""
+    """Yield the leftovers of a manual installation (as in the document) on each host that answers."""
     outputs = hosts.run(leftovers.question(site))
     for host in hosts:
         if outputs[host.name].ok:

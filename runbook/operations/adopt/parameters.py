@@ -1,6 +1,6 @@
 """The parameters of a cluster, from what its hosts reported.
 
-A value that applies to all hosts is that of most of them; the others are findings. Source of the defaults of Marathon:
+A parameter for all hosts gets the most common value; other values become findings. Source of Marathon's defaults:
 'Command Line Flags' of Marathon 1.1.
 """
 
@@ -102,7 +102,7 @@ def _marathon(draft: Draft) -> Section:
 
 
 def _artifact(draft: Draft, hosts: Mapping[str, HostSurvey], version: str) -> Section:
-    """Return the RPM file of Marathon, which `verify` does not need, with the sum of a copy on a host."""
+    """Return the entry for Marathon's RPM file, with the SHA-256 of a copy on a host. `verify` needs no such file."""
     for host, survey in hosts.items():
         for sha256, package, other, path in survey.rpms:
             if (package, other) == ("marathon", version):
@@ -162,7 +162,7 @@ def _images(draft: Draft, images: Mapping[str, str]) -> Section:
 
 
 def _ports(draft: Draft) -> None:
-    """Take the ports of services out of those that slaves offer, and extend the open ports to all that are in use."""
+    """Remove the services' ports from the slaves' port ranges, and extend `open_ports` to all ports in use."""
     defaults = SiteParameters.model_construct()
     used, public = set(), set()
     for role in {role for host in draft.hosts for role in host.roles}:

@@ -1,6 +1,6 @@
 """What `adopt` reads on a host. Nothing is changed.
 
-The probes of the daemons are those of the steps that configure them, so that they show what `verify` compares.
+Each daemon is read with the probe of the step that configures it, so the survey shows what `verify` compares.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from runbook.site import Site
 from runbook.steps.images import ASK_DOCKER
 
 PACKAGES = ("mesos", "marathon", "docker-engine", "docker-ce", "docker", "docker-io")
-"""The packages whose versions are read. The first of Docker's that is installed counts."""
+"""The packages whose versions are read. For Docker, the first installed package is used."""
 
 # The probe of the host itself. The expression `[Q]uorum…` does not match the command line of grep. A ZooKeeper in
 # another PID namespace runs in a container, with files of its own.
@@ -89,7 +89,7 @@ cut -d : -f 1 {FILES}/htpasswd 2>/dev/null | head -n 1 | sed 's/^/registry_user=
 
 @dataclass(frozen=True)
 class DaemonSurvey:
-    """A daemon of a package on one host: whether it runs, its flags, and its drop-ins that no package installed."""
+    """A packaged daemon on one host: whether it runs, its flags, and its drop-ins that no package installed."""
 
     running: bool = False
     flags: Flags | None = None
@@ -97,7 +97,7 @@ class DaemonSurvey:
 
     @classmethod
     def read(cls, step: PackagedDaemon, state: str) -> DaemonSurvey:
-        """Parse the output of the probe of a daemon's step."""
+        """Parse a daemon's state, as printed by `step.probe()`."""
         flags = Flags.read(step.flags, state) if isinstance(step, ConfiguredDaemon) else None
         drop_ins = tuple(path.rpartition("/")[2] for _, path in step.foreign_drop_ins(state))
         return cls(facts(state).get("ActiveState") in ("active", "activating", "reloading"), flags, drop_ins)
@@ -216,7 +216,7 @@ def survey(hosts: Hosts) -> dict[str, HostSurvey | str]:
 
 
 def daemon_steps(site: Site) -> Mapping[str, PackagedDaemon]:
-    """Return the steps for the daemons of packages, by the names of their units."""
+    """Return the step for each packaged daemon, by unit name."""
     host = site.hosts[0]
     return {
         MASTER: mesos.master_service(site),

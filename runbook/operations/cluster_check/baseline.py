@@ -1,4 +1,4 @@
-"""The numbers of the last check of the same site, with which a check compares its own."""
+"""The baseline: the numbers measured by the site's previous check, for comparison with the current ones."""
 
 from __future__ import annotations
 
@@ -28,9 +28,9 @@ class Baseline:
 
     @classmethod
     def before(cls, directory: Path, site: str, time: float) -> Baseline:
-        """Return the numbers of the last check of `site` until `time`; without any host if there is none.
+        """Return the numbers of the last check of `site` up to `time`; an empty baseline if there is none.
 
-        `directory` is the record of the present check, which is beside the earlier ones.
+        `directory` is the record of the current check; earlier records are in the same parent directory.
         """
         own = re.compile(rf"\d+T\d+Z-{re.escape(site)}-[0-9a-f]{{6}}")  # as `record.new_name` writes it
         records = [path for path in record.all_of(directory.parent) if own.fullmatch(path.name) and path != directory]
@@ -44,7 +44,7 @@ class Baseline:
         return cls()
 
     def growth(self, host: str, kind: str, name: str, value: float, time: float) -> float | None:
-        """Return by how much a number grew per day until `time`, when it was `value`; None if it was not measured."""
+        """Return the growth per day from the baseline to `value`, measured at `time`; None without a baseline value."""
         earlier = self.hosts.get(host, {}).get(kind, {}).get(name)
         if earlier is None or time <= self.time:
             return None

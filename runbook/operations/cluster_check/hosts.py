@@ -58,7 +58,7 @@ def question(site: Site) -> str:
 
 
 def measured(outputs: Mapping[str, Output], time: float) -> dict[str, Any]:
-    """Return the numbers with which later checks compare theirs, in the form that `Baseline` reads.
+    """Return the numbers to store as the baseline for later checks, in the form that `Baseline` reads.
 
     For each host that answered: `boot`, the id of its last start; `disk`, used kB, and `inodes`, used inodes, by mount
     point; `logs`, kB by directory.
@@ -117,7 +117,7 @@ def _disks(host: str, output: Output, limits: Thresholds, baseline: Baseline, ti
                 severity = Severity.PROBLEM
             elif days is not None and days <= limits.disk_days:
                 severity = Severity.WARNING
-                evidence += f"; full in {days:.0f} days if it grows as since {_moment(baseline.time)}"
+                evidence += f"; full in {days:.0f} days at the growth rate since {_moment(baseline.time)}"
             if severity is not Severity.OK:
                 yield Finding(host, _RUNNING_OUT[kind], evidence, _MAKE_ROOM, severity)
             yield Gauge(
@@ -155,7 +155,7 @@ def _logs(host: str, output: Output, limits: Thresholds, baseline: Baseline, tim
         text = f"{gigabytes:.2g} GB a day"
         if severity is Severity.WARNING:
             evidence = f"{directory}: {size(kilobytes * 1024)}, grows by {text}"
-            hint = "read the newest log there: a daemon that restarts or retries writes most; check logrotate"
+            hint = "read the newest log there: a daemon may be restarting or retrying in a loop; check logrotate"
             yield Finding(host, "the logs grow fast", evidence, hint, severity)
         yield Gauge(host, f"log growth {directory}", text, share_of(gigabytes, limits.log_gb_per_day), severity)
 

@@ -94,7 +94,7 @@ def _slaves(slaves: Registrations, limits: Thresholds, time: float) -> Iterator[
 def capacity(state: State, limits: Thresholds) -> Iterator[Finding | Gauge]:
     """Yield whether all tasks fit if the largest slave is lost, for each role and resource, and for each port range.
 
-    A framework can use the resources that are reserved for its role, and those that no other role needs of the rest.
+    A framework can use the resources reserved for its role, plus the unreserved resources that no other role needs.
     The sums are compared: a large task may still find no single slave with enough room.
     """
     slaves = {slave["id"]: slave for slave in state["slaves"] if slave["active"]}
@@ -126,7 +126,7 @@ def _demand(state: State) -> dict[str, Counter[str]]:
 
 
 def _supply(slave: Mapping[str, Any], resource: str) -> dict[str, float]:
-    """Return the amount of a resource on a slave by the role for which it is reserved; `*` for the rest."""
+    """Return how much of a resource a slave reserves for each role; `*` is the unreserved amount."""
     reserved = {role: own.get(resource, 0.0) for role, own in slave.get("reserved_resources", {}).items()}
     return {"*": slave["resources"].get(resource, 0.0) - sum(reserved.values()), **reserved}
 
@@ -182,7 +182,7 @@ def failures(state: State, limits: Thresholds, time: float) -> Iterator[Finding]
     for name, count in counts.most_common():
         if count >= limits.task_failures:
             evidence = (
-                f"{name}: {plural(count, 'failed task')} within {limits.task_hours:g} h, the last with {last[name]}"
+                f"{name}: {plural(count, 'failed task')} within {limits.task_hours:g} h, most recently {last[name]}"
             )
             hint = "read the output of its last task (runbook board SITE, Apps), then correct the app or suspend it"
             yield Finding("", "an app fails again and again", evidence, hint, Severity.WARNING)
@@ -195,7 +195,7 @@ def _deployments(deployments: Sequence[Mapping[str, Any]], limits: Thresholds, t
             apps = first([str(app) for app in deployment.get("affectedApps", ())], 3)
             evidence = f"{apps}: {deployment['id']}, for {duration(age)}"
             hint = (
-                "section 4.3 explains why instances are missing; roll the deployment back on the board if it cannot end"
+                "section 4.3 explains why instances are missing; roll the deployment back on the board if it is stuck"
             )
             yield Finding("", "a deployment does not end", evidence, hint, Severity.WARNING)
 
@@ -204,7 +204,7 @@ def _deployments(deployments: Sequence[Mapping[str, Any]], limits: Thresholds, t
 
 
 def versions(members: Mapping[str, str], numbers: SchedulerNumbers, docker: Mapping[str, str]) -> Iterator[Finding]:
-    """Yield versions that must not meet. Each mapping has the versions of a service by host.
+    """Yield findings about versions that must not run together. Each mapping has a service's versions by host.
 
     Sources: 'Upgrading Mesos' (masters before slaves) and its notes on 1.2.1 (masters from 1.1 on do not support slaves
     of 0.x); Marathon's 'Upgrading to a Newer Version' (all old instances but one are stopped before a new one starts,
@@ -224,12 +224,12 @@ def versions(members: Mapping[str, str], numbers: SchedulerNumbers, docker: Mapp
         for host, entry in numbers.slaves.entries.items():
             version = str(entry.get("version", oldest))
             if version_numbers(version) > version_numbers(oldest):
-                evidence = f"the slave has {version}, a master {oldest}"
+                evidence = f"the slave has {version}, but a master has {oldest}"
                 yield Finding(
                     host, "a slave is newer than a master", evidence, "upgrade the masters first: run chapter 2"
                 )
             elif version_numbers(version) < (1,) and version_numbers(newest) >= (1, 1):
-                evidence = f"the slave has {version}, a master {newest}, which supports slaves from 1.0 on"
+                evidence = f"the slave has {version}, but a master has {newest}, which needs slaves of 1.0 or later"
                 yield Finding(host, "a slave is too old for a master", evidence, "upgrade the slave: run chapter 3")
 
 

@@ -14,7 +14,7 @@ class Thresholds:
     """The values at which the check reports a finding. Units are in the names."""
 
     disk_percent: float = 90  # used part of a filesystem, or of its inodes
-    disk_days: float = 14  # days until a filesystem is full, if it grows as since the last check
+    disk_days: float = 14  # days until a filesystem is full, at its growth rate since the last check
     log_gb_per_day: float = 1  # growth of a log directory
     clock_seconds: float = 1  # offset of a host's clock from this machine's
     certificate_days: float = 30  # days until a certificate expires

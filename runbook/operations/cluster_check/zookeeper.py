@@ -93,8 +93,8 @@ def judge(numbers: EnsembleNumbers, limits: Thresholds) -> Iterator[Finding | Ga
     if serving:
         znodes = max(member.stats.znodes for member in serving.values())
         ephemerals = max(member.ephemerals or 0 for member in serving.values())
-        yield from _count("znodes", znodes, limits.znodes, "delete what no framework needs; each start reads them all")
-        hint = "look for a client that opens sessions and leaves them: `dump` lists the znodes of each session"
+        yield from _count("znodes", znodes, limits.znodes, "delete unused znodes; members load them all at startup")
+        hint = "look for a client that never closes its sessions: `dump` lists the znodes of each session"
         yield from _count("ephemeral znodes", ephemerals, limits.ephemeral_znodes, hint)
     if isinstance(numbers.stored, StoredState):
         yield from _sizes(numbers.stored, limits)

@@ -72,7 +72,7 @@ class CollectDiagnostics(Chapter):
         """Set what to collect. Raises ParameterError.
 
         `hosts`: names separated by commas (default: all). `around`: the time of the failure, in UTC (default: now).
-        `hours`: how far the logs go back from it, and beyond it. `source_seconds`, `source_mb`: the time-out and the
+        `hours`: hours of logs before and after that time. `source_seconds`, `source_mb`: the time-out and the
         size limit of each source.
         """
         with Validation() as validation:

@@ -1,4 +1,4 @@
-"""What stands out in the output of a host, apart from its logs, and the findings that the incidents lead to."""
+"""Findings from a host's collected output, and from the incidents in its logs."""
 
 from __future__ import annotations
 
@@ -11,20 +11,20 @@ from runbook.operations.collect.timeline import Incident
 from runbook.wording import first, plural
 
 FULL = 95
-"""Used part of a filesystem or of its inodes, in percent, from which it is reported."""
+"""Usage of space or inodes, in percent, at which a filesystem is reported as full."""
 
 
 def of_host(host: str, sources: Iterable[SourceOutput]) -> Iterator[Finding]:
-    """Yield failed units, full filesystems, and sources that did not end."""
+    """Yield failed units, full filesystems, and sources that timed out."""
     by_name = {source.name: source for source in sources}
     if failed := re.findall(r"^failed: (\S+)", _text(by_name, "units.txt"), re.MULTILINE):
-        yield Finding(host, "units have failed", first(failed, 5), "read units.txt, then journal.txt at their time")
+        yield Finding(host, "units have failed", first(failed, 5), "read units.txt, then the failures in journal.txt")
     for percent, mount in dict.fromkeys(re.findall(r" (\d+)% (/\S*)$", _text(by_name, "disk.txt"), re.MULTILINE)):
         if int(percent) >= FULL:
             evidence = f"{mount}: {percent} % of the space or of the inodes are used"
             yield Finding(host, "a filesystem is full", evidence, "find what grows: du -xk DIRECTORY | sort -n | tail")
     if late := [name for name, source in by_name.items() if source.timed_out]:
-        hint = "a program that hangs is often the cause itself; raise source_seconds if the host is only slow"
+        hint = "a hanging program may be the cause of the outage; raise source_seconds if the host is only slow"
         yield Finding(host, "some sources did not end in time", first(late, 5), hint, Severity.WARNING)
 
 

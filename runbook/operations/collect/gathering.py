@@ -17,7 +17,7 @@ from runbook.remote.probes import timed
 from runbook.remote.shell import quote
 
 TIMED_OUT = (124, 137)
-"""Exit statuses of `timeout`: the source was ended, or killed because it did not end."""
+"""Exit statuses of `timeout`: the source was terminated, or killed because it ignored SIGTERM."""
 TRANSFER = 60.0
 """Seconds for starting the script and sending its output, in addition to the time-out of the sources."""
 

@@ -46,13 +46,13 @@ def _masked_data(data: Any, hidden: bool = False) -> Any:
 
 
 def _is_suspect(text: str) -> bool:
-    """Return whether `mask_arguments` may find a secret. It takes far longer, and most lines of a log have none."""
+    """Return whether `mask_arguments` may find a secret. This is a fast prefilter: most log lines have none."""
     lower = text.lower()
     return any(word in lower for word in _WORDS) or ("//" in text and "@" in text)
 
 
 def _masked_lines(text: str) -> str:
-    """Mask the values of named secrets. Only lines that may have one are examined, each with the line after it."""
+    """Mask the values of named secrets. Only suspect lines are examined, each with the line after it."""
     result: list[str] = []
     suspects: list[str] = []
     for line in text.split("\n"):

@@ -85,7 +85,7 @@ _JOURNAL = r"""
 journalctl -q --no-pager -o short-iso --since "@$since" --until "@$until"
 """
 
-# The content of a file whose name is that of a secret is only the secret, which no pattern can find.
+# A file named like a secret contains just the bare secret, which no pattern could find, so its content is not shown.
 _CONFIGURATION = r"""
 show() {
   for f; do

@@ -62,7 +62,7 @@ OF_SYSTEMD: tuple[KnownFailure, ...] = (
         "unit failed",
         r"entered failed state|Failed with result",
         "systemd marked a unit as failed",
-        "read the log of the unit just before: journal.txt",
+        "read the unit's preceding lines in journal.txt",
         "systemd, src/core/unit.c",
     ),
     _system(
@@ -84,7 +84,7 @@ FAILURES: Mapping[str, tuple[KnownFailure, ...]] = {
 }
 """The known failures of each program, by the beginning of its name in the logs."""
 FRAMES = 100
-"""Maximum number of lines without a time, such as a stack trace, after one that has a time."""
+"""Maximum number of lines without a timestamp, such as a stack trace, that take the time of the line before them."""
 LOGS = (
     "kernel.txt",
     "journal.txt",
@@ -164,7 +164,7 @@ _MONTHS = "JanFebMarAprMayJunJulAugSepOctNovDec"
 _TAG = re.compile(r"^(?:\S+T\S+|\w{3} [ \d]\d [\d:]{8}) \S+ ([\w./-]+?)(?:\[\d+\])?: ")
 """The name of the program in a line of syslog or the journal."""
 _NO_COMPLAINT = (" - INFO ", " - DEBUG ", "http.cpp", "HTTP GET for")
-"""Parts of lines that reveal no failure, even if they have its words."""
+"""A line that contains one of these strings is ignored, even if it matches a known failure."""
 
 
 def incidents(site: Site, host: str, sources: Iterable[SourceOutput], clock: HostClock) -> list[Incident]:

@@ -39,10 +39,10 @@ from runbook.wording import plural
 DRAIN = "drain-slave"
 """The gate before the tasks of a slave are moved."""
 INTERRUPT = "interrupt-tasks"
-"""The gate before tasks are ended that have no running replacement."""
+"""The gate before ending tasks that have no running replacement."""
 SIZES = state_path("draining.json")
-"""The file on a slave with the number of instances of each app, while the apps are scaled up. After a failure it lets
-the next run, from any machine, tell the surplus from the desired instances."""
+"""The file on a slave that holds each app's original instance count while the apps are scaled up. After a failure,
+the next run (from any machine) uses it to tell surplus instances from desired ones."""
 
 
 class SlaveOperation(Operation):
@@ -118,7 +118,7 @@ class SlaveOperation(Operation):
 
 
 def _runs_only_approved(site: Site, host: HostParameters, approved: Sequence[TaskMove]) -> CheckOutcome:
-    """Check that a slave runs no other tasks than those whose interruption was approved."""
+    """Check that a slave runs only tasks whose interruption was approved."""
     ids = {move.task for move in approved}
     if others := [move for move in DrainForecast.ask(site).drain(host.name) if move.task not in ids]:
         text = f"{plural(len(others), 'task')} started there meanwhile"
@@ -196,7 +196,7 @@ class DrainSlaves(SlaveOperation):
         return self._changes()
 
     def _quorums_complete(self, host: HostParameters) -> CheckOutcome:
-        """Check the other roles of a host on all hosts: the command may reboot it."""
+        """Check that the host's other services are complete across the cluster: the command may reboot the host."""
         return completeness(self.site, [role for role in host.roles if role != "mesos_slave"])
 
     def _maintain(self, host: HostParameters) -> None:

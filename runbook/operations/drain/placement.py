@@ -1,7 +1,7 @@
 """Predict what becomes of the tasks of a slave that is drained.
 
 The prediction places one task after the other where it fits (`fit_table`). Marathon uses the first offer that fits, so
-it may choose another slave than the predicted one.
+it may choose a different slave than predicted.
 """
 
 from __future__ import annotations
@@ -77,7 +77,7 @@ class DrainForecast:
     def drain(self, host: str, instances: Mapping[str, int] | None = None) -> list[TaskMove]:
         """Return the prediction for each task of a host's slave, and move the tasks in the model.
 
-        `instances`: the size of the apps that an interrupted drain has scaled up. Their surplus needs no room.
+        `instances`: the original sizes of apps that an interrupted drain scaled up. Surplus tasks need no replacement.
         """
         if host not in self._ids:
             return []

@@ -17,7 +17,7 @@ from runbook.services.marathon.tables import is_instance
 from runbook.wording import plural
 
 ROUNDS = 8
-"""How often an app is scaled up at most. Each task that Marathon places on the draining slave needs another round."""
+"""Maximum number of scale-up rounds per app. Each task that Marathon places on the draining slave needs one more."""
 
 
 @dataclass(frozen=True)

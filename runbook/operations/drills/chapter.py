@@ -26,11 +26,11 @@ from runbook.views.availability import Availability, ServiceLane
 from runbook.views.tables import Table
 
 RECOVERY = 300.0
-"""Seconds within which the cluster must be as before. systemd starts a daemon that has exited after 20 s."""
+"""Seconds that the cluster may take to recover. systemd restarts a daemon 20 s after it exits."""
 WATCHDOG = 60
-"""Seconds after the limit of a drill at which a host ends the fault by itself."""
+"""A host ends the fault by itself this many seconds after the drill's time limit."""
 _REDUNDANT: dict[Role, int] = {"zookeeper": 3, "mesos_master": 3, "marathon": 2, "mesos_slave": 2}
-"""How many hosts of a role are needed to do without one."""
+"""The number of hosts that each role needs to survive the loss of one."""
 
 
 class FailoverDrill(Operation):
@@ -43,7 +43,7 @@ class FailoverDrill(Operation):
     _availability: Availability | None = None
 
     def configure(self, drill: object = "", host: object = "") -> None:
-        """Set the drill (a key of `DRILLS`), and the host of those in `ON_A_HOST`. Raises ParameterError."""
+        """Set the drill (a key of `DRILLS`) and, for a drill in `ON_A_HOST`, its host. Raises ParameterError."""
         self._drill = str(drill)
         with Validation() as validation:
             if self._drill not in DRILLS:
@@ -53,7 +53,7 @@ class FailoverDrill(Operation):
             self._host = named[0] if named else None
             roles = [role for role in DRILLS[self._drill] if not named or role in named[0].roles]
             if named and drill not in ON_A_HOST:
-                validation.refuse("host", f"the drill {drill} affects the host that leads", "leave it out")
+                validation.refuse("host", f"the drill {drill} always targets the leader", "omit the parameter `host`")
             elif len(named) > 1:
                 validation.refuse("host", "a drill affects one host", "name only one")
             elif not roles:
@@ -65,7 +65,7 @@ class FailoverDrill(Operation):
                     validation.refuse("drill", message, "add hosts with the operation change_members")
             if drill == "partition" and not is_lab(self.site):
                 validation.refuse(
-                    "drill", "partition changes the firewall, and runs on a lab only", "use the drill host"
+                    "drill", "partition changes the firewall, and runs on a lab only", "use -p drill=host"
                 )
 
     @section("1", "Prediction")
@@ -103,7 +103,7 @@ class FailoverDrill(Operation):
         return Scenario.of(self.site, self._drill, self._host, ClusterSnapshot.ask(self.site))
 
     def _approved_scenario(self) -> Scenario:
-        """Ask at the gate of the drill, for which `yes` counts only on a lab. Return what was approved."""
+        """Ask for approval of the drill, and return the approved scenario. `yes` approves it only on a lab."""
         shown, gate, lab = self._scenario(), f"drill-{self._drill}", is_lab(self.site)
         try:
             approval = replace(self.hosts().approval, yes=self.yes and lab)
@@ -119,7 +119,7 @@ class FailoverDrill(Operation):
         return scenario
 
     def _cause(self, scenario: Scenario, observer: Observer) -> tuple[float, float]:
-        """Keep up the fault until the cluster has reacted. Return its begin and end by the observer's clock."""
+        """Cause the fault until the cluster has reacted. Return its start and end times on the observer's clock."""
 
         def fault(host: HostParameters) -> faults.InjectedFault:
             if scenario.drill == "partition":
@@ -138,7 +138,7 @@ class FailoverDrill(Operation):
 
 
 def _reaction(site: Site, scenario: Scenario, observer: Observer) -> CheckOutcome:
-    """Check that other hosts have taken over; without a quorum, that the leader of Mesos has given up."""
+    """Check that other hosts have taken over or, in the drill `quorum`, that ZooKeeper and Mesos have no leader."""
     hint = "read the logs of the remaining hosts: runbook operate collect SITE"
     leaders = {role: observer.leader(role) for role in ELECTED}
     text = "; ".join(f"{ROLES[role].title}: {leader or 'no host'} leads" for role, leader in leaders.items())

@@ -17,7 +17,7 @@ from runbook.site import HostParameters, Role, Site
 from runbook.site.roles import ROLES
 from runbook.steps import Command
 
-# A watchdog on the host ends the fault if this machine cannot. It is started first, and ends with its token.
+# A watchdog on the host ends the fault if this machine cannot. It starts first, and exits if its token is removed.
 # The last line waits for the fault: a busy process stops only when it is scheduled again.
 _BEGIN = """\
 : > {token} || exit 1

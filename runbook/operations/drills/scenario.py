@@ -1,6 +1,6 @@
 """Which daemons a drill affects, and the longest outage that the time-outs of the cluster allow.
 
-A follower of ZooKeeper gives up its leader after `syncLimit` ticks. The leader of Mesos or of Marathon is replaced when
+A ZooKeeper follower abandons its leader after `syncLimit` ticks. The leader of Mesos or of Marathon is replaced when
 its session expires, at the first tick after the session time-out. While ZooKeeper has no leader no session expires, but
 its clients give up theirs. Sources: ZooKeeper's Administrator's Guide; the timelines recorded from Mesos 0.28.0.
 """
@@ -53,8 +53,8 @@ def is_lab(site: Site) -> bool:
 class ClusterSnapshot:
     """The cluster before a drill.
 
-    `leaders`: the leading host of each role. `detection`: the seconds after which a silent daemon of each role is given
-    up. `tasks`: the host of each task, by its id.
+    `leaders`: the leading host of each role. `detection`: for each role, the seconds until a silent daemon is
+    considered dead. `tasks`: the host of each task, by its id.
     """
 
     leaders: Mapping[Role, str]
@@ -63,7 +63,7 @@ class ClusterSnapshot:
 
     @classmethod
     def ask(cls, site: Site) -> ClusterSnapshot:
-        """Ask the running daemons, whose time-outs the parameters do not contain. Raises ServiceError."""
+        """Ask the running daemons, because their time-outs are not in the parameters. Raises ServiceError."""
         registrations, tick = Registrations.ask(site), site.zookeeper.tick_time / 1000
         zookeeper = next((member.host for member in Ensemble.ask(site).leaders), None)
         master, marathon = MasterEnsemble.ask(site).leader, Instances.ask(site).leader
@@ -117,7 +117,7 @@ class Scenario:
         return [host for host, roles in self.victims.items() if role in roles]
 
     def outage(self, role: Role) -> float:
-        """Return the seconds that a role in `ELECTED` is without a leader at most."""
+        """Return the longest expected time without a leader, in seconds, for a role in `ELECTED`."""
         detection = self.before.detection
         if role == "zookeeper" and self.drill == "quorum":  # the drill lasts until Mesos has given up its leader
             return detection[role] + detection["mesos_master"] + TAKEOVER
@@ -128,7 +128,7 @@ class Scenario:
 
     @property
     def tasks(self) -> int:
-        """The number of tasks that are lost with their slave at most."""
+        """The maximum number of tasks that are lost with their slave."""
         return sum(host in self.hosts("mesos_slave") for host in self.before.tasks.values())
 
     @property

@@ -38,7 +38,7 @@ STOPPED = ("inactive", "failed", "unknown")
 
 
 class ChangeMembers(EnsembleOperation, SlaveOperation):
-    """Bring a cluster from the hosts of an earlier parameter file to those of the site. The inverse swaps the files.
+    """Change a cluster's hosts from an earlier parameter file to the current one. To undo it, swap the two files.
 
     Each section reads how far the change has come, so the operation can be run again after a failure. Sections that
     change something return their changes, and raise GateRefused, ApplyFailed, CheckFailed, StepFailed and ServiceError.
@@ -80,7 +80,7 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
             announced = MasterEnsemble.ask(self.site).answering
             unstarted = self._on(host for host in joining if host.name not in announced)
             steps.require_empty(unstarted, replicated_log(self.site.mesos.master.work_dir))
-            self._include(MesosMasters, self.site, joining).install()  # before a master is given up for them
+            self._include(MesosMasters, self.site, joining).install()  # before any old master is stopped
         if joining and not leaving:
             self._count_voters(change.previous.having("mesos_master"), self.site.quorum)
         for position, host in enumerate(leaving):
@@ -164,7 +164,7 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
         self._await(f"{needed} of {names} vote", lambda: masters.voters(site, self._on(hosts), needed), 180.0)
 
     def _fence(self, host: HostParameters, later: Members) -> None:
-        """Stop a master for good, if those of the site and those that are replaced `later` keep the quorum."""
+        """Stop a master for good, provided that the site's masters and those replaced `later` keep the quorum."""
         change, address = self._transition, f"{ip_of(host)}:{self.site.mesos.master.port}"
         self._count_voters((*self.site.having("mesos_master"), *change.alive(later)), change.previous.quorum)
         self._on(change.alive([host])).apply(steps.fenced_master(self.site, self.hosts().record))
@@ -204,7 +204,7 @@ def _listed(machine: MachineState) -> CheckOutcome:
 
 
 def _answering(hosts: Hosts, lost: frozenset[str]) -> CheckOutcome:
-    """Check that exactly those hosts answer that are not lost."""
+    """Check that the lost hosts do not answer, and that all others do."""
     for name, output in hosts.run(":", deadline=20.0).items():
         if output.error is None and name in lost:
             hint = "remove it from `lost`, so that its daemons are stopped"

@@ -1,7 +1,7 @@
 """Change the members of ZooKeeper one at a time, by rolling restarts or, from 3.5 on, by `reconfig`.
 
 While the members restart, some run with the list before a stage and some with the list after it. So a quorum of the
-longer list is kept: a new member serves before the first restart, and a leaving one until after the last.
+longer list is kept: a new member starts before the first restart, and a leaving member stops after the last.
 
 Source: 'ZooKeeper Dynamic Reconfiguration' (zookeeperReconfig.md) for `reconfig`.
 """
@@ -66,13 +66,13 @@ class EnsembleOperation(Operation):
                 )
 
     def _position(self, host: str, config: ZooCfg) -> int:
-        """Return the number of stages after which the ensemble has the members of a host's zoo.cfg."""
+        """Return how many stages are complete, according to the members listed in a host's zoo.cfg."""
         stages = self._transition.stages
         for position, members in enumerate([stages[0].before, *(stage.after for stage in stages)]):
             if self._lists(config, members):
                 return position
         raise StepFailed(
-            f"{host}: zoo.cfg lists {', '.join(config.servers.values()) or 'no member'}, which fits neither file",
+            f"{host}: zoo.cfg lists {', '.join(config.servers.values()) or 'no member'}; this matches neither file",
             "make `previous` describe the cluster as it is (runbook adopt writes such a file)",
         )
 
@@ -126,7 +126,7 @@ class EnsembleOperation(Operation):
         self._await(f"{host.name} serves", lambda: _serves(site, host))
 
     def _reconfigure(self, stage: EnsembleStage) -> None:
-        """Commit the new list. The leader refuses one whose quorum is not in sync with it."""
+        """Commit the new list. The leader refuses it unless a quorum of the new list is in sync."""
         site, host = self._with(stage.after), stage.joining or stage.leaving
         assert host is not None
         key = f"server.{host.myid}"
@@ -142,7 +142,10 @@ class EnsembleOperation(Operation):
 
 
 def _can_spare(site: Site, host: HostParameters) -> CheckOutcome:
-    """Like `Ensemble.can_spare`, but never during an election: this ensemble had a quorum to lose."""
+    """Like `Ensemble.can_spare`, but a running member cannot be spared while the ensemble has no leader.
+
+    The ensemble had a quorum before this operation, so no leader means that an election is in progress.
+    """
     ensemble = Ensemble.ask(site)
     return ensemble.can_spare(host.name) if ensemble.leaders or not ensemble[host.name].runs else ensemble.led()
 

@@ -34,7 +34,7 @@ def voters(site: Site, hosts: Hosts, needed: int) -> CheckOutcome:
             if outputs[master.name].stdout or master.metrics().get("registrar/log/recovered")
         ]
     text = f"{len(voting)} of {len(hosts)} log replicas vote ({', '.join(voting) or 'none'}), {needed} needed"
-    hint = "start the other masters; restart one whose mesos-master.INFO no longer goes back to its start"
+    hint = "start the other masters; restart any master whose startup is no longer in its mesos-master.INFO"
     return CheckOutcome(len(voting) >= needed, text, hint=hint)
 
 

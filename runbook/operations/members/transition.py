@@ -19,7 +19,7 @@ Members = tuple[HostParameters, ...]
 
 @dataclass(frozen=True)
 class EnsembleStage:
-    """A change of one member of ZooKeeper. If one joins and one leaves, the one that leaves is lost."""
+    """A change of one ZooKeeper member. If both `joining` and `leaving` are set, the leaving member is a lost host."""
 
     before: Members
     joining: HostParameters | None = None
@@ -49,7 +49,7 @@ class EnsembleStage:
             needed = f"myid {self.leaving.myid}" if self.leaving and self.leaving.myid != self.joining.myid else ""
         if needed:
             raise StepFailed(
-                f"{self.joining.name} cannot join ZooKeeper {version} with myid {self.joining.myid} while it serves",
+                f"{self.joining.name} cannot join the running ZooKeeper {version} with myid {self.joining.myid}",
                 f"give it {needed} in the parameters",
             )
 
@@ -88,7 +88,7 @@ class Transition:
         return bool(self.joining(role) or self.leaving(role))
 
     def affected(self, role: Role) -> Members:
-        """Return the clients of ZooKeeper with a role that need a new configuration."""
+        """Return the hosts with a role that need a new configuration: all if the ensemble changes, else new ones."""
         return self.site.having(role) if self.changes("zookeeper") else self.joining(role)
 
     def alive(self, hosts: Iterable[HostParameters]) -> Members:
@@ -96,7 +96,7 @@ class Transition:
         return tuple(host for host in hosts if host.name not in self.lost)
 
     def with_role(self, role: Role, members: Iterable[HostParameters]) -> Site:
-        """Return the site at a moment of the transition in which exactly `members` have a role."""
+        """Return an intermediate state of the site, in which exactly `members` have `role`."""
         given = {host.name: host for host in members}
         hosts = []
         for host in with_former_hosts(self.site, self.previous).hosts:
@@ -149,8 +149,8 @@ class Transition:
         return "restarts with the new address of ZooKeeper"
 
     def _unrelated(self) -> Iterator[tuple[str, str]]:
-        """Yield message and hint for each difference between the files that is no change of members."""
-        separately = "make both files agree in this; change it separately, with a rollout"
+        """Yield message and hint for each difference between the files other than a change of members."""
+        separately = "make this the same in both files; change it separately, with a rollout"
         counts = {"allow_even": True, "master": {"allow_even"}}
         for name in ("zookeeper", "mesos", "marathon", "syslog"):
             if self.previous.value(name).model_dump(exclude=counts) != self.site.value(name).model_dump(exclude=counts):

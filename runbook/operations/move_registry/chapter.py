@@ -28,12 +28,12 @@ from runbook.wording import plural
 MOVE = "move-registry"
 """The gate before the former registry becomes read-only."""
 MOVED = state_path("registry-moved-to")
-"""The file on the former host with the new address, once all tags are copied. From then on nothing is copied again:
+"""The file on the former host that holds the new address once all tags are copied. After that nothing is copied again:
 that would undo the pushes and deletions in the new registry."""
 
 
 class MoveRegistry(Operation):
-    """Move the registry from its host in an earlier parameter file to that of the site. The inverse swaps the files.
+    """Move the registry from the host in an earlier parameter file to the site's host. To undo it, swap the files.
 
     The sections return their changes, and raise GateRefused, ApplyFailed, CheckFailed, StepFailed and ServiceError.
     """
@@ -94,7 +94,7 @@ class MoveRegistry(Operation):
 
     @section("3", "Move the clients")
     def clients(self) -> Table:
-        """Configure Docker and the web UI for the new address, and change it in the images of apps."""
+        """Configure Docker and the web UI for the new address, and update the image names of the apps."""
         self._require_copy()
         registry = self._include(RegistryChapter, self.site, self.site.hosts)
         registry.trust()
@@ -143,7 +143,7 @@ class MoveRegistry(Operation):
             raise StepFailed("the images have not been copied yet", "run section 2 first")
 
     def _apps(self) -> dict[str, str]:
-        """Return the new image of each app that still has one of the former registry."""
+        """Return the new image name for each app that still uses an image from the former registry."""
         if not self.site.having("marathon"):
             return {}
         with Marathon.of(self.site) as marathon:

@@ -150,7 +150,7 @@ def started_at(state: Facts) -> float | None:
 
 
 def _activating(change: Change, foreign: Iterable[object], consequence: str) -> Change:
-    """Return the change with the `foreign` settings that its restart activates, and a gate; unchanged without any."""
+    """Add a gate to the change and list the `foreign` settings that its restart activates, if there are any."""
     lines = "".join(f"+foreign {item}\n" for item in foreign)
     if not lines:
         return change
@@ -166,8 +166,9 @@ def _activating(change: Change, foreign: Iterable[object], consequence: str) -> 
 class ConfiguredDaemon(PackagedDaemon):
     """A packaged daemon whose process runs with the flags and variables in its files.
 
-    It is restarted if they differ, or if a file changed after it started, but not if the next start would only activate
-    foreign flags. A restart for another reason that activates foreign flags needs the gate `activate-foreign-flags`.
+    The daemon is restarted if process and files differ, or if a file changed after the start. It is not restarted just
+    to activate foreign flags. If a restart is needed anyway and would activate foreign flags, it needs the gate
+    `activate-foreign-flags`.
     `allowed`: names of flags and variables that the parameters accept.
     """
 

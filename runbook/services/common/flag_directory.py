@@ -17,7 +17,7 @@ RPM_LEFTOVERS = (".rpmnew", ".rpmsave", ".rpmorig")
 
 @dataclass(frozen=True)
 class FlagDirectory(Step):
-    """A directory in which each file is a flag, without files that would keep the daemon from starting.
+    """A directory in which each file is a flag. It must contain no file that would keep the daemon from starting.
 
     Files left by rpm (`.rpmnew`, …) are moved to the backup, because the runbook's own installation causes them. The
     step fails if a file or variable sets a flag that the program does not have, or if both set the same flag.

@@ -1,4 +1,4 @@
-"""The flags and variables that the start script of a daemon uses, and those that its process runs with.
+"""A daemon's flags and variables: as configured for its start script, and as seen in its running process.
 
 The packages of Mesos and Marathon start their daemons with a script that builds the command line from the files of a
 directory and from the variables in /etc/default. So any file there changes the daemon at its next start, and a process
@@ -57,7 +57,7 @@ class FlagSource:
     variables: Mapping[str, str] = field(default_factory=dict)
     shipped: Mapping[str, str] = field(default_factory=dict)
     separate: bool = False
-    """Whether the script turns every variable with the prefix into a flag, with the value as a word of its own."""
+    """Whether the script turns every variable with the prefix into a flag, with the value as a separate argument."""
     ignored: str = ""
     """Variables with this prefix have no effect."""
 
@@ -168,7 +168,7 @@ def masked_word(word: str) -> str:
 
 @dataclass(frozen=True)
 class Flags:
-    """The flags and variables of one daemon on one host, as its files set them and as its process has them.
+    """The flags and variables of one daemon on one host, both in its files and in its running process.
 
     `running` and `environment` are the flags and variables of the process. Both are None if there is no process, or if
     the unit does not use the start script, so that the files have no effect.
@@ -214,7 +214,7 @@ class Flags:
         )
 
     def foreign(self, allowed: frozenset[str]) -> Iterator[ConfiguredFlag]:
-        """Yield the flags and variables that neither the runbook nor the package sets and no parameter allows."""
+        """Yield the flags and variables that are not set by the runbook or the package, and are not `allowed`."""
         source = self.source
         for flag in self.configured.values():
             if not flag.variable and flag.name not in source.own | allowed:
@@ -250,7 +250,7 @@ class Flags:
 
     @cached_property
     def _exports(self) -> bool:
-        """Whether the start script exports the variables in its files, inferred from the process having any of them."""
+        """Whether the start script exports the variables in its files; assumed if the process has any of them."""
         names = {variable.name for variable in self.variables} - _SHELL_VARIABLES
         return not names.isdisjoint(self.environment or {})
 
@@ -337,7 +337,7 @@ def _open_files(limits: str) -> str:
 
 
 def _running(words: tuple[str, ...], *, separate: bool) -> dict[str, str]:
-    """Return the flags of a command line by name, each as one word."""
+    """Map each flag name on a command line to `--name=value`, or to `--name` if the flag has no value."""
     flags: dict[str, str] = {}
     flag = ""
     for word in words:

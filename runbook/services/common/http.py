@@ -163,7 +163,7 @@ class Endpoint(HttpClient):
         self.name = name
         self.timeouts = timeouts or Timeouts()
         self._auth = basic_auth(*auth) if isinstance(auth, tuple) else auth
-        # A session of requests takes more processor time for a small request than the exchange itself.
+        # For a small request, a `requests.Session` uses more CPU time than the exchange itself.
         self._pools = urllib3.PoolManager(
             maxsize=_KEPT,
             cert_reqs="CERT_REQUIRED" if verify else "CERT_NONE",
@@ -275,7 +275,7 @@ class Endpoint(HttpClient):
 
     @contextmanager
     def _open(self, method: str, url: str, pause: float | None = None, **content: Any) -> Iterator[BaseHTTPResponse]:
-        """Send one request and yield the response, its body unread. Raise errors of the libraries as named ones."""
+        """Send one request and yield the response, its body unread. Library exceptions become named errors."""
         auth = self._auth if _origin(urlsplit(url)) == self.address else None
         silence = pause or self.timeouts.read
         try:
@@ -368,7 +368,7 @@ class Endpoint(HttpClient):
         return f"{self.name} ({shown})" if own else shown
 
     def _named_error(self, error: BaseException, url: str, silence: float) -> ServiceError:
-        """Return the named error for one of requests or urllib3, which nest the cause in several ways."""
+        """Convert an exception from requests or urllib3 to a named error. They nest the cause in several ways."""
         causes = []
         cause: BaseException | None = error
         while cause is not None:
@@ -439,7 +439,7 @@ _ERRORS: tuple[tuple[tuple[type[BaseException], ...], type[ServiceError], str, s
 
 def _decoded(document: bytes) -> Any:
     """Return the value of a JSON document. Raises ValueError."""
-    # JSON has no cycles, but in a large document Python looks for them for longer than it decodes.
+    # JSON has no reference cycles, and for a large document garbage collection takes longer than decoding.
     gc.disable()
     try:
         return msgspec.json.decode(document)

@@ -20,7 +20,7 @@ from runbook.services.common.typed_table import whole_numbers
 from runbook.views.tables import Table
 
 RECENT = "3 min ago"
-"""How far back, for `journalctl --since`, log lines are searched for the reason why a program does not run."""
+"""How far back to search the log (`journalctl --since`) when a program does not run."""
 
 
 def links(hosts: Hosts, directory: str, program: str) -> Table:
@@ -122,7 +122,7 @@ def milestones_table(hosts: Hosts, directory: str, program: str, milestones: Mil
 
 
 def milestones_probe(directory: str, program: str, milestones: Milestones) -> str:
-    """Return the sh text that prints the lines of a program's current log which may show a milestone."""
+    """Return the sh text that searches a program's current log for milestone lines."""
     expressions = " ".join(f"-e {quote(as_extended(pattern.pattern))}" for pattern in milestones.values())
     # grep exits with 1 if no line matches, and with 2 if there is no log
     log = quote(f"{directory}/{program}.INFO")

@@ -1,9 +1,9 @@
 """Checks of Docker hosts: recovery after a restart of Docker (document 7.2), and the containers of an app (5.3).
 
 When Docker restarts, containers with a restart policy start again. Marathon's Docker tasks end, and Marathon replaces
-them, on the same host or another. Docker on the next host is restarted only after both, so that no app loses the tasks
-of two hosts at once. If Marathon did not answer before the restart, the number of tasks to wait for is unknown: as soon
-as tasks have ended on one host, the remaining hosts are left alone.
+them, on the same host or another. Docker on the next host is restarted only after containers and tasks are back, so
+that no app loses the tasks of two hosts at once. If Marathon did not answer before the restart, the number of tasks to
+wait for is unknown: as soon as tasks have ended on one host, the remaining hosts are left alone.
 """
 
 from __future__ import annotations

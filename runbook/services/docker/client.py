@@ -113,7 +113,7 @@ case $unit in (*ActiveState=active*)
 esac
 :
 """
-"""The sh text whose output `DaemonState.read` reads; text after it may use `$unit` and the function `content`."""
+"""The sh text whose output `DaemonState.read` reads; appended sh text may use `$unit` and the function `content`."""
 
 
 def arguments_of(fields: Mapping[str, str]) -> tuple[str, ...]:

@@ -1,7 +1,7 @@
 """Why containers do not start or do not keep running: known failures of chapters 5 and 6.
 
-One query per host returns the log lines of Docker and of the slave that may reveal a known failure, how containers
-of Mesos ended, and how full the disks are; pure functions turn the answers into findings.
+One query per host returns the relevant log lines of Docker and the slave, the exit states of Mesos containers, and the
+disk usage; pure functions turn the answers into findings.
 
 Sources: Mesos, 'Docker Containerizer'; the known failures of `services.mesos.diagnose`; signal(7): 137 is 128 + KILL;
 Docker, 'Use the Device Mapper storage driver', on loop-lvm.
@@ -38,9 +38,9 @@ KNOWN = tuple(known for known in KNOWN_OF_MESOS if known.name in _NAMES)
 """The known failures of Mesos that keep a container from running."""
 
 FULL = 90
-"""Disk usage, in per cent, from which a disk counts as full: Docker and Mesos fail long before the last byte."""
+"""Disk usage, in per cent, at which a disk counts as full: Docker and Mesos fail long before it reaches 100."""
 MANY = 50
-"""Number of exited Mesos containers from which they are reported."""
+"""Exited Mesos containers are reported if a host has at least this many."""
 
 
 def explain(site: Site, hosts: Hosts) -> Findings:
@@ -130,7 +130,7 @@ def _storage(host: str, text: str) -> Iterator[Finding]:
             "Docker keeps images and containers in loop files",
             "devicemapper with a data loop file",
             "use overlay (kernel 3.18 or later, or CentOS 7.2's) or give devicemapper a volume, then load the images "
-            "again (section 5.3): the change loses them",
+            "again (section 5.3): the switch discards them",
         )
     if exited >= MANY:
         yield Finding(

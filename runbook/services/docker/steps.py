@@ -35,7 +35,7 @@ REGISTRY_DROP_IN = "/etc/systemd/system/docker.service.d/runbook-registry.conf"
 RESTART = "restart-docker"
 """The gate before a restart of Docker, which ends the containers of its host."""
 PATIENCE = 180.0
-"""Seconds within which the workload of a host must run again after a restart of its Docker, there or elsewhere."""
+"""Seconds allowed after a Docker restart for the host's workload to run again, on that host or another."""
 
 
 # the package and the service
@@ -79,8 +79,8 @@ class DockerPackage(Package):
 class DockerService(PackagedDaemon):
     """Docker's service. A restart or stop that ends containers is behind the gate `restart-docker`.
 
-    It is restarted if, after its start, its package was installed or a file in `restart_if_newer` changed (by default
-    the packaged unit). Chapter 7 handles /etc/docker/daemon.json, which a running Docker can reload.
+    The service is restarted if its package or a file in `restart_if_newer` (by default the packaged unit) is newer than
+    the running process. Chapter 7 handles /etc/docker/daemon.json, which a running Docker can reload.
     """
 
     name: str = UNIT
@@ -93,7 +93,7 @@ class DockerService(PackagedDaemon):
     def _runs_differently(self, present: Facts, state: str) -> dict[str, tuple[str, str]]:
         """Compare the options of the process with those of its unit.
 
-        Options that only a foreign drop-in adds are no reason for a restart: `PackagedUnit` reports the drop-in.
+        Options added only by a foreign drop-in do not cause a restart: `PackagedUnit` reports the drop-in.
         """
         if (differ := other_command(state)) is None:
             return {}
@@ -114,7 +114,7 @@ class DockerService(PackagedDaemon):
 
 
 def install(site: Site) -> Step:
-    """Return the step that installs the package, in the version of the parameters, or in any if they name none."""
+    """Return the step that installs the package, in the version set in the parameters (default: any version)."""
     return DockerPackage(site.docker.package, site.docker.version)
 
 
@@ -124,7 +124,7 @@ def service(site: Site) -> DockerService:
 
 
 DOCUMENTS_COMMAND = r"/usr/bin/(docker daemon|dockerd)( -H fd://)?( --insecure-registry[= ][\w.:\[\]-]+)*"
-"""The command of a unit that was edited as in the document (7.2). It is no drift here, because chapter 7 checks the
+"""The command of a unit that was edited as in the document (7.2). It is not drift here: chapter 7 checks the
 registries in it, and chapter 0 lists the edited file among the leftovers of a manual installation."""
 
 
@@ -167,10 +167,11 @@ def apply_with_restarts(hosts: Hosts, steps: Sequence[Step], name: str = "") -> 
 
 
 def needed_images(site: Site, host: HostParameters) -> dict[str, ImageParameters]:
-    """Return the images of the parameters that a host needs, by their keys.
+    """Return the declared images that a host needs, by key.
 
     The images of the registry and of its web UI are needed on the hosts with these roles. All others, and any that an
-    app runs, are needed wherever Marathon may place a task: on every slave, or on every Docker host if there is none.
+    app runs, are needed wherever Marathon may place a task: on every slave, or on every Docker host if the site has no
+    slaves.
     """
     return {key: image for key, image in site.images.items() if _roles(site, key, image.tag) & set(host.roles)}
 

@@ -99,7 +99,7 @@ printf '%s\\n' "$shown" | sort | sed -n 's/^./image=&/p'
 
 
 def image_rows(site: Site, host: HostParameters, output: Output) -> Iterator[tuple[str, ...]]:
-    """Return the rows of one host: its images, then those that it needs but lacks."""
+    """Return the rows of one host: the images that are present, then the required ones that are missing."""
     if not output.ok:
         yield host.name, "", _problem(failure(output)), "", "", ""
         return
@@ -130,8 +130,8 @@ def _image_state(needed: ImageParameters | None, tag: str, image_id: str, digest
     if image_id == expected:
         return "✓ as in its archive"
     if by_tag_only(image_id, f"@{digest}"):
-        return "✓ by its tag (containerd's store has other ids than the archive)"
-    return "✗ another image than in its archive"
+        return "✓ by its tag (ids in containerd's store differ from those in the archive)"
+    return "✗ differs from its archive"
 
 
 def containers_table(hosts: Hosts, tasks: pd.DataFrame | None) -> Table:

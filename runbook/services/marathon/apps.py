@@ -5,9 +5,9 @@ Marathon returns more than the definition that it was sent: defaults, ports that
 them:
 
 - Every field of the desired definition is compared.
-- A field that only the current definition has is compared if an update that omits it would leave it in force (`env`,
-  `labels`, constraints, health checks, the container, …), or if it is a resource, whose default is the same in all
-  versions.
+- A field that is only in the current definition is compared in two cases: if it stays in force when an update omits it
+  (`env`, `labels`, constraints, health checks, the container, …), or if it is a resource (resources have the same
+  defaults in all versions).
 - All other fields that the desired definition omits are left to Marathon. If it omits `instances`, others may scale the
   app.
 
@@ -185,7 +185,7 @@ _OMITTED: Mapping[str, Any] = {
     **{name: {} for name in ("env", "labels", "secrets")},
     **{name: [] for name in ("constraints", "healthChecks", "dependencies", "fetch", "storeUrls", "readinessChecks")},
 }
-"""The value that an omitted field stands for. It is sent to reset the field; a field with None cannot be reset."""
+"""The default of each field when omitted. This value is sent to reset the field; None means it cannot be reset."""
 
 
 def differences(desired: App, current: App) -> list[AppDifference]:
@@ -323,7 +323,7 @@ _MODES = {None: "host", "HOST": "host", "BRIDGE": "container/bridge", "USER": "c
 
 
 def _normalized(app: App) -> App:
-    """Return the fields to compare, in the same form for all versions, without those that equal an omitted field."""
+    """Return the fields to compare, in the same form for all versions. Fields at their `_OMITTED` value are dropped."""
     normalized = {name: value for name, value in app.items() if name not in STATE and value is not None}
     container = dict(normalized.get("container") or {})
     docker = dict(container.get("docker") or {})
@@ -382,12 +382,12 @@ def _container(container: App, docker: App, mappings: list[App] | None) -> App |
 
 
 def _is_default(mapping: App) -> bool:
-    """Whether a port mapping is the one that Marathon from 1.5 on adds to an app without port mappings."""
+    """Whether this is the default port mapping, which Marathon 1.5 and later add to an app that has none."""
     return mapping.get("name") == "default" and not mapping.get("containerPort")
 
 
 def _without_names(mapping: App) -> App:
-    """Return a port without null values and without the name `default`, which Marathon from 1.5 on adds."""
+    """Return a port without null values and without the name `default`, which Marathon 1.5 and later add."""
     return {name: value for name, value in mapping.items() if value not in (None, "default")}
 
 

@@ -99,9 +99,9 @@ class MarathonChapter(Chapter):
     def start(self) -> ApplyResult:
         """4.2: write the configuration of each instance and (re)start Marathon with it, one instance at a time.
 
-        Standbys are restarted before the leader. If there are several instances, one that works is restarted only while
-        another one answers. The next restart begins when the restarted instance answers again. Raises ApplyFailed or
-        CheckFailed, with findings from the logs.
+        Standbys are restarted before the leader. If there are several instances, a working instance is restarted only
+        while another one answers. The next restart begins when the restarted instance answers again. Raises ApplyFailed
+        or CheckFailed, with findings from the logs.
         """
         return self.members.rolling(
             self._start_steps,
@@ -119,7 +119,7 @@ class MarathonChapter(Chapter):
 
     @section("4.2 instances", "Every instance answers")
     def every_instance(self) -> CheckResult:
-        """4.2, check: every instance answers, has one member in the election, and names the same leader."""
+        """4.2, check: every instance answers, has exactly one election znode, and names the same leader."""
         name = "every instance answers and names the leader"
         return self._check(name, lambda: self._instances().complete(), deadline=90.0)
 

@@ -40,7 +40,7 @@ from runbook.wording import plural
 
 
 def _outcome(findings: Sequence[Finding], table: pd.DataFrame, *, evaluated: bool = True) -> CheckOutcome:
-    """Return the outcome of a claim that these findings refute."""
+    """Return a failed outcome built from these findings."""
     hints = dict.fromkeys(finding.hint for finding in findings)
     return CheckOutcome(
         False, "; ".join(finding.summary for finding in findings), table, "; ".join(hints), evaluated=evaluated
@@ -123,13 +123,13 @@ class Instances:
         return self._judge(list(self._leader_findings()))
 
     def complete(self) -> CheckOutcome:
-        """4.2: every instance answers, has one member in the election, and names the same leader."""
+        """4.2: every instance answers, has exactly one election znode, and names the same leader."""
         return self._judge([*self._leader_findings(), *self._instance_findings()])
 
     def can_spare(self, host: str) -> CheckOutcome:
         """Check that the instance on `host` may be restarted.
 
-        This is so if another instance answers, if this one does not, or if there is no other.
+        A restart is allowed if another instance answers, if this one does not answer, or if it is the only instance.
         """
         others = sorted(self.answering.keys() - {host})
         if host not in self.answering or len(self.views) == 1:
@@ -187,7 +187,7 @@ class Instances:
             return _outcome(findings, self._frame, evaluated=bool(self.answering))
         naming = f"named by {len(self.answering)} of {len(self.views)} instances"
         return CheckOutcome(
-            True, f"{self.leader or FOREIGN} ({self.elected}) leads by {self.members[0].znode}, {naming}"
+            True, f"{self.leader or FOREIGN} ({self.elected}) leads (znode {self.members[0].znode}), {naming}"
         )
 
     def _leader_findings(self) -> Iterator[Finding]:
@@ -196,7 +196,7 @@ class Instances:
             host = next((name for name, view in self.views.items() if view.address == self.elected), None)
             hint = "start the instances, and read their logs: journalctl -t marathon"
             if host is not None:  # ZooKeeper names it as the leader, but it does not answer
-                hint = f"restart the leader in ZooKeeper, {host} (systemctl restart marathon), then read its log"
+                hint = f"ZooKeeper names {host} as the leader: run systemctl restart marathon there, then read its log"
             yield Finding("", "no instance answers", evidence, hint)
             return
         if self.elected is None:
@@ -384,9 +384,9 @@ def _sizes(zookeeper: KazooClient, path: str, below: str = "") -> Iterator[tuple
 
 PATIENCE = Timeouts(connect=2.0, read=3.0, whole=5.0)
 LONGEST_ANSWER = 1 << 20
-"""The number of bytes after which an answer is not read further."""
+"""Reading an answer stops after this many bytes."""
 EXCERPT = 300
-"""The largest number of characters of an answer that are shown."""
+"""The maximum length of an answer's excerpt, in characters."""
 
 
 def answers(site: Site, name: str, text: str) -> CheckOutcome:
@@ -421,7 +421,7 @@ def answers(site: Site, name: str, text: str) -> CheckOutcome:
 def _reply(task: Task, text: str, names: Mapping[str, str]) -> tuple[str, str]:
     """Return the `host:port` of a task, and an excerpt of its answer over HTTP, or the error.
 
-    If the answer contains `text`, the excerpt ends with the part that was read last, otherwise it is the beginning.
+    The excerpt is the end of what was read if the answer contains `text`, and the beginning otherwise.
     `names` maps the addresses of hosts to their names.
     """
     if not task.get("ports"):

@@ -10,8 +10,8 @@ Differences between versions are handled here, in `apps` and in `tables`:
   actions.
 - Later versions report the state of a task and also list lost tasks, from 1.4 on without times, ports and version.
 - From 1.4 on there are pods in addition to apps.
-- A standby without a leader answers 503 up to 1.7.50 and 502 from 1.7.149 on. One whose request to the leader timed out
-  answers 500 up to 1.3.12, 1.4.7 and 1.5.0, and 504 later.
+- A standby without a leader answers 503 up to 1.7.50 and 502 from 1.7.149 on. If its request to the leader times out,
+  a standby answers 500 up to 1.3.12, 1.4.7 and 1.5.0, and 504 later.
 
 Sources: Marathon's REST API documentation of 1.0 and later (`queue.raml`); `LeaderProxyFilter.scala`,
 `LimitConcurrentRequestsFilter.scala`, `MarathonExceptionMapper.scala`, `Exception.scala`, `Formats.scala`.
@@ -62,7 +62,7 @@ from runbook.site import HostParameters, Site
 Json = dict[str, Any]
 
 TIMEOUTS = Timeouts(connect=2.0, read=10.0, whole=30.0)
-"""An instance whose host is down costs two seconds before the next one is asked."""
+"""If an instance's host is down, the next instance is asked after two seconds."""
 SILENCE = 30.0
 """Seconds without an event or a heartbeat after which a stream counts as broken. Marathon sends a heartbeat every
 10 s (HttpEventStreamServlet)."""
@@ -77,8 +77,8 @@ _UNANSWERED = (EndpointUnreachable, NoLeader, NotReady, *_POSSIBLY_RECEIVED)
 class AppChange:
     """The result of a request to change an app.
 
-    `deployment` is the id of the deployment to wait for: that of the change, or, if nothing differed, one of the app
-    that is still running.
+    `deployment` is the id of the deployment to wait for: the one that the change started or, if nothing differed, a
+    deployment of the app that is still in progress.
     """
 
     app_id: str
@@ -94,7 +94,7 @@ class AppChange:
 
 @dataclass(frozen=True)
 class InstanceView:
-    """What one instance answers about its leader (version, address, framework id), or the `problem` if it does not.
+    """One instance's report on the leader (version, address, framework id), or the `problem` if it gave no answer.
 
     `name` and `address` are those of the instance itself.
     """
@@ -282,7 +282,7 @@ class Marathon(HttpClient):
         self._send("DELETE", f"{_path(name)}/tasks/{quote(task, safe='')}")
 
     def kill_and_scale(self, name: str, tasks: Sequence[str]) -> AppChange:
-        """End tasks of an app, given by their ids, and reduce its instances by their number."""
+        """End the tasks with these ids, and scale the app down by the same number of instances."""
         return self._change(name, self._send("POST", "/v2/tasks/delete", {"ids": list(tasks)}, scale=True))
 
     def abdicate(self) -> None:
@@ -290,7 +290,7 @@ class Marathon(HttpClient):
         self._send("DELETE", "/v2/leader")
 
     def roll_back(self, deployment: str) -> str:
-        """Cancel a deployment by another one that restores the previous state, and return the id of the latter."""
+        """Roll back a deployment, and return the id of the new deployment that restores the previous state."""
         answer = self._send("DELETE", f"/v2/deployments/{quote(deployment, safe='')}")
         return str(self._object(answer, "deploymentId")["deploymentId"])
 
@@ -309,7 +309,7 @@ class Marathon(HttpClient):
         """Send a request to one instance after the other until one answers, and return the answer.
 
         The instance that answered last is asked first. If an instance or its leader does not answer, a GET is always
-        sent to the next instance, a change only if no leader can have received it.
+        retried on the next instance; a change is retried only if it cannot have reached a leader.
         """
         params = {
             name: str(value).lower() if isinstance(value, bool) else value

@@ -45,7 +45,7 @@ ELECTION = 60.0
 INTERVAL = 0.5
 """Seconds between two requests while waiting for a leader or a deployment."""
 LONGEST_SUMMARY = 60
-"""The largest number of characters of a single difference that is used as the summary of a change."""
+"""A single difference is used as the summary of a change if it has at most this many characters."""
 
 
 # steps
@@ -113,7 +113,7 @@ class AppStep(ApiStep[Marathon, State]):
             raise explain_lock(client, locked, lambda: slaves_of(self.site)) from locked
 
     def verify(self, client: Marathon, change: Change | None, applied: AppChange | None) -> None:
-        """Wait until the deployment of the change has ended, or, without a change, one that is still running.
+        """Wait for the change's deployment to end. Without a change, wait for the app's running deployment, if any.
 
         Raises ApplyFailed if the app does not reach its desired state.
         """
@@ -154,13 +154,13 @@ class DeployedApp(AppStep[tuple[App | None, list[AppDifference]]]):
     def read(self, client: Marathon) -> tuple[App | None, list[AppDifference]]:
         """Return the current app, or None if it does not exist, and its differences from the definition.
 
-        Emits a note if `env` exposes secrets, and one if this version of Marathon ignores fields of the definition.
+        Emits a note if `env` exposes secrets, and another if this version of Marathon ignores fields of the definition.
         """
         names = names_of_secrets(self.app)
         if exposed := [name for name, value in self.app.get("env", {}).items() if any(references(value, names))]:
             self._note(
                 f"env {', '.join(exposed)} contains a secret that is readable in Marathon's API and web UI, in "
-                "ZooKeeper and by `docker inspect`: mount a file with it instead, as chapter 6 does"
+                "ZooKeeper and by `docker inspect`: mount the secret as a file instead, as chapter 6 does"
             )
         if ignored := client.dropped_fields(self.app):
             self._note(
@@ -225,7 +225,7 @@ class ScaledApp(NamedAppStep[int | None]):
 
 @dataclass(frozen=True)
 class AbsentApp(NamedAppStep[App | None]):
-    """An app that should not exist, nor any of its tasks. Its deletion is behind the gate `delete-app`."""
+    """An app that must not exist. Deleting it ends all its tasks and needs the gate `delete-app`."""
 
     def read(self, client: Marathon) -> App | None:
         return client.find(self.name)
@@ -345,7 +345,7 @@ def follow(
     else:
         state = error.message if error else str(progress)
         message = f"{change.app_id}: the deployment did not end within {deadline:.0f} s: {state}"
-        hint = "fix the cause and run it again, or cancel the deployment: Marathon continues until then"
+        hint = "fix the cause and run it again, or cancel the deployment: Marathon keeps trying until then"
     raise DeploymentFailed(f"{message}\n{findings}", hint, result=findings)
 
 
@@ -378,7 +378,7 @@ def _with_counts(progress: Progress, app: App, deployment: Mapping[str, Any] | N
     """Return the progress with the counts of an app's tasks.
 
     Tasks are old if their version is from before the last change of the app's configuration. During a restart, all
-    tasks from before it are old, although it does not update `lastConfigChangeAt` (GroupVersioningUtil.scala).
+    earlier tasks are old too, although a restart does not update `lastConfigChangeAt` (GroupVersioningUtil.scala).
     """
     since = _time(app.get("versionInfo", {}).get("lastConfigChangeAt", app["version"]))
     if deployment is not None and any(

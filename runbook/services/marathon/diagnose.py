@@ -41,7 +41,7 @@ REGISTRATION: tuple[KnownFailure, ...] = tuple(
     for failure in KNOWN_OF_MESOS
     if failure.name in ("answers do not reach the framework", "bound to the loopback", "port taken by something else")
 )
-"""Known failures that prevent the registration of a framework, in its own log or in that of the leading master."""
+"""Known failures that keep a framework from registering. They appear in its own log or in the leading master's."""
 
 KNOWN: tuple[KnownFailure, ...] = (
     KnownFailure(
@@ -223,7 +223,7 @@ _MAKE_ROOM = {
     "constraint": "relax the constraint, or reduce the number of instances",
     "": "reduce cpus or mem of the app, end other tasks there, or add a slave",
 }
-"""Hints by a text that the column `lacks` of `fit_table` contains. The first match applies."""
+"""Hints, keyed by a substring of the column `lacks` of `fit_table`. The first match applies."""
 
 
 # which slave has room
@@ -234,7 +234,7 @@ FIT: Schema = {
     **{f"{name}_free": "float64" for name in SCALARS},
     "ports_free": "Int64",
     "lacks": "string",
-    "unknown": "string",  # requirements that Mesos' state does not allow to check
+    "unknown": "string",  # requirements that cannot be checked from Mesos' state
 }
 
 
@@ -335,7 +335,7 @@ def _undecidable(constraint: list[str], attributes: Mapping[str, str]) -> str | 
 def _violation(constraint: list[str], attributes: Mapping[str, str], occupied: list[dict[str, str]]) -> str | None:
     """Return why one more task on a slave with these attributes would violate a constraint, or None if it would not.
 
-    `occupied` has the attributes of the slave of each current task.
+    `occupied`: for each current task, the attributes of its slave.
     """
     name, operator, value = [*constraint, ""][:3]
     here = attributes.get(name)

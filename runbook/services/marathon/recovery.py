@@ -5,9 +5,9 @@ Killing the task through Marathon's API would prove nothing, because Marathon wo
 
 `HostLosses` lists the tasks of lost hosts and where they run now. Neither Mesos nor Marathon keeps a history. The
 leading master lists the current slaves and, until another master is elected, up to 1000 lost tasks per framework.
-Marathon lists the tasks that it has started since. A task contains only the id of its slave, and when Mesos removes the
-slave, the id no longer leads to a host. The host is then determined from the address that the task reported, or from
-the last failure of its app.
+Marathon lists the replacement tasks. A task contains only the id of its slave, and once Mesos removes the slave, that
+id can no longer be mapped to a host. The host is then determined from the address that the task reported, or from the
+last failure of its app.
 
 Sources: Marathon's 'Task Environment Variables' (MESOS_TASK_ID) and task ids; proc(5); recorded from Mesos 0.28.0
 (tests/payloads).
@@ -51,7 +51,7 @@ class CrashDrill:
 
     @classmethod
     def of(cls, app: App, names: Mapping[str, str]) -> CrashDrill | None:
-        """Return the drill for the task of the app that started last; None if no task runs.
+        """Return the drill for the app's most recently started task; None if no task runs.
 
         `names` maps the addresses of hosts to their names. Raises StepFailed if the app does not run a command directly
         on its host, or if the task's host does not belong to the site.
@@ -221,8 +221,8 @@ class HostLosses:
             parts.append(f"{host} is lost ({reason}): {effect}")
         hint = (
             "start the host, or find out why its slave does not run (section 3.2); replacements stay where they are. "
-            "Mesos removes a silent slave after 75 s, a newly elected leader after 10 min (slave_reregister_timeout). "
-            "If the host is gone for good, remove it from the parameters"
+            "Mesos removes a silent slave after 75 s, or after 10 min if the leader is newly elected "
+            "(slave_reregister_timeout). If the host is gone for good, remove it from the parameters"
         )
         return CheckOutcome(False, "; ".join(parts), self.table(), hint)
 
@@ -297,7 +297,7 @@ def _host_by_address(task: Task, names: Mapping[str, str]) -> str | None:
 def _with_replacements(lost: Iterable[LostTask], tasks: Iterable[Task]) -> Iterator[LostTask]:
     """Yield each lost task with its replacement, if there is one.
 
-    The replacement is the oldest task of the same app that was started after the loss and replaces no other lost task.
+    The replacement is the app's first task started after the loss, unless that already replaces another lost task.
     """
     started = sorted(filter(is_instance, tasks), key=lambda task: seconds(task.get("stagedAt")) or 0.0)
     for loss in lost:

@@ -130,9 +130,9 @@ class MesosMasters(MesosChapter):
     def start(self) -> ApplyResult:
         """Start stopped masters and restart those with outdated settings, one at a time, the leader after the standbys.
 
-        A master is stopped only if the log replicas of the others form a quorum. The next master follows when the
-        replica is online again. On hosts without the role `mesos_slave`, mesos-slave is stopped and disabled. Raises
-        ApplyFailed or CheckFailed with the cause from the logs.
+        A master is stopped only if the log replicas of the others form a quorum. Its replica must be online again
+        before the next master is stopped. On hosts without the role `mesos_slave`, mesos-slave is stopped and disabled.
+        Raises ApplyFailed or CheckFailed with the cause from the logs.
         """
         try:
             ensemble = MasterEnsemble.ask(self.site)
@@ -201,7 +201,7 @@ class MesosMasters(MesosChapter):
 
     @section("2.2.7 election", "Log lines of the election")
     def election_lines(self) -> CheckResult:
-        """Check that the current log of every master names the leader, and that one shows the recovered registry."""
+        """Check that every master's current log names the leader, and that one log shows the registry's recovery."""
         return self._check("the log of every master shows the election", self._election, deadline=150.0)
 
     def _election(self) -> CheckOutcome:
@@ -319,7 +319,7 @@ class MesosSlaves(MesosChapter):
     def offers(self) -> CheckResult:
         """Check that every slave offers the ports in the parameters and runs with the configured flags.
 
-        Settings with which the tasks of chapters 5 and 6 would fail are shown as warnings.
+        Settings that would make the tasks of chapters 5 and 6 fail are shown as warnings.
         """
         name = "every slave offers its resources"
         return self._check(name, lambda: slaves.offered(self.site, self.members), deadline=10)

@@ -78,7 +78,7 @@ class MasterEnsemble:
 
     @property
     def replicas(self) -> frozenset[str]:
-        """The `ip:port` of each master that announces a replica of the registry's log."""
+        """The `ip:port` of each master that announces a log replica."""
         return frozenset(self.election.replicas)
 
     def findings(self) -> list[Finding]:
@@ -98,8 +98,8 @@ class MasterEnsemble:
         if leader is not None and record is not None:
             naming = sum(view.leader is not None for view in self.answering.values())
             parts.append(
-                f"{leader} ({record.address}) leads by {record.znode}, named by {naming} of {len(self.views)} masters, "
-                f"with {len(self.replicas)} log replicas for a quorum of {self.quorum}"
+                f"{leader} ({record.address}) leads (znode {record.znode}), named by {naming} of {len(self.views)} "
+                f"masters, with {len(self.replicas)} log replicas for a quorum of {self.quorum}"
             )
         parts += [finding.summary for finding in findings]
         hints = "; ".join(dict.fromkeys(finding.hint for finding in findings))
@@ -109,8 +109,8 @@ class MasterEnsemble:
         """Check that the master on `host` may be started or restarted.
 
         A running master may be restarted if the log replicas of the others form a quorum. A stopped one may be started
-        if no more than 2 * quorum - 1 masters then run: more can corrupt the log. `leaderless`: whether no master led
-        before the rollout; a missing leader then does not prevent a restart.
+        if no more than 2 * quorum - 1 masters then run: more can corrupt the log. `leaderless`: there was no leader
+        before the rollout, so a missing leader does not prevent a restart.
         """
         view, address = self.views[host], self.addresses[host]
         if not isinstance(view, MasterView):
@@ -132,7 +132,7 @@ class MasterEnsemble:
         needed = self.answering[self.leader].quorum or self.quorum
         remaining = len(self.replicas - {address})
         if self.quorum <= remaining < needed and self.replicas == set(self.addresses.values()):
-            # 'Decreasing the quorum size': after the other masters have left, the old quorum needs all that stay.
+            # 'Decreasing the quorum size': once the removed masters are gone, the old quorum needs all remaining ones.
             return self._outcome(True, f"the quorum decreases: writes to the registry wait while {host} restarts")
         return self._outcome(
             remaining >= needed,
@@ -152,7 +152,7 @@ class MasterEnsemble:
         count = f"{len(self.replicas)} of {len(self.views)} log replicas online"
         if self.addresses[host] not in self.replicas:
             hint = "read its log, and check that --ip is an address that the others reach"
-            return self._outcome(False, f"{count}, that of {host} ({self.addresses[host]}) is missing", hint)
+            return self._outcome(False, f"{count}, the one on {host} ({self.addresses[host]}) is missing", hint)
         if view.leader is None:
             return self._outcome(False, f"{host} knows no leader", "wait about 10 s; then check ZooKeeper")
         return self._outcome(True, f"{count}, {host} names {view.leader}")

@@ -93,7 +93,7 @@ class MesosMaster(_Daemon):
         return state
 
     def state_answer(self) -> Answer:
-        """Return the answer to `/master/state`, not parsed, because it may have megabytes. Raises `NoLeader`."""
+        """Return the answer to `/master/state` unparsed, because it may be megabytes long. Raises `NoLeader`."""
         try:
             return self.endpoint.get("/master/state", elsewhere=True)
         except NotReady as error:
@@ -180,7 +180,7 @@ class Masters(HttpClient):
         return dict(zip((master.name for master in self.masters), views, strict=True))
 
     def leader(self) -> MesosMaster:
-        """Return a client for the leading master: one of `masters`, or another to which one of them redirects.
+        """Return a client for the leading master, which may be outside `masters` if a redirect points there.
 
         If no master leads, raises `NoLeader` with the answer of each master.
         """

@@ -1,4 +1,4 @@
-"""Known failures of Mesos: patterns that find them in the logs, and settings of a slave that will cause them."""
+"""Known failures of Mesos: their log patterns, and the slave settings that cause them."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ KNOWN: tuple[KnownFailure, ...] = (
     KnownFailure(
         "answers do not reach the framework",
         re.compile(r"already registered, resending acknowledgement"),
-        cause="the answers of the master are lost: the other side announced an address that it cannot reach",
+        cause="the master's answers are lost: it cannot reach the address that the framework or slave announced",
         hint="set LIBPROCESS_IP in /etc/default/marathon, or ip in /etc/mesos-slave, to a reachable address",
         source="Mesos, src/master/master.cpp",
         at_least=3,

@@ -5,8 +5,8 @@
 
 A master that answers with status 200 and an `elected_time` is not necessarily a working leader. If it is elected
 without a quorum of log replicas, it answers like that for 60 s (`--registry_fetch_timeout`) and then exits. If it loses
-the quorum later, it does so until the next write to the registry. Only a master that has recovered the registry has the
-metric `registrar/registry_size_bytes`. `judge_masters` therefore compares the masters, the znodes and that metric.
+the quorum later, it keeps answering until the next write to the registry. Only a master that has recovered the registry
+has the metric `registrar/registry_size_bytes`, so `judge_masters` compares the masters, the znodes and that metric.
 
 Sources: recorded from Mesos 0.28.0 (zookeeper_mesos.json, and the timelines of a lone master, a lost quorum and a lost
 ZooKeeper); `src/master/detector.cpp`, `src/master/registrar.hpp`.
@@ -188,7 +188,7 @@ def judge_masters(views: Mapping[str, MasterView | RunbookError], election: Elec
             name,
             "the elected master has not recovered the registry",
             "",
-            "wait up to 60 s; without a quorum of log replicas it exits then",
+            "wait up to 60 s; after that it exits unless it has a quorum of log replicas",
         )
         for name, view in answering.items()
         if view.elected is not None and not view.recovered

@@ -77,7 +77,7 @@ def slave_flags(site: Site, host: HostParameters, *, docker: bool) -> dict[str, 
 
     The document sets ip, hostname and resources. Other flags are needed too: without `containerizers`, no Docker task
     runs (chapters 5 and 6); without a longer `executor_registration_timeout`, a task fails if pulling its image takes a
-    minute; and the default work_dir is below /tmp. `docker`: whether Docker is installed on the host. If it is not, a
+    minute; and the default work_dir is below /tmp. `docker`: whether Docker is installed on the host. Without Docker, a
     slave with the containerizer `docker` does not start.
     """
     slave = site.mesos.slave
@@ -113,7 +113,7 @@ def runs_docker(containerizers: str | None) -> bool:
 
 
 def same_value(flag: str, value: str | None, other: str | None) -> bool:
-    """Return whether Mesos treats two values of a flag as equal. An invalid value is equal to nothing."""
+    """Return whether Mesos treats two values of a flag as equal. An invalid value never compares equal."""
     value, other = value or "", other or ""
     try:
         if flag == "resources":
@@ -126,7 +126,7 @@ def same_value(flag: str, value: str | None, other: str | None) -> bool:
 
 
 def flag_differences(desired: Mapping[str, str], running: Mapping[str, str]) -> list[str]:
-    """Return a message for each desired flag that a running daemon lacks or has with another value.
+    """Return a message for each desired flag that is missing or has a different value in a running daemon.
 
     `running`: the flags that the daemon reports over HTTP. This also finds a daemon that was started by hand, which the
     steps on its host do not examine.

@@ -1,7 +1,7 @@
 """Forecast, before any change, what a slave will do with new settings: continue, register, or refuse to start.
 
-Mesos starts a registered slave only with the settings with which it registered (slave_info.py). The runbook reads these
-from the first source that is available:
+A registered slave starts only if its settings match its registration (slave_info.py). The runbook reads the registered
+settings from the first available source:
 
 1. the running slave (`/slave(1)/state`);
 2. the log of its last refusal to start, which shows the registered and the new settings;
@@ -45,7 +45,7 @@ class Forecast:
     """The effect of a configuration change on the slave of one host.
 
     `slave_id`: the id of its current registration; empty if there is none to lose. `restarts`: whether the slave will
-    be started or restarted. `known_from`: the source of the settings with which it registered; empty if they are
+    be started or restarted. `known_from`: where its registered settings were read from; empty if they are
     unknown. `differences`: the changes that Mesos would refuse. `work_dir`: the current work_dir. `docker`: whether
     Docker is installed. `tasks`: the tasks on the slave; None if no leader can list them. `problem`: why there is no
     forecast.

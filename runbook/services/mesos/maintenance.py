@@ -76,16 +76,17 @@ class MachineState:
 
     @property
     def has_agent_calls(self) -> bool:
-        """Whether both the leader and the slave support DRAIN_AGENT, and no window is in its way."""
+        """Whether both the leader and the slave support DRAIN_AGENT, and the host is in no maintenance window."""
         slave = self.slave or {}
         return self.scheduled is None and "deactivated" in slave and "AGENT_DRAINING" in slave.get("capabilities", ())
 
 
 @dataclass(frozen=True)
 class MaintenanceMode(ApiStep[Masters, MachineState]):
-    """The mode of a host's slave. `down` must follow `draining`, and also satisfies it. Other windows are kept.
+    """The maintenance mode of a host's slave. The maintenance windows of other hosts are kept.
 
-    `ending`: the ids of the tasks that end with the change, for its summary and diff.
+    A slave must be `draining` before it is set `down`; a slave that is `down` also counts as `draining`.
+    `ending`: the ids of the tasks that the change ends, shown in its summary and diff.
     """
 
     service = "mesos"
@@ -131,7 +132,7 @@ class MaintenanceMode(ApiStep[Masters, MachineState]):
         if state.slave is None:
             raise StepFailed(
                 f"the slave of {self.host.name} is not registered, so the hostname that it announces is unknown",
-                "start it (chapter 3), or leave it out: it receives no tasks while it is not registered",
+                "start the slave (chapter 3), or skip this host: it receives no tasks while it is not registered",
             )
         machine = {"hostname": state.slave["hostname"], "ip": ip_of(self.host)}
         # Without a duration the window lasts until the slave is returned.

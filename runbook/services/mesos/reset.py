@@ -80,7 +80,7 @@ class ResetSlaveMetadata(Step):
 
 
 def describe_loss(tasks: tuple[str, ...] | None) -> str:
-    """Return a text about the tasks that a reset loses. `tasks`: None if no leader can list them."""
+    """Describe the tasks that are lost in a reset. `tasks`: None if no leader can list them."""
     if tasks is None:
         return "its tasks are lost, and cannot be listed: no master leads"
     return f"{plural(len(tasks), 'task')} lost: {'; '.join(tasks)}" if tasks else "it runs no tasks"
@@ -138,7 +138,7 @@ class EndLeftoverTasks(Step):
             "".join(f"-{executor}\n" for executor in executors),
             actions=tuple(actions),
             gate=RESET,
-            consequence=f"these run without Mesos, and are ended: {', '.join(left.executor for left in executors)}",
+            consequence=f"these run outside Mesos and will be ended: {', '.join(left.executor for left in executors)}",
         )
 
     def leftovers(self, state: str) -> Iterator[LeftoverExecutor]:
@@ -184,7 +184,7 @@ if command -v docker >/dev/null 2>&1; then
 fi
 """
 
-# `is_left` checks each process again, because another program may have its id by now.
+# `is_left` checks each process again, because its pid may have been reused.
 _END_EXECUTORS = """\
 set -- {containers}
 [ $# -eq 0 ] || docker stop "$@" >/dev/null || exit 1

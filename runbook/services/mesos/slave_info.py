@@ -179,7 +179,7 @@ def _resource_label(name: str, role: str) -> str:
 
 @dataclass(frozen=True)
 class Incompatibility:
-    """A changed setting with which Mesos refuses to start a slave.
+    """A changed setting that makes a slave refuse to start.
 
     `detected`: whether the new value was detected on the host, not set by a flag.
     """
@@ -195,7 +195,7 @@ class Incompatibility:
 
 
 def incompatibilities(stored: SlaveInfo, desired: SlaveInfo) -> list[Incompatibility]:
-    """Return the differences for which Mesos 0.28 refuses to start a slave that registered as `stored`.
+    """Return the differences from the registration `stored` that make a Mesos 0.28 slave refuse to start.
 
     The list is empty if the slave would start, or if it never registered. If no flag sets the hostname, it counts as
     unchanged. Not considered here: before Mesos 1.4, a slave does not compare its settings after a reboot of its host,

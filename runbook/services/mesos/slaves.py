@@ -41,7 +41,7 @@ def roll_out(site: Site, hosts: Hosts) -> ApplyResult:
 def start_steps(site: Site, host: HostParameters, forecast: Forecast, mode: Mode) -> Sequence[Step]:
     """Return the steps that configure and start the slave of a host.
 
-    If the forecast requires a reset, that comes first: if its gate is refused, nothing is written.
+    If the forecast requires a reset, the reset comes first, so that nothing is written if its gate is refused.
     """
     reset: tuple[Step, ...] = ()
     if forecast.needs_reset:

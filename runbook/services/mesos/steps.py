@@ -3,7 +3,7 @@
 The order of the steps matters. Mesosphere's package ships with `quorum` 1 and a ZooKeeper on localhost, and its
 post-install script enables both services: a master that starts before it is configured leads alone. Nor can the
 configuration be written before the package is installed: all of /etc is %config(noreplace), so rpm would put its own
-files beside ours, and a master does not start with `/etc/mesos-master/quorum.rpmnew`, which is an unknown flag. The
+files beside ours, and a master does not start with `/etc/mesos-master/quorum.rpmnew`, read as an unknown flag. The
 order is therefore:
 
     block the start of the units, install, write the files, remove leftovers of rpm, allow the start, start
@@ -147,8 +147,8 @@ def quorum_consequence(before: int, after: int) -> str:
     """
     if 1 in (before, after):
         raise StepFailed(
-            f"this master has run with quorum {before}, expected {after}: no change from or to single-master mode "
-            "keeps the registry, and masters with different logs corrupt it",
+            f"this master has run with quorum {before}, expected {after}: switching to or from single-master mode "
+            "loses the registry, and masters with different logs corrupt it",
             "if the registry may be lost (slaves register again; maintenance schedules and quotas are lost), stop all "
             "masters, move replicated_log away from the work_dir of each, then run this again",
         )
@@ -159,7 +159,7 @@ def quorum_consequence(before: int, after: int) -> str:
         )
     if after > before:
         return (
-            f"quorum {before} -> {after}: running masters are restarted with it before further ones start, because "
+            f"quorum {before} -> {after}: the running masters are restarted before any new master starts, because "
             f"more than {2 * before - 1} masters with a quorum of {before} can corrupt the log"
         )
     return (
@@ -198,7 +198,7 @@ class Quorum(File):
 
 @dataclass(frozen=True)
 class WorkDir(File):
-    """The file with the work_dir of a master, which contains its replica of the registry's log.
+    """The file that sets a master's work_dir, the directory that holds its log replica.
 
     The step fails if the replica has not been moved to the new directory. A master that starts without its replica must
     first copy the log from a quorum of the others; if two of three masters do so at the same time, there is no quorum

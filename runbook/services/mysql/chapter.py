@@ -69,13 +69,13 @@ class MySql(Chapter):
     def deploy(self, deadline: float = 300.0) -> ApplyResult:
         """6.2: deploy the app, and wait up to `deadline` seconds until its task is healthy.
 
-        Raises ApplyFailed with the causes that Marathon, Mesos and the log of an exited container show.
+        Raises ApplyFailed with the causes found in Marathon, Mesos and the log of an exited container.
         """
         return DeployedApp(self.site, steps.mysql_app(self.site), deadline=deadline).run(self.mode)
 
     @section("6.2 passwords", "Exposed passwords")
     def retire(self) -> ApplyResult:
-        """6.2: remove the file in which earlier versions of the runbook passed the passwords: no task needs it now.
+        """6.2: remove the password file left by earlier versions of the runbook; no task needs it now.
 
         Also shows where else a current password is readable. Raises ApplyFailed.
         """
@@ -103,7 +103,7 @@ class MySql(Chapter):
 
     @section("6.4.1 tables", "show tables")
     def tables(self) -> Table:
-        """6.4.1: show the tables of the server's own database and of the one in the parameters, as root sees them."""
+        """6.4.1: show the tables of the system database and of `mysql.database`, as root sees them."""
         return if_available(
             self.mode, lambda: tables.tables_table(self._from_here(Placement.find(self.site), Account.root(self.site)))
         )

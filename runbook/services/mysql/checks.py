@@ -245,7 +245,7 @@ def agreement(site: Site, clients: Sequence[ClientAnswer]) -> CheckOutcome:
     first = {client.user: catalog for client, catalog in reversed(catalogs)}
     if differing := {client.user for client, catalog in catalogs if catalog != first[client.user]}:
         text = f"clients of {', '.join(sorted(differing))} see different data: they may have reached two servers"
-        return CheckOutcome(False, text, table, "compare the port of Marathon with that of docker ps (section 6.4)")
+        return CheckOutcome(False, text, table, "compare the ports shown by Marathon and docker ps (section 6.4)")
     return CheckOutcome(True, f"{len(clients)} clients log in and see {database} on {catalogs[0][1].version}", table)
 
 
@@ -288,8 +288,8 @@ def read_rows(session: MySqlSession) -> list[ProofRow]:
 def earlier_proof(rows: Iterable[ProofRow], task: str, configured: datetime) -> ProofRow | None:
     """Return the last row that proves durability for the app's current configuration, or None.
 
-    Such a row was written after `configured` (UTC), the time of the last change of the configuration, and while a task
-    other than `task`, the current one, ran.
+    Such a row was written after the last configuration change (`configured`, in UTC) and before the current task
+    (`task`) took over.
     """
     proofs = [row for row in rows if row.task != task and row.written > configured]
     return proofs[-1] if proofs else None

@@ -57,13 +57,13 @@ class Account:
 
     @classmethod
     def of_app(cls, site: Site) -> Account:
-        """Return the account of the parameters. Raises SecretError if the password cannot be resolved."""
+        """Return the account of `mysql.user`. Raises SecretError if the password cannot be resolved."""
         return cls(site.mysql.user, site.mysql.password.resolve())
 
 
 @dataclass(frozen=True)
 class MySqlCatalog:
-    """What a server shows to a client: its version, the databases, and the tables of the databases that were asked for.
+    """What a server shows to a client: its version, its databases, and the tables of the requested databases.
 
     Names are in the server's order. Databases that the account may not see are missing.
     """
@@ -192,7 +192,7 @@ _EXEC = """\
 
 
 def read_catalog(output: Output, name: str) -> MySqlCatalog:
-    """Parse the output of `exec_script`. Raises a named error for the client's error message; `name`: the client."""
+    """Parse the output of `exec_script`. Raises a named error if the client failed; `name` is used in messages."""
     if output.error is not None:
         raise output.error
     if not output.ok:
@@ -249,7 +249,7 @@ _ERRORS: tuple[tuple[frozenset[int], type[ServiceError], str], ...] = (
         _REFUSED,
         LoginRefused,
         "the image sets passwords, user and database only while its data directory is empty: change them in the server "
-        "with ALTER USER, or refer in the parameters to the secret that the data was initialised with",
+        "with ALTER USER, or point the parameters to the secret that the data was initialised with",
     ),
     (
         frozenset({ER.BAD_DB_ERROR}),
@@ -278,7 +278,7 @@ def _error_of(code: int, message: str, name: str) -> ServiceError:
 
 
 def _timeout(name: str) -> EndpointTimeout:
-    hint = "check that the host runs, that a firewall opens its port, and the container's log"
+    hint = "check that the host is up and the port is open in the firewall, then read the container's log"
     return EndpointTimeout(f"{name}: no answer in time", hint)
 
 

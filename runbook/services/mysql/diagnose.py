@@ -1,4 +1,4 @@
-"""Why MySQL does not run or refuses clients: from Marathon, the exits and logs of its containers, and client errors.
+"""Diagnose why MySQL does not run or refuses clients, from Marathon, container exits and logs, and client errors.
 
 Marathon replaces each container that ends, so exited ones accumulate; only the newest is explained. Its log stays on
 the host until Mesos removes the container (docker_remove_delay, 6 hours).
@@ -31,11 +31,11 @@ from runbook.services.mysql.steps import PASSWORD, ROOT_PASSWORD, data_host, sec
 from runbook.site import Site
 
 LINES = 60
-"""Lines of a container's log that are read: the last ones explain its end."""
+"""Number of lines to read from the end of a container's log, to find out why it exited."""
 KILLED = 137
 """The exit status after SIGKILL, also sent by the kernel to a container that is out of memory."""
 SKEW = timedelta(seconds=60)
-"""The largest difference that is assumed between the clocks of the host and of Marathon."""
+"""The maximum assumed clock skew between the host and Marathon."""
 
 _IMAGE = "docker-entrypoint.sh of the images"
 _SERVER = "messages of mysqld 5.7 and mariadbd 10.11"
@@ -71,14 +71,14 @@ KNOWN: tuple[KnownFailure, ...] = (
             r"|cannot change ownership|chown:.*not permitted"
         ),
         cause="the server cannot write to the data directory",
-        hint="give the directory to the user that runs mysqld in the image (the entrypoint does so as root); with "
+        hint="chown the directory to the user that runs mysqld in the image (the entrypoint does so as root); with "
         "SELinux run section 6.1, which labels it (chcon -R -t svirt_sandbox_file_t)",
         source=f"{_IMAGE}; {_SERVER}",
     ),
     KnownFailure(
         "foreign data directory",
         re.compile(r"(?i)data directory has files in it|is unusable|directory is not empty"),
-        cause="the data directory contains other files than the data of a server",
+        cause="the data directory contains files that are not MySQL data",
         hint="look at the files; empty the directory, or choose another mysql.volume",
         source=_SERVER,
     ),
@@ -112,7 +112,7 @@ KNOWN: tuple[KnownFailure, ...] = (
         "another password",
         re.compile(r"(?i)access denied for user"),
         cause="the data was initialised with another password",
-        hint="change it in the server with ALTER USER, or refer in the parameters to the earlier one",
+        hint="change it in the server with ALTER USER, or point the parameters to the old password",
         source=_SERVER,
     ),
     KnownFailure(
@@ -240,7 +240,7 @@ exit 0
 
 
 def exposed_passwords_question(site: Site) -> str:
-    """Return the sh text that prints which files and containers on the host with the data expose a current password.
+    """Return the sh text that lists the files and containers that expose a current password on the data host.
 
     It searches the slave's task records (`meta` in its work directory), the runbook's backups, and `docker inspect`.
     The passwords do not leave the host: grep reads them from their files.
@@ -255,7 +255,7 @@ def exposed_passwords_question(site: Site) -> str:
 
 
 def exposed_passwords(hosts: Hosts) -> Findings:
-    """Return where, besides its own file, a current password is readable on the data's host. Raises HostUnreachable."""
+    """Return where a current password is readable on the data host, outside its own file. Raises HostUnreachable."""
     name = data_host(hosts.site).name
     output = hosts.only(name).run(exposed_passwords_question(hosts.site), deadline=120.0)[name]
     if output.error is not None:

@@ -1,7 +1,7 @@
 """The host that holds MySQL's data: its image, data directory, and containers.
 
-One query returns all of them. Of a container's environment, only the variables that name its task and app leave the
-host: others contain passwords.
+One query returns all of them. Only the environment variables that name a container's task and app leave the host:
+others contain passwords.
 """
 
 from __future__ import annotations
@@ -71,7 +71,7 @@ class MySqlContainer:
 
     @property
     def status(self) -> str:
-        """The time since which the container runs, or how and when it ended."""
+        """When the container started, or how and when it ended."""
         if self.running:
             return f"running since {_seconds(self.started)}"
         reason = ", out of memory" if self.out_of_memory else ""

@@ -48,7 +48,7 @@ def _ok(text: str) -> _Result:
 
 
 class _Unanswered(Exception):
-    """The service that could decide a prerequisite does not answer."""
+    """A prerequisite cannot be checked because a service does not answer."""
 
 
 def _answer(value: T | None, service: str) -> T:
@@ -62,7 +62,7 @@ class Prerequisites:
     """The state of the cluster before a deployment of MySQL.
 
     `host`: the host with the data; `slaves`: the `slaves_table` of Mesos; `flags`: flags of the slave on that host;
-    `apps`: Marathon's apps, MySQL's with its tasks. `slaves`, `flags` and `apps` are None if they could not be
+    `apps`: Marathon's apps (MySQL's includes its tasks). `slaves`, `flags` and `apps` are None if they could not be
     determined; `errors` explains why.
     """
 
@@ -131,7 +131,7 @@ class Prerequisites:
             final = any(finding.subject not in TEMPORARY for finding in problems)
             return CheckOutcome(False, text, table, hint, final=final)
         if unknown:
-            # an error of several instances is long: its beginning names the service
+            # an error that covers several instances is long: keep only its beginning, which names the service
             why = [e.message if len(e.message) < 100 else e.message.partition(": ")[0] for e in self.errors]
             text = f"unknown: {', '.join(finding.subject for finding in unknown)} ({'; '.join(why) or 'no answer'})"
             hint = next((error.hint for error in self.errors if error.hint), "run the chapters before this one")
@@ -219,8 +219,8 @@ class Prerequisites:
             case _:
                 return (
                     Severity.PROBLEM,
-                    f"{volume} contains other files than the data of a server, and the image refuses it",
-                    f"look at the files; empty the directory, or choose another mysql.volume than {volume}",
+                    f"{volume} contains files that are not MySQL data, and the image refuses it",
+                    f"look at the files; empty the directory, or set mysql.volume to a path other than {volume}",
                 )
 
     def _data_stays(self) -> _Result:
@@ -333,7 +333,7 @@ class Prerequisites:
         return Severity.PROBLEM, f"the slave of {host.name} is not registered as {host.address}", hint
 
     def _without_own_tasks(self) -> pd.DataFrame:
-        """Return the data's slave, counting the app's own tasks as free resources: an upgrade ends them first."""
+        """Return the slave with the data. Resources of the app's own tasks count as free: an upgrade releases them."""
         slaves = self._own_slave.copy()
         for task in self._tasks:
             for index in slaves.index[slaves["id"] == task.get("slaveId")]:
@@ -352,6 +352,6 @@ def _writable(app: App) -> Iterator[str]:
 
 
 def _place_of_data(app: App) -> str:
-    """Return `SLAVE:DIRECTORIES`, where an app may write on a host; empty if all data is in its container."""
+    """Return an app's writable host directories as `SLAVE:DIRECTORIES`; empty if all data is in its container."""
     paths = ":".join(_writable(app))
     return paths and f"{tied_to(app) or 'any slave'}:{paths}"

@@ -42,7 +42,7 @@ DATA = "/var/lib/mysql"
 DIRECTORY = "/etc/runbook"
 """The directory on the host that holds the passwords of apps."""
 SECRETS = "/run/runbook"
-"""The directory in the container at which the files with its passwords are mounted."""
+"""The mount point of the password files in the container."""
 ROOT_PASSWORD = "MYSQL_ROOT_PASSWORD"
 PASSWORD = "MYSQL_PASSWORD"
 _COMMAND = (
@@ -62,7 +62,7 @@ def data_host(site: Site) -> HostParameters:
 
 
 def secrets_directory(site: Site) -> str:
-    """Return the directory of the app's passwords on the data's host; each is in a file named after its variable."""
+    """Return the host directory with the app's passwords: one file per password, named after its variable."""
     return f"{DIRECTORY}/{site.mysql.app.strip('/').replace('/', '.')}"
 
 
@@ -156,7 +156,7 @@ class RetiredSecrets(Step):
 
     @property
     def _copies(self) -> str:
-        """The file and its backups as words of sh; the second is a pattern."""
+        """Two shell words: the path of the file, and a glob pattern for its backups."""
         return f"{quote(self.path)} {state_path('backup')}/*{quote(self.path)}"
 
     def probe(self) -> str:
@@ -173,5 +173,5 @@ class RetiredSecrets(Step):
 
 
 def retired_secrets(site: Site) -> RetiredSecrets:
-    """Return the step that removes the file that earlier runbook versions passed to `docker run --env-file`."""
+    """Return the step that removes the `docker run --env-file` file left by earlier runbook versions."""
     return RetiredSecrets(f"{secrets_directory(site)}.env")

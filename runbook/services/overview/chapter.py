@@ -25,7 +25,7 @@ NOT_INSTALLED = "not installed"
 SOFTWARE = ("OS", "kernel", "ZooKeeper", "mesos", "marathon", "docker", "registry")
 """The software whose versions section 0.3 shows, in the order of the columns."""
 
-# The document's commands, except where it searches a log for a version: rotation removes the lines. `.` runs in a
+# The document's commands, except those that search a log for a version: log rotation removes those lines. `.` runs in a
 # subshell, because a POSIX shell exits if the file that `.` reads is missing or malformed.
 _VERSIONS = r"""
 ( . /etc/os-release && echo "OS=$PRETTY_NAME" ) 2>/dev/null
@@ -74,7 +74,7 @@ def versions(site: Site, output: str) -> dict[str, str]:
 
 
 def agreement(address: str, own: Sequence[str]) -> str:
-    """Return a text on whether `address` is one of the host's `own` addresses. Host names are not compared."""
+    """Describe whether `address` is one of the host's `own` addresses. Host names are not compared."""
     if not address.replace(".", "").isdecimal():
         return "– a name"
     return "✓ the same" if address in own else "⚠ not on any interface"

@@ -28,7 +28,7 @@ from runbook.site import ROLES, HostParameters, Role, Site
 from runbook.steps.containers import Published, published, way_out
 
 UNPACKED = 3
-"""The estimated size of an image in Docker's directory, as a multiple of its archive, which may be compressed."""
+"""The estimated size of an unpacked image, as a multiple of the size of its (possibly compressed) archive."""
 
 Check = Callable[[Site, HostReport], Finding]
 
@@ -100,8 +100,8 @@ def _clock(report: HostReport, skews: Sequence[float]) -> Finding:
     cause = f"{abs(skew):.0f} s {'ahead' if skew > 0 else 'behind'}"
     hint = "synchronize the clocks of all hosts and of this machine with chronyd or ntpd"
     if len(skews) > 1 and max(skews) - min(skews) < 1:
-        return report.warning(cause, f"all hosts are {cause} of this machine, whose own clock may be wrong", hint)
-    evidence = f"its clock is {cause} of this machine: log lines of several hosts cannot be put in order"
+        return report.warning(cause, f"all hosts are {cause}: the clock of this machine may be wrong", hint)
+    evidence = f"its clock is {cause}, compared with this machine: log lines of several hosts cannot be put in order"
     return (report.problem if abs(skew) > 60 else report.warning)(cause, evidence, hint)
 
 
@@ -144,7 +144,7 @@ def _memory(site: Site, report: HostReport) -> Finding:
 
 
 def _disk(site: Site, report: HostReport) -> Finding:
-    """Check the free space of each filesystem against the sum of what the directories on it require."""
+    """Check that each filesystem has enough free space for all required directories on it."""
     required: dict[str, float] = {}
     free: dict[str, float] = {}
     for line in report.values("disk"):
@@ -238,7 +238,7 @@ def _docker_conflict(package: str, report: HostReport) -> Finding | None:
         return report.problem(policies[0], evidence, f"remove it first: yum remove {' '.join(policies)}")
     if "docker" in report.values("tool"):
         evidence = f"a docker command is installed that belongs to no package, and {package} may not replace it"
-        return report.problem("of no package", evidence, "remove it; `command -v docker` shows its path")
+        return report.problem("not from a package", evidence, "remove it; `command -v docker` shows its path")
     return None
 
 
@@ -328,7 +328,7 @@ def _ports_of(site: Site, host: HostParameters) -> Iterator[tuple[Role, str, int
 
 
 def _takeover(site: Site, role: Role, port: int, container: Published) -> str | None:
-    """Describe how a chapter takes over a container that uses the port and image of a role under another name.
+    """Describe how a chapter takes over a container that has a role's port and image but a different name.
 
     Return None if the container is a Mesos task or has another image.
     """

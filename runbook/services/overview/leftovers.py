@@ -1,4 +1,4 @@
-"""Leftovers of a manual installation by the document, on hosts that the chapters now manage.
+"""Leftovers from following the document by hand, on hosts that the chapters now manage.
 
 They come from sections of the document that are wrong or that the chapters implement differently, and the runbook does
 not use them. Each is listed with its section, its current use, and how to remove it. Nothing is removed.

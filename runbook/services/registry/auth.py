@@ -1,8 +1,8 @@
 """Authentication to a registry: basic authentication, or a token from a token server.
 
-Credentials are sent only after the registry has answered 401, and only over TLS or to a loopback address. A token is
-requested with user and password from the token server that the challenge names; it is reused until shortly before it
-expires, and replaced if the registry refuses it. Challenges are accepted only from the registry itself, not from a
+Credentials are sent only after the registry has answered 401, and only over TLS or to a loopback address. User and
+password are exchanged for a token at the token server named in the challenge. The token is reused until shortly before
+it expires, and replaced if the registry refuses it. Challenges are accepted only from the registry itself, not from a
 storage server to which it redirects. If the registry uses TLS, its token server must use TLS too. Tokens are masked in
 all output.
 

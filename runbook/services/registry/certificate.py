@@ -2,9 +2,9 @@
 
 A certificate that Docker would refuse is refused here. Docker verifies certificates like Go's crypto/tls: the
 certificate must be signed by a CA in /etc/docker/certs.d/HOST:PORT (or be in that directory itself), be valid now, be
-allowed for servers, and contain the registry's address in its subject alternative names. The common name is ignored,
-since Go 1.15 also for DNS names. (The verifier of `cryptography` follows the stricter rules of public CAs, and would
-refuse certificates that Docker accepts.)
+allowed for servers, and contain the registry's address in its subject alternative names. The common name is ignored
+(for DNS names, from Go 1.15 on). The verifier of `cryptography` is not used: it follows the stricter rules of public
+CAs, and would refuse certificates that Docker accepts.
 
 Sources: 'Verify repository client with certificates' of Docker's documentation; RFC 5280, RFC 6125.
 """
@@ -127,7 +127,7 @@ def _problems(contents: dict[str, bytes], key_file: Path, host: str, now: dateti
 def _key_problems(content: bytes, file: Path, certificate: x509.Certificate) -> Iterator[tuple[str, str, str]]:
     mode = file.stat().st_mode
     if mode & (stat.S_IRWXG | stat.S_IRWXO):
-        yield "key", f"may be used by others than its owner (mode {stat.S_IMODE(mode):o})", f"chmod 600 {file}"
+        yield "key", f"is accessible to users other than its owner (mode {stat.S_IMODE(mode):o})", f"chmod 600 {file}"
     try:
         key = serialization.load_pem_private_key(content, password=None)
     except TypeError:

@@ -242,7 +242,7 @@ class RegistryChapter(Chapter):
         return checks.container_up(report)
 
     def _survey(self) -> tuple[Survey, str]:
-        """Return the content of the first `LISTED` repositories, and their number or why it is unknown."""
+        """Return the content of the first `LISTED` repositories, and a caption with their number or the error."""
         if self._surveyed is None:
             try:
                 with Registry.of(self.site) as registry:

@@ -36,7 +36,7 @@ from runbook.site import Site
 from runbook.wording import plural, size
 
 PREFERRED = "userland"
-"""The key under `images` of the image to push. Without this key, the image with the smallest archive is pushed."""
+"""The entry under `images` that is pushed. Without this entry, the image with the smallest archive is pushed."""
 MISSING_IMAGE = "runbook/no-such-image:none"
 """An image that no registry has. Pulling it changes nothing, and shows whether Docker reaches and trusts a registry."""
 DEADLINE = 240.0
@@ -139,14 +139,14 @@ def round_trip_image(site: Site) -> str | None:
 def name_in_registry(address: str, tag: str) -> str:
     """Return the name of an image in the registry: HOST:PORT/NAME:TAG.
 
-    `address` is the registry's HOST:PORT. If `tag` begins with the address of another registry, that is left out.
+    `address` is the registry's HOST:PORT. If `tag` begins with the address of another registry, that prefix is dropped.
     """
     first, slash, rest = tag.partition("/")
     return f"{address}/{rest if slash and re.search('[.:]', first) else tag}"
 
 
 def stored(hosts: Hosts) -> CheckOutcome:
-    """Check that the registry has the image that `round_trip` pushes, complete on its disk."""
+    """Check that the image pushed by `round_trip` is in the registry and complete on its disk."""
     tag = round_trip_image(hosts.site)
     if tag is None:
         return _NO_IMAGE
@@ -162,7 +162,7 @@ def stored(hosts: Hosts) -> CheckOutcome:
 
 
 def on_disk(hosts: Hosts, manifest: Manifest, tag: str) -> CheckOutcome:
-    """Check that the registry's disk has a tag and all its blobs, and that the content of each blob has its digest."""
+    """Check that the registry's disk has a tag and all its blobs, and that each blob matches its digest."""
     storage = f"{hosts.site.registry.data_dir}/docker/registry/v2"
     digests = list(dict.fromkeys((manifest.digest, *(blob.digest for blob in manifest.blobs if not blob.urls))))
     script = _ON_DISK.format(
@@ -277,9 +277,9 @@ def _push_and_pull(hosts: Hosts, tag: str, name: str, rows: list[tuple[str, str,
 def name_conflict(here: Hosts, tag: str, name: str, repository: str, version: str) -> str:
     """Return why the image `tag` must not be pushed as `name`, or an empty text if it may be.
 
-    It must not if the name already refers to another image, on the host or in the registry (`repository`:`version`).
-    The id of an image in Docker is the digest of its configuration, or of its manifest if Docker uses containerd's
-    image store.
+    The push is refused if the name already refers to another image, on the host or in the registry
+    (`repository`:`version`). The id of an image in Docker is the digest of its configuration, or of its manifest if
+    Docker uses containerd's image store.
     """
     script = "".join(
         f"echo \"{key}=$(docker inspect --type image -f '{{{{.Id}}}}' {quote(image)} 2>/dev/null)\"\n"
@@ -296,7 +296,7 @@ def name_conflict(here: Hosts, tag: str, name: str, repository: str, version: st
         except NotFound:
             return ""
     if image and image not in (stored.digest, stored.config.digest if stored.config else ""):
-        return f"{repository}:{version} in the registry is another image than {tag} on {host}"
+        return f"{repository}:{version} in the registry differs from {tag} on {host}"
     return ""
 
 

@@ -60,7 +60,7 @@ PAGE = 1000
 """Repositories per page of the catalog: the maximum of 2.8.2. For each page a registry rereads all earlier ones."""
 
 _TIMEOUTS = Timeouts(read=30.0, whole=120.0)
-"""The last pages of a large catalog take long: the registry reads its whole disk if nothing is cached yet."""
+"""The last pages of a large catalog are slow: the registry reads its whole disk if nothing is cached yet."""
 
 _CONFIG_SIZE = 8 << 20  # bytes; Docker accepts configurations of up to 4 MB
 _CACHE_SIZE = 20_000  # manifests, and configurations
@@ -305,11 +305,12 @@ class Registry(HttpClient):
         return self._put(manifest, target, tag)
 
     def copy(self, source: Registry, manifest: Manifest, reference: str, copied: dict[str, str]) -> None:
-        """Copy a manifest of another registry, with all that it refers to, to the repository of the same name.
+        """Copy a manifest and everything it references from another registry into the repository of the same name.
 
-        `reference` is its tag or digest here. Blobs are streamed through this machine, and both it and this registry
-        verify their digests. `copied` has a repository of this registry for each blob that earlier calls copied: such a
-        blob is mounted instead. Raises DigestMismatch, BlobUnknown, RegistryReadOnly, …
+        `reference` is its tag or digest in this registry. Blobs are streamed through this machine; their digests are
+        verified here and by this registry. `copied` maps each blob copied by earlier calls to a repository of this
+        registry that has it; such blobs are mounted instead of copied again. Raises DigestMismatch, BlobUnknown,
+        RegistryReadOnly, …
         """
         repository = manifest.repository
         for listed in manifest.manifests:
@@ -350,7 +351,7 @@ class Registry(HttpClient):
     def _cancel_upload(self, started: Answer) -> str:
         """Cancel the upload that the registry started instead of a mount.
 
-        Return an empty text, or if the upload cannot be cancelled, a text to append to the error message.
+        Return text to append to the error message if the upload cannot be cancelled, otherwise an empty string.
         """
         try:
             self._request("DELETE", self._local_path(started, started.headers.get("location", "")))
@@ -427,7 +428,7 @@ class Registry(HttpClient):
                 return
             if path in visited:
                 raise UnexpectedAnswer(
-                    f"{answer.url}: the links between the pages form a circle",
+                    f"{answer.url}: the links between the pages form a loop",
                     "check the proxy in front of the registry",
                     answer=answer,
                 )

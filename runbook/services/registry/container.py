@@ -93,7 +93,7 @@ class ContainerReport:
         return variables(self.inspected.get("Config", {}))
 
     def published(self, container_port: int) -> tuple[int, ...]:
-        """Return the ports of the host at which a TCP port of the container is published."""
+        """Return the host ports on which a TCP port of the container is published."""
         key = f"{container_port}/tcp"
         configured = (self.inspected.get("HostConfig", {}).get("PortBindings") or {}).get(key) or ()
         current = (self.inspected.get("NetworkSettings", {}).get("Ports") or {}).get(key) or configured

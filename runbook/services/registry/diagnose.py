@@ -53,19 +53,19 @@ KNOWN: tuple[KnownFailure, ...] = (
     _known(
         "certificate expired",
         r"x509: certificate has expired or is not yet valid",
-        "the registry's certificate is not valid at the time of the host's clock",
+        "the registry's certificate has expired or is not yet valid, according to the host's clock",
         "check the clock of the host; otherwise get a new certificate and run section 7.3",
     ),
     _known(
         "credentials",
         r"no basic auth credentials|unauthorized: authentication required|401 Unauthorized",
         "the registry requires a user and a password, and got none or wrong ones",
-        "correct registry.user and registry.password, then run section 7.3; people use docker login",
+        "correct registry.user and registry.password, then run section 7.3; for manual use, run docker login",
     ),
     _known(
         "access denied",
         r"denied: requested access to the resource is denied",
-        "the image name has no registry in front, so that Docker Hub was asked; or the user has no access",
+        "the image name has no registry prefix, so Docker asked Docker Hub; or the user has no access",
         "tag the image as HOST:PORT/NAME:TAG",
     ),
     _known(
@@ -127,7 +127,7 @@ TRANSIENT = frozenset({"connection refused", "unreachable", "storage"})
 NO_SUCH_IMAGE = re.compile(
     r"not found|manifest unknown|name unknown|does not exist or no pull access|repository name not known"
 )
-"""What Docker prints for an image that the registry does not have: Docker reaches and trusts the registry."""
+"""Docker's message for an image missing from the registry. It proves that Docker reaches and trusts the registry."""
 
 
 def find_known(output: str) -> KnownFailure | None:
@@ -176,7 +176,7 @@ def trust_findings(site: Site, host: str, own: Trust, ca: bytes) -> Iterator[Fin
             host,
             "Docker will not start again: its insecure registries are set in two places",
             f"{trust.FLAG} in {', '.join(own.sources)}, and {trust.KEY} in {SETTINGS}",
-            "run section 7.2: it moves those of the file to the command line",
+            "run section 7.2: it moves the entries from the file to the command line",
         )
 
 

@@ -47,7 +47,7 @@ COLLECT = "collect-garbage"
 FIRST_VERSION = "2.4"
 """The first version of the registry that collects garbage."""
 DEADLINE = 1800.0
-"""Seconds for a dry run, and for a collection: both read all manifests."""
+"""Time limit in seconds for a dry run or a collection: both read all manifests."""
 
 _UNTAGGED = "--delete-untagged"
 _BLOB = re.compile(r"^blob eligible for deletion: (sha256:[0-9a-f]{64})$", re.MULTILINE)
@@ -152,13 +152,13 @@ def read_dry_run(host: str, output: Output, name: str, untagged: bool) -> Garbag
     if "collect" not in features:
         return Garbage(
             host,
-            refused=f"registry {version} has no garbage collection, which began with {FIRST_VERSION}",
+            refused=f"registry {version} has no garbage collection (added in {FIRST_VERSION})",
             hint=f"run an image from {FIRST_VERSION} on; it can use {present.get('directory', 'the same directory')}",
         )
     if untagged and "untagged" not in features:
         return Garbage(
             host,
-            refused=f"registry {version} cannot remove manifests without a tag, which began with 2.7",
+            refused=f"registry {version} cannot remove manifests without a tag (added in 2.7)",
             hint="omit `untagged`, or run an image from 2.7 on",
         )
     printed = output.stdout.partition("\nprinted\n")[2]
@@ -399,7 +399,7 @@ class RunGarbageCollector(Step):
         if self.approved is not None and (new := sorted((manifests | blobs) - self.approved)):
             raise StepFailed(
                 f"{first(new, 1)} became garbage after the approval; nothing was removed",
-                "a tag was deleted or a push interrupted meanwhile: run it again and review the new list",
+                "a tag was deleted or a push was interrupted in the meantime: run again and review the new list",
             )
         lines = [f"-manifest {digest}\n" for digest in sorted(manifests)]
         lines += [f"-blob {digest}\n" for digest in sorted(blobs)]

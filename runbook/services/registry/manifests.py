@@ -37,7 +37,7 @@ KINDS: Mapping[str, str] = {
 """The supported formats, by media type."""
 
 ACCEPT = ", ".join((DOCKER_MANIFEST, DOCKER_LIST, OCI_MANIFEST, OCI_INDEX))
-"""The formats to request. Schema 1 is missing because a registry would convert other formats to it."""
+"""The formats to request. Schema 1 is omitted because a registry would convert other formats to it."""
 
 _INDEXES = (DOCKER_LIST, OCI_INDEX)
 _SCHEMA1 = (SCHEMA1, SCHEMA1_SIGNED)

@@ -94,8 +94,8 @@ def image(site: Site) -> Image:
 class RegistryContainer(Container):
     """The registry's container. `note` is added to the label, to distinguish several steps for the container.
 
-    The variables for TLS, users and read-only mode are not secret, so their values are shown. If the container has one
-    that is not desired, it is recreated.
+    The variables for TLS, users and read-only mode are not secret, so their values are shown. The container is
+    recreated if one of them is set but should not be.
     """
 
     note: str = ""
@@ -110,8 +110,8 @@ class RegistryContainer(Container):
 def container(site: Site, *, read_only: bool = False, gate: str | None = RECREATE, note: str = "") -> RegistryContainer:
     """Return the step for the registry's container (7.3).
 
-    `read_only` makes the registry refuse pushes, for a garbage collection. `gate` is the approval that replacing the
-    container needs, or None.
+    `read_only` makes the registry refuse pushes, for a garbage collection. `gate` is the approval required to replace
+    the container, or None.
     """
     settings = site.registry
     environment: dict[str, str | Secret] = {DELETE_ENABLED: str(settings.delete_enabled).lower()}
@@ -305,9 +305,8 @@ def trust_steps(site: Site, trust: Trust, mode: Mode, ca: bytes = b"") -> Sequen
 def _insecure_registries(address: str, trust: Trust, *, insecure: bool) -> tuple[Step, ...]:
     """Return the steps that add the registry to Docker's insecure registries, or remove it if not `insecure`.
 
-    They change the place where Docker on this host reads the list: its command line or daemon.json. Other entries are
-    kept, except one in the runbook's own drop-in with the same host and another port: that is the registry's earlier
-    address.
+    The steps edit the list wherever Docker on this host reads it: on its command line or in daemon.json. Other entries
+    are kept, except the registry's earlier address (same host, different port) in the runbook's own drop-in.
     """
     bom = version_numbers(trust.version) >= _BOM
     without_dropin = () if trust.added is None else (Absent(DROPIN),)
@@ -415,7 +414,7 @@ class DockerWithTrust(PackagedDaemon):
         return [*self.trust.sources] or ["its unit"]
 
     def _removed(self, present: Facts) -> list[str]:
-        """Return daemon.json if it was removed after the start of a daemon that does not report its registries."""
+        """Return daemon.json if it was removed after the daemon started; for daemons that report no registries."""
         started = started_at(present)
         if not self.secure or "removed" not in present or started is None:
             return []
@@ -448,7 +447,7 @@ class DockerWithTrust(PackagedDaemon):
         if self.secure and networks:
             return (
                 f"{networks[0]} in {KEY} of {SETTINGS} {unverified}",
-                "replace the network by the registries in it that are insecure, then run again",
+                "list the insecure registries individually instead of the network, then run again",
             )
         if trust.overridden_by and trust.flags and not trusts(trust.flags, self.registry):
             return (
@@ -458,7 +457,7 @@ class DockerWithTrust(PackagedDaemon):
         return None
 
 
-# The time of a directory changes when an entry is added or removed. If no entry has the same time, one was removed.
+# A directory's mtime changes when an entry is added or removed. If no entry has that time, an entry was removed.
 _PROBE_REMOVED = """\
 if [ -d {directory} ] && ! [ -e {file} ]; then
   changed=$(stat -c %Y {directory})

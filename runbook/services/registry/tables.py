@@ -78,7 +78,7 @@ class TaggedImage:
 
     @property
     def required(self) -> dict[str, Descriptor | None]:
-        """The content without which the tag is incomplete, by digest: blobs, and None for each manifest.
+        """The content that the tag requires, by digest: the descriptor of each blob, and None for each manifest.
 
         Foreign layers are left out, as they need not be in the registry.
         """

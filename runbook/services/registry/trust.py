@@ -98,7 +98,7 @@ class Trust(DaemonState):
 
     @property
     def unclear(self) -> bool:
-        """Whether it is unknown if Docker gets the flag: a file contains it, but a shell starts Docker."""
+        """True if a file contains the flag but a shell starts Docker, so that Docker may or may not get the flag."""
         return self.by_shell and bool(self.sources)
 
     @property

@@ -18,10 +18,10 @@ from runbook.site import Site
 from runbook.views.tables import Table
 
 START_DEADLINE = 150.0
-"""Seconds until the web UI must answer: it runs in a Tomcat, which first unpacks it."""
+"""Seconds to wait for the web UI to answer: Tomcat must unpack the application first."""
 
 LIST_DEADLINE = 30.0
-"""Seconds until the list of the web UI must match the registry: images may be pushed during the comparison."""
+"""Seconds to wait for the web UI's list to match the registry: images may be pushed during the comparison."""
 
 
 class RegistryWeb(Chapter):

@@ -16,7 +16,7 @@ from runbook.site import HostParameters, Site
 from runbook.wording import first, plural
 
 FIRST_PAGE = 100
-"""Number of repositories that web UI versions without paging list: the default page size of a registry."""
+"""Number of repositories shown by web UI versions without paging: the default page size of a registry."""
 
 SHOWN = 20
 """Maximum number of repositories in a message or table."""

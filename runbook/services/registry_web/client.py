@@ -86,7 +86,7 @@ class _LinkParser(HTMLParser):
 
 
 def _links(answer: Answer) -> Iterator[tuple[str, str]]:
-    """Yield the links of a page to its own host, as URL and text."""
+    """Yield the URL and text of each link on a page that points to the same host."""
     parser = _LinkParser()
     parser.feed(answer.text)
     parser.close()
@@ -105,5 +105,5 @@ def _is_repository(url: str, label: str) -> bool:
 
 
 def _start(url: str) -> str:
-    """Return the name after which the linked page begins; empty if the link does not lead to another page."""
+    """Return a link's `start` parameter, the name after which its page begins; empty if it is not a paging link."""
     return parse_qs(urlsplit(url).query).get("start", [""])[-1]

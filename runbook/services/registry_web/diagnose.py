@@ -1,9 +1,9 @@
-"""Whether web UI, registry, network or variables are at fault if the web UI does not list the registry (8.3.2).
+"""Diagnose why the web UI does not list the registry's content: web UI, registry, network or variables (8.3.2).
 
 The document refers to the logs of both containers and to the API. This diagnosis changes nothing. It inspects both
-containers, and tests from where each service answers: the registry from its own host, from this machine and from the
-network namespace of the web UI; the web UI from its own host and from this machine. `diagnose` derives the causes;
-consequences of a cause are not reported as further causes.
+containers, and tries to reach each service from several places: the registry from its own host, from this machine and
+from the network namespace of the web UI; the web UI from its own host and from this machine. `diagnose` derives the
+causes; consequences of a cause are not reported as further causes.
 
 A published port accepts connections even if no process listens behind it (docker-proxy), so only a line of HTTP counts
 as an answer. Hosts do not need curl for this test: bash opens the connection through /dev/tcp.
@@ -59,7 +59,8 @@ class Reply:
 class ServiceReport:
     """The container of a service, and whether the service answers.
 
-    `local` is the reply to the service's own host, and `error` the error of a request from this machine, if any.
+    `local` is the reply to a request from the service's own host, and `error` the error of a request from this machine,
+    if any.
     """
 
     container: ContainerReport
@@ -71,8 +72,8 @@ class ServiceReport:
 class WebUiReport(ServiceReport):
     """Report on a web UI.
 
-    `registry` is the reply of the registry to the web UI's container, and `listing` whether the web UI lists what the
-    registry has.
+    `registry` is the registry's reply to a request from the web UI's container. `listing` is the result of comparing
+    the web UI's list with the registry.
     """
 
     registry: Reply = Reply()
@@ -102,7 +103,7 @@ def registry_script(port: int) -> str:
 
 
 def web_ui_script(container: ContainerReport, port: int, registry: Address | None) -> str:
-    """Return the sh text with which a host tests its own web UI, and the registry from the network of its container."""
+    """Return the sh text for two tests: host to web UI, and web UI container to registry."""
     text = f"{_REQUEST}reply local 127.0.0.1 {port} /\n"
     pid = int(container.inspected.get("State", {}).get("Pid") or 0)
     if registry is not None and container.running and pid:
@@ -197,7 +198,7 @@ def _container_fault(
 
 
 def _answer_fault(service: str, report: ServiceReport) -> Iterator[Finding]:
-    """Yield a finding if a service whose container has no fault does not answer this machine."""
+    """Yield a finding if a service does not answer this machine although its container is fine."""
     error, host = report.error, report.container.host.name
     if error is None:
         return

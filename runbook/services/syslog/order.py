@@ -296,8 +296,7 @@ done
         return Change(f"{summary} before {self.config}: not changed by the runbook", diff, kept=True)
 
     def _earlier_rules(self, files: dict[str, str]) -> list[Statement] | None:
-        """Return the statements that rsyslog reads before those of the file `config`; None if rsyslog.conf does not
-        include it."""
+        """Return the statements that rsyslog reads before the file `config`; None if that file is not included."""
         earlier: list[Statement] = []
         for statement in statements(MAIN, files[MAIN]):
             include = _INCLUDE.match(statement.text)

@@ -73,7 +73,7 @@ if $programname == '{program}' then {{
 
 
 def rotation_path(site: Site) -> str:
-    """Return the path of logrotate's file, which has the name of rsyslog's file without its suffix."""
+    """Return the path of the logrotate configuration, named after the rsyslog file without its suffix."""
     return f"/etc/logrotate.d/{PurePosixPath(site.syslog.config).stem}"
 
 
@@ -126,7 +126,7 @@ def daemons(site: Site, host: HostParameters) -> list[str]:
 
 
 def delivered(site: Site, hosts: Hosts) -> CheckOutcome:
-    """Check that a line logged in the name of each daemon arrives in its file. The line remains there."""
+    """Check that a test line logged under each daemon's tag reaches its log file. The line is not removed."""
     text = f"runbook: delivery check {secrets.token_hex(8)}"
 
     def deliver(host: HostParameters) -> Output:

@@ -1,4 +1,4 @@
-"""Chapter 1: join the ZooKeeper servers of Hadoop, which the hosts already have, into one ensemble."""
+"""Chapter 1: join the ZooKeeper servers that were installed with Hadoop into one ensemble."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ class ZooKeeper(Chapter):
         return self.hosts("zookeeper")
 
     def _examine(self) -> None:
-        # In verify mode other members are drift. `change_members` includes the chapter between two of its stages.
+        # In verify mode a different member list is drift. `change_members` runs this chapter between two of its stages.
         if self.mode is not Mode.VERIFY and not self._is_included:
             refuse_split(self.site, self._running_members())
 
@@ -57,12 +57,12 @@ class ZooKeeper(Chapter):
 
     @section("2.2.2", "List of members")
     def server_lines(self) -> ApplyResult:
-        """Write the settings and members to zoo.cfg that join single ZooKeeper servers into an ensemble."""
+        """Write the settings and the member list to zoo.cfg, so that the ZooKeeper servers form an ensemble."""
         return self._members.apply(lambda host: settings(self.site, host), name="zoo.cfg")
 
     @section("2.2.2 foreign", "Foreign settings")
     def foreign_settings(self) -> Findings:
-        """Return settings of zoo.cfg, and Java properties of the processes, that the parameters do not name.
+        """Return the zoo.cfg settings and Java properties that are not in the parameters.
 
         Nothing is changed, because their purpose is unknown. In verify mode they are drift: raises DriftFound.
         """
@@ -97,8 +97,8 @@ class ZooKeeper(Chapter):
     def start(self) -> ApplyResult:
         """Start members that do not run, and restart those with outdated settings: one at a time, the leader last.
 
-        A member is stopped only if the others keep a quorum, and the next member follows once it serves again. Raises
-        ApplyFailed and CheckFailed with the findings of the diagnosis (1.3).
+        A member is stopped only if the others keep a quorum, and must serve again before the next one is stopped.
+        Raises ApplyFailed and CheckFailed with the findings of the diagnosis (1.3).
         """
         running = self._running_members()
         grouped = next((member.config for member in running.values() if member.config.groups), None)
@@ -124,7 +124,7 @@ class ZooKeeper(Chapter):
     def _is_back(self, host: HostParameters) -> CheckOutcome:
         output = self._members.only(host.name).run(service(self.site).probe())[host.name]
         if output.ok and not facts(output.stdout)["pid"]:
-            text = f"ZooKeeper on {host.name} ended again after its start"
+            text = f"ZooKeeper on {host.name} exited after it was started"
             return CheckOutcome(False, text, hint="run the diagnosis (section 1.3)", final=True)
         return Ensemble.ask(self.site).is_back(host.name)
 
@@ -201,7 +201,7 @@ class ZooKeeper(Chapter):
 
 
 def _summary(marathon: CheckOutcome) -> dict[str, object]:
-    """Return what the check after a restart needs of the outcome before it."""
+    """Summarize Marathon's state before a restart, for use by the check after the restart."""
     return {"problem": "" if marathon.holds else marathon.text, "ran": marathon.table is not None}
 
 

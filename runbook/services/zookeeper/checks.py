@@ -27,7 +27,7 @@ from runbook.site import HostParameters, Site
 from runbook.views.tables import Table
 
 EMPTY = 5
-"""Maximum number of znodes of a member without data of its own: ZooKeeper 3.4.6 creates 4, and 3.8.0 creates 5."""
+"""Maximum number of znodes on a member that holds no client data: ZooKeeper 3.4.6 creates 4, and 3.8.0 creates 5."""
 
 _DIAGNOSE = "run the diagnosis (section 1.3)"
 
@@ -183,7 +183,7 @@ class Ensemble:
         """
         member, running = self[host], [voter for voter in self.voters if voter.runs]
         if member.runs and len(running) < self.majority:
-            text = f"{host} runs and waits: {len(running)} of the {self.majority} members for a quorum run"
+            text = f"{host} runs and waits for a quorum: {len(running)} running, quorum needs {self.majority}"
             return self._outcome(True, text)
         if member.stats is None:
             return self._outcome(False, member.problem, _DIAGNOSE)
@@ -281,7 +281,7 @@ def _remove(client: KazooClient, paths: Sequence[str]) -> None:
 
 
 def _forbidden(client: KazooClient, directory: str) -> CheckOutcome:
-    """Return the outcome of a check if an ACL forbids writing below `directory`."""
+    """Return the failed outcome for an ACL that forbids writing below `directory`."""
     znode = next(path for path in _parents(directory) if client.exists(path) is not None)
     hint = (
         "set zookeeper.check_path to a path below a znode whose ACL grants create and delete to this machine; or let "
@@ -309,8 +309,8 @@ def _describe_acl(client: KazooClient, path: str) -> str:
 def read_alike(site: Site) -> CheckOutcome:
     """Check that all members have the same data, without writing anything.
 
-    Each member first catches up with the leader (`sync`). Then all members must report the same epoch, and for the
-    znodes at the top, of Mesos and of Marathon the same versions and number of children.
+    Each member first catches up with the leader (`sync`). Then all members must report the same epoch, and the same
+    versions and number of children for `/`, `/zookeeper` and the znodes of Mesos and Marathon.
     """
     ensemble, port = Ensemble.ask(site), site.zookeeper.client_port
     modes = {"standalone"} if len(ensemble.members) == 1 else {"leader", "follower", "observer"}

@@ -236,7 +236,7 @@ def member_differences(
 ) -> dict[str, tuple[str, str]]:
     """Return the members that differ from the desired ones, by name (`server.N`): current and desired line.
 
-    A missing line is an empty text. An additional observer is no difference: it does not count towards the majority.
+    A missing line is an empty string. An additional observer is ignored: it does not count towards the majority.
     """
     differences = {}
     for key in dict.fromkeys((*desired, *servers)):
@@ -252,9 +252,9 @@ def member_differences(
 def could_split(config: ZooCfg, site: Site, new_hosts: Collection[str]) -> bool:
     """Return whether the voters of a zoo.cfg and those of the site can form two majorities without a common member.
 
-    While the members restart, some run with each list, so each majority could elect a leader. Voters are compared by
-    id, because a line may use a different name for the same host. The exception is `new_hosts`, whose zoo.cfg lists no
-    members: if such a host has the id of a voter at a different address, it counts as a separate machine.
+    During a rolling restart both lists are in use, so each majority could elect a leader. Voters are compared by id,
+    because a line may use a different name for the same host. The exception is `new_hosts`, whose zoo.cfg lists no
+    members: if such a host reuses a voter's id but has a different address, it counts as a separate machine.
     """
     current, lines = config.voters, server_lines(site)
     desired = {f"server.{host.myid}": host.name for host in site.having("zookeeper") if not host.observer}
@@ -307,7 +307,7 @@ class VotingRule:
 
 
 def foreign_settings(config: ZooCfg, allowed: Collection[str], desired: Mapping[str, str]) -> dict[str, str]:
-    """Return the settings of zoo.cfg that the parameters do not set, that are no defaults, and that are not `allowed`.
+    """Return the zoo.cfg settings that are not set by the parameters, not at their default, and not `allowed`.
 
     `allowed` contains names, in which `*` and `?` are wildcards. `desired` contains the lines `server.N` of the site.
     """

@@ -42,7 +42,7 @@ Reports = Mapping[str, MemberReport]
 def diagnose(site: Site, outputs: Mapping[str, Output], serving: frozenset[str]) -> Findings:
     """Return why members do not serve.
 
-    `outputs` is the output of `report.probe` by host, and `serving` the hosts whose members serve. Log lines are
+    `outputs`: the output of `report.probe` by host. `serving`: the hosts whose members serve. Log lines are
     considered only for members that do not serve, and only if no other cause was found.
     """
     hosts = {host.name: host for host in site.having("zookeeper")}
@@ -85,10 +85,10 @@ def _pid_file(report: MemberReport) -> Iterator[Finding]:
     path, pid, process = pid_file(report.site), report.facts.get("pidfile"), report.facts.get("pidprocess")
     if process is not None and PROCESS not in process:
         yield report.finding(
-            "stale pid file: another process has its number now",
+            "stale pid file: another process now has that pid",
             f"{path} contains {pid}, which is `{shortened(process) or '(a process of the kernel)'}`; `zkServer.sh "
             "start` reports 'already running', exits with 0 and starts nothing",
-            f"rm {path}   (do not run zkServer.sh stop or restart before: it would kill -9 that process)",
+            f"rm {path}   (do not run zkServer.sh stop or restart first: it would kill -9 that process)",
         )
     elif process is None and report.running:
         state = "does not exist" if pid is None else f"contains {pid or 'nothing'}, which is gone"
@@ -157,7 +157,7 @@ def _loopback_name(report: MemberReport) -> Iterator[Finding]:
                 "there, where no other member reaches them"
             )
             hint = f"remove {name} from that line, map it to the host's address, then restart (section 1.2)"
-            yield report.finding("its own name is the loopback", evidence, hint)
+            yield report.finding("its own name resolves to a loopback address", evidence, hint)
 
 
 def _myid(report: MemberReport) -> Iterator[Finding]:
@@ -251,7 +251,7 @@ def _disk(report: MemberReport) -> Iterator[Finding]:
             yield report.finding("the disk is full", f"{free} inodes free at {directory}", "remove small files on it")
 
 
-# causes of a member that does not serve, if nothing above explains it
+# why a member does not serve, if nothing above explains it
 
 
 def _not_starting(report: MemberReport) -> Iterator[Finding]:
@@ -320,7 +320,7 @@ def _last_complaint(report: MemberReport) -> str:
 def _clocks(reports: Reports) -> Iterator[Finding]:
     """Yield a finding for each clock that differs from the median clock by more than `SKEW` seconds.
 
-    Each clock is known only as an interval, and counts only if its whole interval is outside.
+    Each clock's offset is measured as an interval; a clock is reported only if the whole interval exceeds that limit.
     """
     bounds = {name: ahead(report.output) for name, report in reports.items()}
     if not bounds:

@@ -95,7 +95,7 @@ NOT_STARTING: tuple[KnownFailure, ...] = (
     _failure(
         r"(Unable to start|Problem starting) AdminServer",
         "the port of the AdminServer is in use",
-        "it is 8080, like that of Marathon, unless zoo.cfg has admin.serverPort: set admin.enableServer=false, then "
+        "its default (admin.serverPort) is 8080, the same as Marathon's: set admin.enableServer=false in zoo.cfg, then "
         "start (section 1.2)",
     ),
     _failure(

@@ -23,7 +23,7 @@ from runbook.site import Site
 from runbook.steps import api
 
 ABDICATE = "abdicate-marathon"
-"""The gate before the leader of Marathon is made to give up its leadership."""
+"""The gate for making Marathon's leader abdicate."""
 CANARY = "/runbook-canary"
 """The temporary app whose task proves that offers arrive."""
 PATIENCE = 90.0
@@ -52,7 +52,7 @@ def canary(site: Site, mode: Mode, approval: Approval, *, active: bool, ran: boo
 
 @dataclass(frozen=True)
 class Abdication(api.ApiStep[Marathon, str]):
-    """The end of the term of `leader` (`host:port`), because of `problem`."""
+    """Make `leader` (`host:port`) abdicate. `problem` is the reason that the gate shows."""
 
     service = "marathon"
 
@@ -97,10 +97,10 @@ def before_restart(site: Site) -> CheckOutcome:
 
 @dataclass
 class MarathonProbe:
-    """Check of whether Marathon works. All attempts must use the same object, to share one test deployment.
+    """A check that Marathon works. All attempts must use the same object, to share one test deployment.
 
-    `deploy`: also deploy an app without changes; otherwise nothing is written. `launch`: also create the app `CANARY`,
-    until `clean_up`. `ran`: Marathon answered before the restart, so it must answer again.
+    `deploy`: also run a no-op deployment of an app; otherwise nothing is written. `launch`: also create the app
+    `CANARY`, which `clean_up` deletes. `ran`: Marathon answered before the restart, so it must answer again.
     """
 
     site: Site
@@ -125,8 +125,8 @@ class MarathonProbe:
             registered = MarathonFramework.ask(self.site).registered()
             text = f"{address} leads; {registered.text}"
             hint = (
-                f"make the leader abdicate: curl -X DELETE http://{address}/v2/leader; if no leader follows, restart "
-                "marathon on one host after the other (systemctl restart marathon), and verify again"
+                f"make the leader abdicate: curl -X DELETE http://{address}/v2/leader; if no new leader is elected, "
+                "restart marathon on one host at a time (systemctl restart marathon), and verify again"
             )
             if not registered.holds:
                 return CheckOutcome(False, text, registered.table, hint)
@@ -146,7 +146,7 @@ class MarathonProbe:
 
     def _check_offers(self, marathon: Marathon, text: str, hint: str) -> CheckOutcome:
         if self._canary is None:
-            # The comment makes it differ from an app that a killed run left, whose task proves nothing.
+            # The unique comment forces a new task: one left over from a killed run would prove nothing.
             app = {"id": CANARY, "cmd": f"sleep 3600 # {uuid.uuid4()}", "cpus": 0.01, "mem": 32, "instances": 1}
             if not fit_table(app, slaves_of(self.site))["fits"].any():
                 return CheckOutcome(True, f"{text}; offers were not tested, because no slave has room for a task")
@@ -166,5 +166,5 @@ class MarathonProbe:
                 return CheckOutcome(False, error.message, hint=error.hint)
             self._app, self._deployment = change.app_id, change.deployment
         if any(deployment["id"] == self._deployment for deployment in marathon.deployments()):
-            return CheckOutcome(False, f"{text}; the unchanged deployment of {self._app} does not end", hint=hint)
-        return CheckOutcome(True, f"{text}; an unchanged deployment of {self._app} ended")
+            return CheckOutcome(False, f"{text}; a no-op test deployment of {self._app} is stuck", hint=hint)
+        return CheckOutcome(True, f"{text}; a no-op test deployment of {self._app} completed")

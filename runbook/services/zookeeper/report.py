@@ -1,4 +1,4 @@
-"""The report of a member for the diagnosis, printed by one script per host that changes nothing."""
+"""A member's report for the diagnosis. One read-only script per host prints it."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ sed -n -e 's/^[[:space:]]*\(export[[:space:]]\{{1,\}}\)\{{0,1\}}ZOOPIDFILE=/zook
 
 
 def moved(site: Site, text: str) -> Iterator[tuple[str, str, str]]:
-    """Yield cause, evidence and hint if zookeeper-env.sh sets another pid file or log directory than the parameters.
+    """Yield cause, evidence and hint if the pid file or log directory in zookeeper-env.sh is not the expected one.
 
     `text` is the output of ENVIRONMENT. Ambari's file sets /var/run/zookeeper and /var/log/zookeeper. Values that
     contain variables are ignored. Source: zkEnv.sh and zkServer.sh of 3.4.6.

@@ -50,7 +50,7 @@ def identity(site: Site, host: HostParameters) -> tuple[Step, ...]:
 
 
 def _of_dynamic_file(zoo_cfg: str, command: str) -> str:
-    """Return the sh text that runs a command with the dynamic file of a zoo.cfg as `$f`, if it can be read."""
+    """Return the sh text that runs `command` with `$f` set to zoo.cfg's dynamic file, if that file is readable."""
     return f"""\
 f=$(setting dynamicConfigFile {zoo_cfg})
 if [ -n "$f" ]; then
@@ -82,7 +82,7 @@ class Settings(EditedFile):
     observer: bool | None = None
     pid_file: str = ""
     same_dirs: frozenset[str] = frozenset()
-    """Values of dataDir that mean `data_dir` on this host."""
+    """Values of dataDir that resolve to `data_dir` on this host."""
     keep_servers: bool = False
     own: str = ""
     """The line `server.N` of this member, if it is known."""
@@ -211,7 +211,7 @@ fi
         return (after + appended).encode("latin-1")
 
     def _is_unwanted(self, setting: Setting) -> bool:
-        """Return whether to remove a setting: a voter that is not a member, or `peerType=observer` of a voter."""
+        """Return whether to remove a setting: a voter that is not a member, or `peerType=observer` on a voter."""
         if setting.key == "peerType":
             return self.observer is False and setting.value.lower() == "observer"
         if self.keep_servers or setting.key in dict(self.members) or not re.fullmatch(r"server\.\d+", setting.key):
@@ -374,8 +374,9 @@ class RunningMember:
 def refuse_split(site: Site, members: Mapping[str, RunningMember]) -> None:
     """Raise StepFailed if starting an existing ensemble with the site's members could split it (`could_split`).
 
-    `members` are by host name. Those that run are compared. If none runs, those that have served are: members that the
-    parameters no longer name may still run. A list that at most half of them have is drift, and may be repaired.
+    `members` is keyed by host name. The member lists of the running members are compared with the site's. If none
+    runs, the members that have served before are used instead, because members removed from the parameters may still
+    be running. If at most half of the compared members have a conflicting list, that is drift and may be repaired.
     """
     new_hosts = [host for host, member in members.items() if not member.config.servers]
     joined = {host: member for host, member in members.items() if len(member.config.voters) > 1}
@@ -397,6 +398,6 @@ def refuse_split(site: Site, members: Mapping[str, RunningMember]) -> None:
         )
     raise StepFailed(
         "the parameters change the members of an existing ZooKeeper ensemble, which could then elect two leaders; "
-        f"nothing was changed\nmembers on {differing[0]}: {current}\nmembers in the parameters: {desired}",
+        f"nothing was changed.\nmembers on {differing[0]}: {current}\nmembers in the parameters: {desired}",
         hint,
     )

@@ -10,6 +10,6 @@ apps:
 #| homes_of_unknown_users.yml:4: ssh.become_password: the path begins with the home of an unknown user
 #|   hint: write an absolute path
 #| homes_of_unknown_users.yml:4: ssh.known_hosts: no user no-such-user on this machine
-#|   hint: write the home directory out
+#|   hint: write the full path instead of ~
 #| homes_of_unknown_users.yml:8: apps.db.env.DB_PASSWORD.secret: the path begins with the home of an unknown user
 #|   hint: write an absolute path

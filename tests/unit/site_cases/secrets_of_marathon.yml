@@ -20,7 +20,7 @@ apps:
 
 #| secrets_of_marathon.yml:12: apps.undefined.env.DB_PASSWORD.secret: is neither a reference to a secret nor a name that the app's `secrets` defines
 #|   hint: define the name under `secrets`, or: store the secret in the environment, a file with mode 600 or the keyring, and write env:NAME, file:PATH or keyring:SERVICE/USER here; if this file contained the secret, change the secret
-#| secrets_of_marathon.yml:16: apps.ambiguous.secrets.env:DB: the name of a secret of Marathon must not look like a reference
+#| secrets_of_marathon.yml:16: apps.ambiguous.secrets.env:DB: the name of a Marathon secret must not look like a reference
 #|   hint: choose a name that does not begin with env:, file: or keyring:
 #| secrets_of_marathon.yml:18: apps.none.env.DB_PASSWORD.secret: is neither a reference to a secret nor a name that the app's `secrets` defines
 #|   hint: define the name under `secrets`, or: store the secret in the environment, a file with mode 600 or the keyring, and write env:NAME, file:PATH or keyring:SERVICE/USER here; if this file contained the secret, change the secret

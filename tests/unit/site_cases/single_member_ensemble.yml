@@ -4,5 +4,5 @@ hosts:
 zookeeper:
   allow_even: true
 
-#| single_member_ensemble.yml:2: hosts: one mesos_master host is not fault tolerant: the cluster stops with it
-#|   hint: use an odd number from 3 on, or accept this with mesos.master.allow_even: true
+#| single_member_ensemble.yml:2: hosts: one mesos_master host is not fault tolerant: if it fails, the cluster stops
+#|   hint: use an odd number, at least 3, or accept this with mesos.master.allow_even: true
