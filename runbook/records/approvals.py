@@ -52,6 +52,9 @@ class SecondApproval:
             )
         path = self.directory / DIRECTORY / f"{request.name}-{request.plan}.json"
         envelope = Envelope(_payload(self, request, answer), payload_type=TYPE).sign(keys.load(key))
+        name, reason = _signer_of(AllowedSigners.load(self.allowed_signers), envelope.signatures[0])
+        if name is None:  # otherwise the operator could sign again as the second person, with a listed key
+            raise SigningError(f"the operator's signature would not count: {reason}", "sign with a listed key")
         try:
             path.parent.mkdir(exist_ok=True)
         except OSError as error:
@@ -84,11 +87,17 @@ def second_signer(
     signers: AllowedSigners, first: EnvelopeSignature, other: EnvelopeSignature
 ) -> tuple[str | None, str]:
     """Return the principals of a signature by a second person, or None and the reason why it does not count."""
-    now = datetime.now(UTC)
-    name, reason = signers.find(other.key.fingerprint, now)
-    if name is not None and (other.key == first.key or name == signers.find(first.key.fingerprint, now)[0]):
+    operator, reason = _signer_of(signers, first)
+    if operator is None:
+        return None, f"the first signature no longer counts: {reason}"
+    name, reason = _signer_of(signers, other)
+    if name == operator:
         return None, "the key is that of the person who approved the gate first"
     return name, reason
+
+
+def _signer_of(signers: AllowedSigners, signature: EnvelopeSignature) -> tuple[str | None, str]:
+    return signers.find(signature.key.fingerprint, datetime.now(UTC))
 
 
 def _payload(approval: SecondApproval, request: GateRequest, answer: GateAnswer) -> bytes:

@@ -85,6 +85,13 @@ def test_the_operator_needs_a_key(record: Path, monkeypatch: pytest.MonkeyPatch)
     assert settings.KEY in str(refused.value.hint)
 
 
+def test_the_operator_cannot_sign_twice_with_an_unlisted_key(record: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv(settings.KEY, str(record.parent / "eve"))
+    with pytest.raises(GateRefused, match="the operator's signature would not count: its key is not in"):
+        approval(record, deadline=0.0).ask(GATE, "restart docker on node1")
+    assert not (record / DIRECTORY).exists()
+
+
 def test_the_number_of_approvers_is_for_all_gates_or_for_some() -> None:
     def two_persons(text: str) -> frozenset[str]:
         return Approval.of(
