@@ -114,4 +114,10 @@ def failed_part(directory: Path, history: History) -> Scope:
     if not hosts:
         raise RecordError(f"{directory}: no host failed in this rollout", hint)
     options = Scope.of_options(history.inputs["options"])
-    return replace(options, first=failed[0].number, last=history.chapters[-1].number, hosts=hosts)
+    first, last = _narrowed(failed[0].number, options.first), _narrowed(history.chapters[-1].number, options.last)
+    return replace(options, first=first, last=last, hosts=hosts)
+
+
+def _narrowed(chapter: str, bound: str) -> str:
+    """Return `bound` (`--from` or `--to`) if it lies in the chapter with this number, otherwise the number."""
+    return bound if bound and int(bound.partition(".")[0]) == int(chapter) else chapter

@@ -156,14 +156,20 @@ def test_directories_that_are_no_rollouts_are_refused(tmp_path: Path) -> None:
     record.release(by_hand)
 
 
-def test_failed_hosts_are_retried(monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize(
+    ("given", "retried"), [(("", ""), ("2", "2")), (("1.3", "4.1"), ("2", "2")), (("2.1", "2.3"), ("2.1", "2.3"))]
+)
+def test_failed_hosts_are_retried_within_the_earlier_range(
+    monkeypatch: pytest.MonkeyPatch, given: tuple[str, str], retried: tuple[str, str]
+) -> None:
     started: list[tuple[object, ...]] = []
 
     def rollout(site_file: Path, **options: object) -> None:
         started.append((site_file, options["mode"], options["scope"].options()))  # type: ignore[attr-defined]
         raise KeyboardInterrupt
 
-    inputs = {"site_file": str(Path("site.yml").absolute()), "options": {"yes": True}, "sources": {}}
+    options = {"yes": True, "from": given[0], "to": given[1]}
+    inputs = {"site_file": str(Path("site.yml").absolute()), "options": options, "sources": {}}
     site = Site.load("site.yml")
     directory = record.begin(Path("outputs"), site, Mode.APPLY, inputs=inputs)
     common = {"chapter": "2", "title": "Practice", "mode": "apply"}
@@ -174,7 +180,7 @@ def test_failed_hosts_are_retried(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("runbook.rollout.run.rollout", rollout)
     invoke("--retry-failed", str(directory))
     record.release(directory)
-    assert started == [(Path("site.yml").absolute(), "apply", {"from": "2", "to": "2", "hosts": "node1"})]
+    assert started == [(Path("site.yml").absolute(), "apply", {"from": retried[0], "to": retried[1], "hosts": "node1"})]
 
 
 def test_operation_is_not_retried_on_its_failed_hosts() -> None:
