@@ -107,7 +107,7 @@ def record_close(directory: Path, reason: str | None) -> None:
     from runbook.records.closing import close_abandoned
 
     history = close_abandoned(directory, reason)
-    click.echo(f"{directory}: closed: {history.outcome}: {history.stopped}")
+    click.echo(": ".join(filter(None, [f"{directory}: closed: {history.outcome}", history.stopped])))
 
 
 for command in READING:

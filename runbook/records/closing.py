@@ -17,6 +17,7 @@ from runbook.records.history import History
 from runbook.records.process import ProcessIdentity
 from runbook.records.record import RECORD, REPORT, SEAL
 from runbook.records.statement import PROVENANCE, STATEMENTS
+from runbook.site import Site
 from runbook.stdio import print_note
 
 KERNELS_END = 10.0
@@ -102,10 +103,10 @@ def _close_abandoned(directory: Path, reason: str | None) -> History:
         record.release(directory)
 
 
-def close_dead(outputs: Path, notify: str | None = None) -> Iterator[tuple[Path, str]]:
+def close_dead(outputs: Path, site: Site | None = None) -> Iterator[tuple[Path, str]]:
     """Close each record in `outputs` whose rollout and Jupyter kernels ended on this machine without closing it.
 
-    `notify` is the command of a site, as in `notification.send`.
+    The notification command of `site` runs only for the records of that site.
 
     Yields the directory and the evidence that they ended. Records that are still being written, that were modified, or
     whose processes ran elsewhere are left alone.
@@ -113,7 +114,8 @@ def close_dead(outputs: Path, notify: str | None = None) -> Iterator[tuple[Path,
     for directory in record.all_of(outputs):
         if not record.is_closed(directory) and (evidence := _evidence_of_death(directory)):
             with contextlib.suppress(RecordError):  # `verify` reports damaged records
-                close_abandoned(directory, evidence, notify)
+                name = record.history_of(directory).opened["site"]
+                close_abandoned(directory, evidence, site.notify if site and site.name == name else None)
                 yield directory, evidence
 
 

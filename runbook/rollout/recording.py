@@ -82,7 +82,7 @@ class Recording:
             if resumed is not None:
                 closing.reopen(resumed, inputs or {})
             if continued is None:
-                for dead, evidence in closing.close_dead(outputs, site.notify):
+                for dead, evidence in closing.close_dead(outputs, site):
                     show(f"{dead} was closed because its rollout died: {evidence}")
             directory = directory or record.begin(outputs, site, mode, name, inputs)
             begun = continued is None

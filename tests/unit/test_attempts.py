@@ -8,7 +8,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from sample_records import Event, begin, chapter, section, small, step, write
+from sample_records import SITE, Event, begin, chapter, section, small, step, write
 
 from runbook.errors import RecordError
 from runbook.outcomes import Outcome
@@ -18,6 +18,7 @@ from runbook.records.record import RECORD, REPORT, SEAL
 from runbook.records.statement import PROVENANCE
 from runbook.records.verification import verify
 from runbook.remote.modes import Mode
+from runbook.site import Site
 
 INPUTS: dict[str, object] = {"site_file": "site.yml", "options": {"chapters": None}, "sources": {"site.yml": "0"}}
 NOTEBOOK = "01_zookeeper.ipynb"
@@ -240,6 +241,17 @@ def test_records_of_killed_processes_are_closed_with_the_evidence(
     assert str(content(ended)["stopped"]).startswith(f"process {here.pid} ended; the rollout ended without closing")
     assert [verify(directory).verdict for directory in (running, elsewhere)] == ["not closed"] * 2
     assert list(closing.close_dead(tmp_path)) == []
+
+
+@pytest.mark.parametrize(("name", "is_notified"), [("practice", True), ("staging", False)])
+def test_command_of_a_site_runs_only_for_its_own_dead_records(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str, is_notified: bool
+) -> None:
+    here = ProcessIdentity.here()
+    directory = left_by(tmp_path, ProcessIdentity(here.pid, here.machine, here.started + 1), monkeypatch)
+    parameters = f"{SITE.replace('practice', name)}notify: sh -c 'touch {tmp_path}/sent'\n"
+    assert list(dict(closing.close_dead(tmp_path, Site.parse(parameters, tmp_path / "site.yml")))) == [directory]
+    assert (tmp_path / "sent").exists() is is_notified
 
 
 def test_record_is_left_alone_while_a_kernel_runs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
