@@ -138,6 +138,8 @@ class Chapter:
     parameters: ClassVar[frozenset[str]] = frozenset({"site_file", "mode", "yes"})
     takes_lock: ClassVar[bool] = True
     """Whether the chapter holds the lock of the cluster, in mode `apply`, for as long as it is open."""
+    ends_with_error: ClassVar[bool] = True
+    """Whether a section that fails in mode `apply` ends a notebook that runs in batch."""
 
     current: ClassVar[Chapter | None] = None
     """The open chapter of this process. Opening another one, as rerunning a cell does, closes it."""
@@ -314,7 +316,7 @@ class Chapter:
             section.error = str(error) or type(error).__name__
             end(Outcome.FAILED)
             if self.mode is Mode.APPLY or isinstance(error, RecordError | ChapterMisused):
-                if is_batch():  # the notebook ends here, and its kernel has only seconds until it is killed
+                if self.ends_with_error and is_batch():  # its kernel has only seconds until it is killed
                     self._abandon()
                 raise
             _show(section, error)

@@ -47,6 +47,7 @@ class PageChapter(Chapter):
     """
 
     takes_lock = False  # each action takes it: a session may stay open for days
+    ends_with_error = False  # the page shows the error of an action, and accepts the next one
 
     @classmethod
     def _problems(cls, mode: object, yes: object, active_checks: object, arguments: Iterable[str]) -> list[Problem]:
