@@ -55,22 +55,22 @@ def instance_state(view: InstanceView) -> str:
 
 def _coordination(readings: ClusterReadings) -> Iterator[tuple[tuple[str, Role], str]]:
     """Yield the states of the members of the ensemble, and of the masters."""
-    for member in readings.zookeeper.data or ():
+    for member in readings.zookeeper.current or ():
         yield (member.host, "zookeeper"), member.mode or SILENT
-    for host, view in readings.masters.data.views.items() if readings.masters.data else ():
+    for host, view in readings.masters.current.views.items() if readings.masters.current else ():
         yield (host, "mesos_master"), master_state(view)
 
 
 def _workloads(site: Site, readings: ClusterReadings) -> Iterator[tuple[tuple[str, Role], str]]:
     """Yield the states of slaves, Marathon, Docker and the registry."""
-    mesos, names = readings.mesos.data, site.names
-    if mesos and not readings.mesos.error:
+    mesos, names = readings.mesos.current, site.names
+    if mesos:
         states = {host_name(slave, names): mesos.state_of(slave) for slave in mesos.cluster.slaves}
         for host in site.having("mesos_slave"):
             yield (host.name, "mesos_slave"), states.get(host.name, "not registered")
-    for view in readings.marathon.data.instances if readings.marathon.data else ():
+    for view in readings.marathon.current.instances if readings.marathon.current else ():
         yield (view.name, "marathon"), instance_state(view)
-    containers = readings.containers.data
+    containers = readings.containers.current
     if containers is not None:
         web_ui = site.registry_web.container
         running = {item.host for item in containers.running if item.name == web_ui}

@@ -32,6 +32,11 @@ class Reading(Generic[Data]):
     read_at: float | None = None
     error: RunbookError | None = None
 
+    @property
+    def current(self) -> Data | None:
+        """The data, unless the source has failed since."""
+        return None if self.error else self.data
+
     def age(self, now: float) -> float | None:
         """Return the age of the data in seconds."""
         return None if self.read_at is None else max(0.0, now - self.read_at)

@@ -6,11 +6,13 @@ import json
 import threading
 from collections import deque
 from collections.abc import Iterator
+from dataclasses import replace
+from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
 from docker_payloads import recorded
-from fake_marathon import marathon_site
+from fake_marathon import marathon_site, site_of
 from fake_registry import FakeRegistry
 from loopback import Loopback, Piece, Request, Silence, answer
 from mesos_payloads import text
@@ -21,11 +23,11 @@ from runbook.board import readers
 from runbook.board.health import ClusterReadings, node_states
 from runbook.board.rows import app_rows, container_rows, repository_rows, slave_rows, task_rows
 from runbook.board.sources import Reading
-from runbook.board.state import MarathonEvent, MesosState, RegistryState, decode_state
+from runbook.board.state import MarathonEvent, MarathonState, MesosState, RegistryState, decode_state
 from runbook.errors import EndpointUnreachable, UnexpectedAnswer
 from runbook.remote.hosts import Hosts, Output
 from runbook.services.common.http import Answer
-from runbook.services.marathon.client import Marathon
+from runbook.services.marathon.client import InstanceView, Marathon
 from runbook.services.mesos.client import Masters, MesosMaster
 
 ENSEMBLE = site()
@@ -136,6 +138,15 @@ def test_members_of_the_ensemble_and_the_states_of_nodes(monkeypatch: pytest.Mon
     assert (leader.mode, leader.outstanding, leader.watches) == ("leader", 0, 88)
     states = node_states(ENSEMBLE, ClusterReadings(zookeeper=Reading(found, 1.0)))
     assert [states[host.name, "zookeeper"] for host in ENSEMBLE.hosts] == ["leader", "leader", "no answer"]
+
+
+def test_earlier_states_are_not_shown_while_their_source_fails() -> None:
+    parameters = site_of(9)
+    leader = InstanceView("node1", "a:8080", leader="a:8080")
+    reading = Reading(cast(MarathonState, SimpleNamespace(instances=[leader])), 1.0)
+    assert node_states(parameters, ClusterReadings(marathon=reading))["node1", "marathon"] == "leader"
+    failing = replace(reading, error=EndpointUnreachable("no instance answers", "start one"))
+    assert node_states(parameters, ClusterReadings(marathon=failing))["node1", "marathon"] == "unknown"
 
 
 def test_containers_of_each_host() -> None:
