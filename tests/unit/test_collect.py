@@ -129,10 +129,10 @@ def test_secrets_are_masked(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_environments_keep_only_their_names() -> None:
-    app = {"id": "/x", "cpus": 0.1, "env": {"URL": "http://a", "N": 5}, "cmd": "run --token abc1 now", "uris": []}
+    app = {"id": "/x", "cpus": 0.1, "env": {"URL": "http://a", "name": 5}, "cmd": "run --token abc1 now", "uris": []}
     task = {"command": {"environment": {"variables": [{"name": "KEY", "value": "v1"}]}}, "ssl_password": "v2"}
     result = json.loads(masked("marathon-apps.json", json.dumps({"apps": [app], "tasks": [task]})))
-    assert result["apps"][0] == app | {"env": {"URL": "***", "N": "***"}, "cmd": "run --token *** now"}
+    assert result["apps"][0] == app | {"env": {"URL": "***", "name": "***"}, "cmd": "run --token *** now"}
     assert result["tasks"][0]["command"]["environment"]["variables"] == [{"name": "KEY", "value": "***"}]
     assert result["tasks"][0]["ssl_password"] == "***"
 

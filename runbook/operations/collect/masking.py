@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 import re
+from collections.abc import Container
 from typing import Any
 
 from runbook.secrets import MASK, SECRET_WORDS, mask_arguments, redact
@@ -29,17 +30,20 @@ def masked(name: str, text: str) -> str:
     return redact(_masked_lines(_PRIVATE_KEY.sub(MASK, text)))
 
 
-def _masked_data(data: Any, hidden: bool = False) -> Any:
-    """Return JSON data in which the values of environments, and of fields with the name of a secret, are masked."""
+def _masked_data(data: Any, hidden: bool = False, shown: Container[str] = ()) -> Any:
+    """Return JSON data in which the values of environments, and of fields with the name of a secret, are masked.
+
+    `shown` are the fields of `data` that are kept even if `hidden` is set.
+    """
     if isinstance(data, dict):
         return {
             key: value
-            if hidden and key in ("name", "type")  # Mesos: {"variables": [{"name": "X", "value": "…"}]}
+            if hidden and key in shown
             else _masked_data(value, hidden or key in _ENVIRONMENTS or bool(_NAMED.search(key)))
             for key, value in data.items()
         }
-    if isinstance(data, list):
-        return [_masked_data(item, hidden) for item in data]
+    if isinstance(data, list):  # Mesos: {"variables": [{"name": "X", "value": "…"}]}
+        return [_masked_data(item, hidden, ("name", "type")) for item in data]
     if hidden and data is not None:
         return MASK
     return mask_arguments(data) if isinstance(data, str) and _is_suspect(data) else data
