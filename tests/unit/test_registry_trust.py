@@ -259,6 +259,15 @@ def test_an_earlier_port_is_removed_only_from_the_runbooks_drop_in() -> None:
     assert json.loads(content or "")[KEY] == ["198.51.100.11:8700", ADDRESS]
 
 
+@pytest.mark.parametrize("listed", [["198.51.100.11:5000"], [ADDRESS, "198.51.100.11:5000"]])
+def test_another_registry_of_the_same_host_stays_in_the_drop_in(listed: list[str]) -> None:
+    unit = UNIT.replace("fd://\n", "fd:// --insecure-registry a:1\n")
+    first = str(step_of(File, read_trust({PACKAGED: unit}, settings=json.dumps({KEY: listed}))).content)
+    assert step_of(File, read_trust({PACKAGED: unit, DROPIN: first})).content == first
+    earlier = first.replace(ADDRESS, "198.51.100.11:8700")
+    assert step_of(File, read_trust({PACKAGED: unit, DROPIN: earlier})).content == first
+
+
 @pytest.mark.parametrize("files", [{PACKAGED: UNIT}, {PACKAGED: EDITED}, {PACKAGED: SYSCONFIG}])
 @pytest.mark.parametrize("settings", [None, "{}", f'{{"{KEY}": []}}', f'{{"{KEY}": ["b:2"]}}'])
 def test_the_entries_are_never_in_both_places(files: dict[str, str], settings: str | None) -> None:

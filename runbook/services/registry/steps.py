@@ -306,16 +306,20 @@ def _insecure_registries(address: str, trust: Trust, *, insecure: bool) -> tuple
     """Return the steps that add the registry to Docker's insecure registries, or remove it if not `insecure`.
 
     The steps edit the list wherever Docker on this host reads it: on its command line or in daemon.json. Other entries
-    are kept, except the registry's earlier address (same host, different port) in the runbook's own drop-in.
+    are kept, except the registry's earlier address (same host, different port), which is the last entry of the
+    runbook's own drop-in.
     """
     bom = version_numbers(trust.version) >= _BOM
     without_dropin = () if trust.added is None else (Absent(DROPIN),)
-    others = [entry for entry in trust.added or () if not same_host(entry, address)]
+    others = list(trust.added or ())
+    if insecure and others and same_host(others[-1], address) and not trusts((*trust.flags, *others), address):
+        others.pop()
     if trust.flags:  # use the command line, and remove the key from daemon.json
         entries = dict.fromkeys((*(trust.listed or ()), *others))
         more = [entry for entry in entries if entry not in trust.flags and (insecure or entry != address)]
         if insecure and not trusts((*trust.flags, *more), address):
             more.append(address)
+        more.sort(key=lambda entry: entry == address)
         dropin = (Directory(_DROPIN_DIRECTORY), File(DROPIN, dropin_content(trust.command, more)))
         return JsonMembers(SETTINGS, {KEY: None}, bom=bom), *(dropin if more else without_dropin)
     if not insecure and trust.listed is None and trust.reloads and trusts(trust.reported or (), address):
