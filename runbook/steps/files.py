@@ -437,4 +437,5 @@ class Directory(StateStep):
 
     def script(self, change: Change) -> str:
         path, owner = quote(self.path), quote(f"{self.owner}:{self.group}")
-        return f"set -e\nmkdir -p {path}\nchown {owner} {path}\nchmod {quote(self.mode)} {path}\n"
+        mode = self.mode.zfill(5)  # with fewer digits, a directory keeps its setgid bit (chmod(1))
+        return f"set -e\nmkdir -p {path}\nchown {owner} {path}\nchmod {mode} {path}\n"

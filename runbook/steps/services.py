@@ -16,6 +16,9 @@ from runbook.remote.step import Change, StateStep, check_name, check_path
 STEADY = 2.0
 """Seconds that a service must stay up to count as started: with a wrong flag it exits within one second."""
 
+_UNTIL_BOOT = "enabled-runtime"
+"""The UnitFileState after `systemctl enable --runtime`, whose links are gone after the next boot."""
+
 _PROPERTIES = "LoadState,ActiveState,SubState,UnitFileState,MainPID,ActiveEnterTimestampMonotonic,NeedDaemonReload"
 """The unit properties that the probe reads. No value contains a blank."""
 
@@ -167,7 +170,7 @@ class Service(StateStep):
         return differences
 
     def _compare_enablement(self, enablement: str) -> dict[str, tuple[str, str]]:
-        if self.enabled is None or enablement.startswith("enabled") == self.enabled:
+        if self.enabled is None or (enablement != _UNTIL_BOOT and (enablement == "enabled") == self.enabled):
             return {}
         if self.enabled and enablement in ("static", "indirect", "generated", "transient"):
             raise StepFailed(
@@ -179,6 +182,8 @@ class Service(StateStep):
     def change(self, differences: Differences) -> Change:
         actions = []
         if "enabled" in differences:
+            if differences["enabled"][0] == _UNTIL_BOOT:
+                actions.append("disable --runtime")
             actions.append("enable" if self.enabled else "disable")
         if "state" in differences:
             # After a crash, only `restart` ends systemd's wait before the next start. Otherwise `start` is better: it

@@ -187,6 +187,7 @@ def test_a_service_restarts_only_for_newer_files(lab: Lab, ask: Ask, make_site: 
         assert ask(node, f"systemctl is-active {name} || true") == "inactive"
         hosts.apply([AllowUnitStart(name)])
 
+        ask(node, f"systemctl disable {name}; systemctl enable --runtime {name}")  # until the next boot
         assert statuses(hosts.apply(steps("a\n"))) == {node.name: (CHANGED,) * 3}
         assert ask(node, f"systemctl is-active {name}; systemctl is-enabled {name}") == "active\nenabled"
         first = ask(node, f"{MAIN} {name}")

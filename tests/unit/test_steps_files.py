@@ -471,3 +471,6 @@ def test_a_directory_is_created_with_its_parents_and_corrected(host: LocalHost, 
     change = host.apply(Directory(str(path), mode="0755", **MINE))
     assert change is not None
     assert change.diff == "-mode: 700\n+mode: 755\n"
+    path.chmod(0o2755)  # as inherited from its parent
+    host.apply(Directory(str(path), mode="0755", **MINE))
+    assert path.stat().st_mode & 0o7777 == 0o755

@@ -338,6 +338,14 @@ service-start-and-enable:
     diff: "-enabled: disabled\n+enabled: enabled\n-state: inactive (dead)\n+state: active\n"
     actions: [enable, start]
 
+service-enabled-until-the-next-boot:
+  step: {Service: {name: docker}}
+  state: "LoadState=loaded\nActiveState=active\nSubState=running\nUnitFileState=enabled-runtime\nMainPID=0\nActiveEnterTimestampMonotonic=1\n"
+  change:
+    summary: disable --runtime, enable
+    diff: "-enabled: enabled-runtime\n+enabled: enabled\n"
+    actions: [disable --runtime, enable]
+
 service-in-a-crash-loop:
   step: {Service: {name: mesos-slave, gate: restart-slave, consequence: tasks are lost}}
   state: "LoadState=loaded\nActiveState=activating\nSubState=auto-restart\nUnitFileState=enabled\nMainPID=0\n"
