@@ -277,12 +277,15 @@ def uploads_are_declared(site: SiteParameters, file: ParameterFile) -> Iterator[
 
 @rule("apps", "mysql.app")
 def app_ids_are_unique(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
+    places = {site.mysql.app.lstrip("/"): "the section `mysql`"}
     for name, app in site.apps.items():
-        if str(app.get("id", name)).lstrip("/") != name.lstrip("/"):
+        app_id = name.lstrip("/")
+        if str(app.get("id", name)).lstrip("/") != app_id:
             yield ("apps", name, "id"), f"the id differs from the app's key {name}", "remove `id`"
-    if site.mysql.app in site.apps:
-        message = f"the section `mysql` already defines the app {site.mysql.app}"
-        yield ("apps", site.mysql.app), message, "choose another id for one of them"
+        if app_id in places:
+            message = f"{places[app_id]} already defines the app {app_id}"
+            yield ("apps", name), message, "choose another id for one of them"
+        places.setdefault(app_id, f"`apps.{name}`")
 
 
 @rule("apps")

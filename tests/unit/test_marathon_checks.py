@@ -276,6 +276,18 @@ def test_every_instance_is_asked_at_its_own_address(marathon: tuple[Site, FakeMa
         assert cells(outcome) == ["✗ Good Bye"]
 
 
+@pytest.mark.parametrize(("before", "after"), [(0, 2000), (2000, 2000), (2000, 0)])
+def test_the_text_is_found_anywhere_in_a_long_answer(
+    marathon: tuple[Site, FakeMarathon], before: int, after: int
+) -> None:
+    site, fake = marathon
+    with Loopback(lambda request: [answer(200, f"{'a' * before}Hello World{'z' * after}")]) as app:
+        fake.apps["/hello"]["tasks"] = [task(1, host="127.0.0.1", ports=[app.port])]
+        outcome = answers(site, "hello", "Hello World")
+    assert outcome.holds
+    assert len(cells(outcome)[0]) < 400
+
+
 @pytest.mark.parametrize("piece", [b"tick\n", b"no line ends here "])
 def test_an_endless_answer_is_cut(
     marathon: tuple[Site, FakeMarathon], piece: bytes, monkeypatch: pytest.MonkeyPatch

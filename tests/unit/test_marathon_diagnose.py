@@ -146,6 +146,8 @@ def test_waiting_tasks_are_explained_by_the_slaves() -> None:
     assert "room on node2" in offer.evidence
     (unknown,) = explain(in_11(HELLO), waiting(2))
     assert unknown.evidence == "2 tasks to be launched, next attempt in 0 s"
+    (inactive,) = explain(in_11(HELLO), waiting(1), slaves(node1={"active": False}))
+    assert inactive.hint.startswith("start the slave")
     zone = {**HELLO, "constraints": [["@zone", "IS", "x"]]}
     assert causes(explain(in_11(zone), waiting(1), slaves(node1={}, node2={"used": {"mem": 900}}))) == [
         ("node1", "unknown whether an instance fits"),

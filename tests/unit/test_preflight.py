@@ -306,6 +306,13 @@ def test_a_host_name_that_maps_to_the_loopback_is_reported() -> None:
     assert "Marathon sends requests for its own hostname to it" in result.evidence
 
 
+def test_a_warning_hides_no_problem() -> None:
+    tools = finding("tools", site("[zookeeper]"), AMBARI_LOG, without=("tool=flock",))
+    assert (tools.severity, tools.cause) == (PROBLEM, "no flock")
+    address = finding("address", SITE, "maps=node1 127.0.1.1 2", "address=10.0.0.7", without=("address=198",))
+    assert (address.severity, address.cause) == (PROBLEM, "10.0.0.7")
+
+
 def test_a_port_may_only_be_held_by_its_own_service() -> None:
     own = [f"listen=2181 7 {JAVA}", f"listen=3888 7 {JAVA}", "listen=8150 9 /usr/sbin/mesos-master --port=8150"]
     result = finding("ports", SITE, *own)

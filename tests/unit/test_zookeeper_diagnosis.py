@@ -75,7 +75,8 @@ class Member:
         """Return the findings about this member; `others` is the report of the other two."""
         outputs = {name: Output(others, "", 0) for name in ("node1", "node2") if others}
         outputs["node3"] = Output(report, "", 0)
-        return list(diagnose(self.site, outputs, frozenset(serving)).of("node3"))
+        modes = dict(zip(serving, ("leader", "follower", "follower"), strict=False))
+        return list(diagnose(self.site, outputs, modes).of("node3"))
 
     def finding(self, report: str, *serving: str, others: str = "") -> Finding:
         (finding,) = self.findings(report, *serving, others=others)
@@ -276,6 +277,13 @@ def test_damaged_data(member: Member, values: dict[str, str | list[str]], eviden
     assert alone.hint.startswith("no quorum serves, so this may be the only copy")
 
 
+def test_standalone_servers_are_no_quorum_to_copy_data_from(member: Member) -> None:
+    report = member.changed(complaint="java.io.IOException: CRC check failed")
+    modes = dict.fromkeys(QUORUM, "standalone")
+    (finding,) = diagnose(member.site, {"node3": Output(report, "", 0)}, modes).of("node3")
+    assert finding.hint.startswith("no quorum serves")
+
+
 def test_one_intact_snapshot_is_enough(member: Member) -> None:
     report = member.changed(file=[file("snapshot.1", 0), SNAPSHOT, file("log.1")])
     assert member.finding(report, *QUORUM).cause == "ZooKeeper does not run"
@@ -424,7 +432,7 @@ def clock(ahead: float, asked: float = 0.0, took: float = 0.2) -> Output:
 
 
 def wrong_clocks(**outputs: Output) -> dict[str, str]:
-    findings = diagnose(site(), outputs, frozenset(outputs))
+    findings = diagnose(site(), outputs, dict.fromkeys(outputs, "follower"))
     return {finding.subject: finding.evidence for finding in findings if finding.cause == "the clock is wrong"}
 
 
@@ -444,7 +452,7 @@ def test_late_answers_do_not_make_a_clock_wrong() -> None:
 
 def test_a_host_without_a_report_is_a_finding() -> None:
     lost = Output(error=HostUnreachable("node1 cannot be reached: No route to host", "check the network"))
-    (finding,) = diagnose(site(), {"node1": lost}, frozenset())
+    (finding,) = diagnose(site(), {"node1": lost}, {})
     assert (finding.subject, finding.hint) == ("node1", "check the network")
 
 
@@ -473,7 +481,7 @@ def test_the_probe_reads_files_however_they_are_written(fresh: Member, shell: st
     )
     began = time.time()
     output = Output(run(fresh.site, "bash" if "bash" in shell else shell), "", 0, sent=began, received=time.time())
-    findings = diagnose(fresh.site, {"node3": output}, frozenset(ALL))
+    findings = diagnose(fresh.site, {"node3": output}, dict.fromkeys(ALL, "follower"))
     assert [(finding.cause, finding.evidence.partition(" (")[0]) for finding in findings] == [
         (
             "ZooKeeper logs to another directory",

@@ -421,7 +421,7 @@ def answers(site: Site, name: str, text: str) -> CheckOutcome:
 def _reply(task: Task, text: str, names: Mapping[str, str]) -> tuple[str, str]:
     """Return the `host:port` of a task, and an excerpt of its answer over HTTP, or the error.
 
-    The excerpt is the end of what was read if the answer contains `text`, and the beginning otherwise.
+    The excerpt begins with `text` if the beginning of the answer does not contain it.
     `names` maps the addresses of hosts to their names.
     """
     if not task.get("ports"):
@@ -440,6 +440,7 @@ def _reply(task: Task, text: str, names: Mapping[str, str]) -> tuple[str, str]:
         except ServiceError as error:
             return place, error.message
     reply = " ".join(content.decode("utf-8", "replace").splitlines()).strip() or "(nothing)"
-    if len(reply) > EXCERPT:
-        reply = f"…{reply[-EXCERPT:]}" if text in reply else f"{reply[:EXCERPT]}…"
-    return place, reply
+    length = max(EXCERPT, len(text) + 1)
+    if text in reply and text not in reply[:length]:
+        reply = f"…{reply[reply.index(text) :]}"
+    return place, f"{reply[:length]}…" if len(reply) > length else reply

@@ -218,6 +218,7 @@ def _explain_waiting(app: App, count: int, slaves: pd.DataFrame) -> Iterator[Fin
 
 
 _MAKE_ROOM = {
+    "not active": "start the slave, or find out why it is disconnected from the master (chapter 3)",
     "not among its ports": "set hostPort to 0: Mesos then assigns a port of its ranges",
     "in use": "set hostPort to 0: a fixed port allows one instance per host",
     "constraint": "relax the constraint, or reduce the number of instances",

@@ -164,11 +164,11 @@ def _tools(site: Site, report: HostReport) -> Finding:
     installed, roles = report.values("tool"), report.host.roles
     required = dict.fromkeys((*TOOLS, *(tool for role in roles for tool in ROLES[role].tools)))
     missing = [tool for tool in required if tool not in installed and tool != "java"]
-    if "zookeeper" in roles and (finding := _zookeeper(site, report)):
-        return finding
     if missing:
         names = ", ".join(missing)
         return report.problem(f"no {names}", f"missing: {names}", "install the missing programs")
+    if "zookeeper" in roles and (finding := _zookeeper(site, report)):
+        return finding
     if not {"ss", "netstat"}.intersection(installed):
         evidence = "without ss or netstat the owner of a port cannot be determined"
         return report.warning("no ss", evidence, "install iproute (ss)")
@@ -261,14 +261,15 @@ def _space_for_images(site: Site, report: HostReport) -> dict[str, tuple[float, 
 def _address(site: Site, report: HostReport) -> Finding:
     own = [address for address in report.values("address") if not address.startswith("127.")]
     address = report.host.address
+    if address not in own and address.replace(".", "").isdecimal():
+        interfaces = ", ".join(own)
+        evidence = (
+            f"{address} is on none of its interfaces ({interfaces}), but services must listen there (section 2.2.4)"
+        )
+        return report.problem(interfaces, evidence, "use an address of the host itself, not of a router")
     if loopback := loopback_names(report.output.stdout):
         return _loopback(report, *loopback[-1])
-    if address in own or not address.replace(".", "").isdecimal():
-        return report.ok(address)
-    evidence = (
-        f"{address} is on none of its interfaces ({', '.join(own)}), but services must listen there (section 2.2.4)"
-    )
-    return report.problem(", ".join(own), evidence, "use an address of the host itself, not of a router")
+    return report.ok(address)
 
 
 def _loopback(report: HostReport, name: str, address: str, line: int) -> Finding:

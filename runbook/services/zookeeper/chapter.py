@@ -196,7 +196,7 @@ class ZooKeeper(Chapter):
         return self._find_causes() if section == "1.2" else None
 
     def _find_causes(self) -> Findings:
-        serving = frozenset(member.host for member in Ensemble.ask(self.site).members if member.stats)
+        serving = {member.host: member.mode for member in Ensemble.ask(self.site).members if member.stats}
         return diagnose(self.site, self._members.run(report.probe(self.site)), serving)
 
 

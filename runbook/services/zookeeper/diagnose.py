@@ -39,15 +39,15 @@ SKEW = 5
 Reports = Mapping[str, MemberReport]
 
 
-def diagnose(site: Site, outputs: Mapping[str, Output], serving: frozenset[str]) -> Findings:
+def diagnose(site: Site, outputs: Mapping[str, Output], serving: Mapping[str, str]) -> Findings:
     """Return why members do not serve.
 
-    `outputs`: the output of `report.probe` by host. `serving`: the hosts whose members serve. Log lines are
-    considered only for members that do not serve, and only if no other cause was found.
+    `outputs`: the output of `report.probe` by host. `serving`: the mode of each member that serves, by host. Log lines
+    are considered only for members that do not serve, and only if no other cause was found.
     """
     hosts = {host.name: host for host in site.having("zookeeper")}
     reports = {name: MemberReport(site, hosts[name], output) for name, output in outputs.items() if output.ok}
-    quorum = len(serving) > len(hosts) // 2
+    quorum = any(mode != "standalone" for mode in serving.values())  # other modes do not serve without a quorum
     findings: list[Finding] = []
     for name, output in outputs.items():
         if name not in reports:
