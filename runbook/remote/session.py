@@ -34,6 +34,8 @@ from runbook.wording import plural
 
 CONNECT_TIMEOUT = 15.0
 """Seconds that opening a connection may take, including retries."""
+SHORTEST_RETRY = 1.0
+"""Seconds that must be left for another attempt. A shorter one would time out, and hide why the earlier ones failed."""
 EOF_GRACE = 2.0
 """Seconds to wait for more output after the exit status has arrived.
 
@@ -109,7 +111,7 @@ class SshSession:
                 return
             # If the host was reachable before, its sshd may be restarting: retry until the time is up, not only three
             # times.
-            stop = tenacity.stop_after_delay(patience)
+            stop = tenacity.stop_before_delay(patience - SHORTEST_RETRY)
             for attempt in tenacity.Retrying(
                 retry=tenacity.retry_if_exception(lambda error: type(error) is HostUnreachable),
                 stop=stop if self._reached else tenacity.stop_after_attempt(3) | stop,

@@ -37,7 +37,8 @@ def site_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     for name in ("RUNBOOK_MYSQL_PASSWORD", "RUNBOOK_MYSQL_ROOT_PASSWORD"):
         monkeypatch.setenv(name, f"value of {name}")
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(tenacity, "stop_after_delay", lambda _: tenacity.stop_after_attempt(1))
+    for stop in ("stop_after_delay", "stop_before_delay"):  # of checks, and of connections
+        monkeypatch.setattr(tenacity, stop, lambda _: tenacity.stop_after_attempt(1))
     return tmp_path / "site.yml"
 
 

@@ -67,6 +67,7 @@ def test_a_server_that_sends_malformed_packets_is_named(server: SshServer, sessi
     server.faults = Faults(silent=True, greeting=b"SSH-2.0-nonsense\r\n" + packet)
     with pytest.raises(HostUnreachable, match="cannot be reached: the host sent malformed data"):
         ask(session, ":", 1)
+    assert server.connections == 1, "a second attempt would have too little time to find the cause"
 
 
 def test_a_connection_with_altered_packets_is_not_used_again(server: SshServer, session: SshSession) -> None:
