@@ -16,12 +16,14 @@ from runbook.remote.modes import Status
 from runbook.services.marathon.chapter import MarathonChapter
 from runbook.services.marathon.checks import Instances
 from runbook.services.marathon.client import Marathon
-from runbook.services.mesos.checks import MasterEnsemble
+from runbook.services.mesos.checks import MasterEnsemble, Registrations
 from runbook.services.mysql.steps import data_host
 from runbook.services.zookeeper.chapter import ZooKeeper
 from runbook.site import Site
 
 pytestmark = pytest.mark.usefixtures("rolled_out")
+
+RESTART_IF_EXITED = "systemctl is-active -q mesos-slave || systemctl restart mesos-slave"
 
 
 def test_instances_have_the_files_of_the_document(lab: Lab, ask: Ask, site: Site) -> None:
@@ -123,6 +125,8 @@ def test_the_tasks_of_a_dead_node_are_listed_with_their_replacements(
     finally:
         lab.start(node)
         open_chapter(ZooKeeper, "apply").start()  # the only service that does not start with its host
+        # Nodes share the boot id, so the slave returns with its removed id and exits. systemd would wait for 20 s.
+        wait_for(lambda: not ask(node, RESTART_IF_EXITED) and Registrations.ask(site).registered([node.name]).holds)
         wait_for(lambda: is_settled(site))
     assert led.holds
     assert answers.holds

@@ -162,7 +162,7 @@ def test_systemctl_shows_properties_with_the_names_of_219(run: Run, add_program:
 
 
 def test_is_active_exits_with_3_if_any_unit_is_not_active(run: Run, add_program: AddProgram) -> None:
-    state = 'case "$1 $2" in ("is-active a") echo active ;; ("is-active "*) echo inactive ;; esac'
+    state = "[ $1 != is-active ] || for u; do case $u in (a) echo active ;; (?) echo inactive ;; esac; done"
     add_program("systemctl", f'{state}; case "$*" in (list-units*" b") echo b.service ;; esac')
 
     assert run("systemctl", "is-active", "a", "b", "c") == (3, "active\ninactive\nunknown\n", "")
