@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -131,16 +132,15 @@ def test_a_stopped_slave_turns_and_returns(page: Page, lab: Lab) -> None:
     expect(state).to_have_text("✓ active")
 
 
-@pytest.mark.parametrize("scheme", ["light", "dark"])
-def test_the_contrast_is_sufficient_in_light_and_dark(page: Page, scheme: str) -> None:
-    page.emulate_media(color_scheme=scheme)  # type: ignore[arg-type]
-    for tab in ("Overview", "Apps", "Slaves"):
+def test_the_contrast_is_sufficient_in_light_and_dark(page: Page) -> None:
+    for scheme, tab in itertools.product(("light", "dark"), ("Overview", "Apps", "Slaves")):
+        page.emulate_media(color_scheme=scheme)  # type: ignore[arg-type]
         press(page, tab)
         if tab == "Slaves":
             expect(page.locator(".bd-chart svg:visible").first).to_be_visible()
         texts = page.evaluate(CONTRASTS)
         assert len(texts) > 20
-        assert [text for text in texts if text[0] < 4.5] == []
+        assert [text for text in texts if text[0] < 4.5] == [], (scheme, tab)
 
 
 def test_the_board_works_in_jupyterlab(marathon: Marathon, lab: Lab, browser: Browser, tmp_path: Path) -> None:

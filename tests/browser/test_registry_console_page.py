@@ -81,11 +81,15 @@ def port_of(registry: Running) -> int:
     return int(registry.url.rpartition(":")[2])
 
 
-def opened_page(console: Console, browser: Browser, scheme: str = "light") -> Page:
-    """Open the page, and wait until the catalog is read."""
-    page = browser.new_page(color_scheme=scheme, viewport={"width": 1300, "height": 1000})  # type: ignore[arg-type]
+def opened_page(console: Console, browser: Browser) -> Page:
+    """Open the page, and wait until the catalog is read. It must load nothing from other servers."""
+    page = browser.new_page(viewport={"width": 1300, "height": 1000})
+    loaded: list[str] = []
+    page.on("requestfinished", lambda request: loaded.append(request.url))
     page.goto(console.url)
     expect(page.get_by_role("status")).to_contain_text("repositories, read at")
+    assert len(loaded) > 5
+    assert [url for url in loaded if not url.startswith((console.address, "data:", "blob:"))] == []
     return page
 
 
@@ -214,32 +218,18 @@ def test_content_of_the_registry_is_not_executed(registry: Running, page: Page) 
     assert page.title() == "registry_console"
 
 
-@pytest.mark.parametrize("scheme", ["light", "dark"])
-def test_the_contrast_is_sufficient_in_light_and_dark(
-    shop: Pusher, console: Console, browser: Browser, scheme: str
-) -> None:
+def test_the_contrast_is_sufficient_in_light_and_dark(shop: Pusher, page: Page) -> None:
     """WCAG 2.1, 1.4.3: a contrast of at least 4.5, except for disabled elements."""
-    page = opened_page(console, browser, scheme)
     choose(page, "web/shop", "1.1")
     press(page, "Delete…")
     expect(page.get_by_role("button", name="Approve")).to_be_visible()
-    paper = page.evaluate("getComputedStyle(document.body).backgroundColor")
-    assert (sum(map(int, re.findall(r"\d+", paper)[:3])) < 200) == (scheme == "dark")
-    contrasts = page.evaluate(CONTRASTS)
-    assert len(contrasts) > 50
-    assert [contrast for contrast in contrasts if contrast[0] < 4.5] == []
-    page.close()
-
-
-def test_nothing_is_loaded_from_other_servers(console: Console, browser: Browser) -> None:
-    page = browser.new_page()
-    loaded: list[str] = []
-    page.on("requestfinished", lambda request: loaded.append(request.url))
-    page.goto(console.url)
-    expect(page.get_by_role("status")).to_contain_text("repositories, read at")
-    assert len(loaded) > 5
-    assert [url for url in loaded if not url.startswith((console.address, "data:", "blob:"))] == []
-    page.close()
+    for scheme in ("light", "dark"):
+        page.emulate_media(color_scheme=scheme)
+        paper = page.evaluate("getComputedStyle(document.body).backgroundColor")
+        assert (sum(map(int, re.findall(r"\d+", paper)[:3])) < 200) == (scheme == "dark")
+        contrasts = page.evaluate(CONTRASTS)
+        assert len(contrasts) > 50
+        assert [contrast for contrast in contrasts if contrast[0] < 4.5] == [], scheme
 
 
 def test_page_and_kernel_require_the_token(console: Console, page: Page, browser: Browser) -> None:
