@@ -30,9 +30,9 @@ class Share(NamedTuple):
 
 @dataclass(frozen=True)
 class Column:
-    """A column: its title, its relative width, what its values are, and how they are written.
+    """A column: its title, its relative width, the kind of its values, and their format.
 
-    In a `state` column, each word is shown with its mark. In a `share` column, the values are of type `Share`.
+    In a `state` column, each state is shown with its symbol. In a `share` column, the values are of type `Share`.
     """
 
     title: str

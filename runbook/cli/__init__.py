@@ -55,7 +55,7 @@ def _plugins() -> EntryPoints:
 
 
 class Commands(click.Group):
-    """A group that shows named errors without a traceback, and includes commands of other distributions (`lab`)."""
+    """A group that shows a RunbookError without a traceback, and includes commands from plugins (`lab`)."""
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         return sorted([*COMMANDS, *_plugins().names])

@@ -45,7 +45,7 @@ def status(state: LiveState, seconds: float) -> str:
 
 
 def parts(state: LiveState) -> str:
-    """Return the steps so far; those without a result are marked as pending. The last check is shown by `status`."""
+    """Return the steps so far; those without a result are marked as pending. Checks are left out."""
     return _joined(_matrix(part) for part in state.parts if isinstance(part, Call))
 
 

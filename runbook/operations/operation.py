@@ -67,4 +67,4 @@ def completeness(site: Site, roles: Collection[Role] = tuple(ROLES)) -> CheckOut
     for role, claim in claims.items():
         if not (outcome := claim()).holds:
             return replace(outcome, text=f"{role}: {outcome.text}")
-    return CheckOutcome(True, f"all {sum(len(site.having(role)) for role in claims)} daemons take part")
+    return CheckOutcome(True, f"all {sum(len(site.having(role)) for role in claims)} daemons are part of the cluster")

@@ -245,7 +245,7 @@ def torn_end(path: Path, text: bytes) -> list[Fault]:
 
 
 def _broken_after(number: int, seq: int, following: int) -> str:
-    """Describe what happened after line `number`. `seq` and `following`: the numbers in that line and in the next."""
+    """Describe how the journal is damaged at line `number`. `seq`, `following`: `seq` of that line and the next."""
     if seq != number or following == number + 1:
         return "modified"
     if following <= number:

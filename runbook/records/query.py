@@ -85,7 +85,7 @@ def _load(connection: duckdb.DuckDBPyConnection, directory: Path) -> None:
 
 
 def _view(table: str, columns: Mapping[str, str]) -> str:
-    """Return the SQL for the table of one kind of event. Its names are constants of this module."""
+    """Return the SQL for the table of one kind of event. `table` and `columns` are not escaped."""
     event = _EVENTS.get(table, table.removesuffix("s"))
     fields = (
         name if name == "record" else f"""(entry->>'{name}')::{kind or "VARCHAR"} AS "{name}" """

@@ -58,7 +58,7 @@ class Recording:
         `resumed` is a closed record to continue with another attempt instead. `inputs` is passed to `record.begin`
         or `closing.reopen`. Records that killed processes left in `outputs` are closed first.
 
-        In mode `apply` the lock of the cluster is taken first, unless that rollout holds it or `takes_lock` is False.
+        In mode `apply` the lock of the cluster is taken first, unless it is inherited or `takes_lock` is False.
         `chapter` names the chapter that takes it. In other modes a new record notes who is applying. Raises LockHeld,
         LockUnavailable and RecordError.
         """

@@ -114,7 +114,7 @@ def _read(path: Path) -> bytes:
 
 
 def _held_by_agent(path: Path, public: Path) -> SigningKey:
-    """Return the key of a file that only ssh-agent can use. `public` is the file with its public key."""
+    """Return the key in ssh-agent that matches the public key in the file `public`. `path` is for messages."""
     try:
         requested = SshPublicKey.parse(_read(public).decode()).fingerprint
         return next(key for key in _agent_keys() if key.public.fingerprint == requested)

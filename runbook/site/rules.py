@@ -268,7 +268,7 @@ def web_ui_reaches_registry(site: SiteParameters, file: ParameterFile) -> Iterat
 
 @rule("images", "artifacts", *UPLOADS)
 def uploads_are_declared(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
-    """Check the names that are set in the file. Defaults are checked when a chapter needs them."""
+    """Check that each image or package that the file names is declared. Chapters check the default names."""
     for field, (_, section) in UPLOADS.items():
         name, declared = site.value(field), getattr(site, section)
         if file.gives(field) and name not in declared:

@@ -81,7 +81,7 @@ def run(
     approval: Approval,
     exclusive: Callable[[], AbstractContextManager[object]] = nullcontext,
 ) -> ApplyResult:
-    """Bring one thing behind an API to its desired state, and record the result.
+    """Bring a resource of an API, such as an app or a tag, to its desired state, and record the result.
 
     In `plan` and `verify` mode only the difference is recorded. A change with a gate is planned again after the
     approval, and not made if it differs from the approved one. `exclusive` returns a context manager, such as a lock,

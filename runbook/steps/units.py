@@ -58,7 +58,7 @@ class ReportOnlyStep(Step):
 
     def script(self, change: Change) -> str:
         """Raise StepFailed. The engine never calls this: a `kept` change is only reported, not applied."""
-        raise StepFailed(f"{self.label}: not changed by the runbook")
+        raise StepFailed(f"{self.label}: the runbook leaves it as is")
 
 
 # the unit
@@ -146,7 +146,9 @@ class PackagedUnit(ReportOnlyStep):
         differences = self.differences(state)
         if not differences:
             return None
-        return Change(f"{'; '.join(differences)}: not changed by the runbook", "".join(differences.values()), kept=True)
+        return Change(
+            f"{'; '.join(differences)}: the runbook leaves it as is", "".join(differences.values()), kept=True
+        )
 
     def differences(self, state: str) -> dict[str, str]:
         """Return the differences from the packaged unit, each with its diff. `state` is the output of the probe."""

@@ -149,7 +149,7 @@ def test_a_missing_package_is_no_drift_of_its_unit() -> None:
 
 
 def test_a_kept_change_has_no_script() -> None:
-    with pytest.raises(StepFailed, match="not changed by the runbook"):
+    with pytest.raises(StepFailed, match="the runbook leaves it as is"):
         STEP.script(Change("x", kept=True))
 
 

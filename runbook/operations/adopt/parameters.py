@@ -102,7 +102,7 @@ def _marathon(draft: Draft) -> Section:
 
 
 def _artifact(draft: Draft, hosts: Mapping[str, HostSurvey], version: str) -> Section:
-    """Return the entry for Marathon's RPM file, with the SHA-256 of a copy on a host. `verify` needs no such file."""
+    """Return the entry for Marathon's RPM file, with the SHA-256 of a copy on a host if there is one."""
     for host, survey in hosts.items():
         for sha256, package, other, path in survey.rpms:
             if (package, other) == ("marathon", version):

@@ -142,7 +142,7 @@ def _accepts_tasks(site: Site, host: HostParameters) -> CheckOutcome:
     if waiting:
         hint = "read the log of Marathon's leader, and mesos-slave.INFO on the host"
         return CheckOutcome(False, f"{', '.join(sorted(set(waiting)))}: not started yet", hint=hint)
-    return CheckOutcome(True, f"{slave_id} is active, and no task waits for it")
+    return CheckOutcome(True, f"{slave_id} is active, and no task is waiting to start on it")
 
 
 class DrainSlaves(SlaveOperation):

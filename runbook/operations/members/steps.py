@@ -27,7 +27,7 @@ def retired_member(site: Site, record: str) -> tuple[Step, ...]:
 
 
 def fenced_master(site: Site, record: str) -> tuple[Step, ...]:
-    """Return the steps that stop a master for good: it does not start without a quorum, even by hand."""
+    """Return the steps that stop a master for good: without its file `quorum`, it cannot be started by hand."""
     stopped = Service(MASTER, running=False, enabled=False)
     return stopped, Absent(QUORUM_FILE), _set_aside(replicated_log(site.mesos.master.work_dir), record)
 

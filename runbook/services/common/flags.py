@@ -371,7 +371,7 @@ class ForeignFlags(ReportOnlyStep):
             return None
         summary = "; ".join(f"{flag.masked_word} ({flag.source}; {effect})" for flag, effect in foreign)
         return Change(
-            f"not in the parameters: {summary}; not changed by the runbook (accept it in allowed_flags, or remove it)",
+            f"not in the parameters: {summary}; the runbook leaves it as is (accept it in allowed_flags, or remove it)",
             "".join(f"+{flag.source}: {flag.masked_word}\n" for flag, _ in foreign),
             kept=True,
         )

@@ -159,7 +159,7 @@ class DockerHosts(Chapter):
 
     @section("5.3 findings", "Known failures")
     def findings(self) -> Findings:
-        """Look for known failures of containers in the logs and on the disks of the hosts; not in the document."""
+        """Look for known container failures in the logs and on the disks. The document has no such section."""
         return diagnose.explain(self.site, self.members)
 
     # the parts

@@ -151,8 +151,8 @@ class MarathonChapter(Chapter):
     def deploy(self, name: str = HELLO) -> ApplyResult:
         """4.3: create or change an app that the parameters define, and wait until its instances run.
 
-        If the document's app exists, its number of instances is kept: `scale` sets it later. For other apps `instances`
-        of the definition applies; if it is omitted, others may scale the app. Raises ApplyFailed, with an explanation,
+        If the app `hello` exists, its number of instances is kept: `scale` sets it later. Any other app gets the number
+        in its definition; without one, operators may scale it freely. Raises ApplyFailed, with an explanation,
         if the deployment does not succeed, and AppLocked, AppInvalid, … if Marathon refuses the change.
         """
         return self._deploy(app_of(self.site, name))

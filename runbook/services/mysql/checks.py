@@ -296,7 +296,7 @@ def earlier_proof(rows: Iterable[ProofRow], task: str, configured: datetime) -> 
 
 
 def proved_earlier(row: ProofRow, place: Placement) -> CheckOutcome:
-    """Return the outcome for a row of an earlier rollout, read from the task at `place`."""
+    """Return the outcome of the durability check if the task at `place` still has the row of an earlier rollout."""
     table = pd.DataFrame({"": ["before", "after"], "task": [row.task, place.task]})
     table["row, written (UTC)"] = str(row.written)
     text = f"the row of {row.record}, written while {row.task} ran, is present at {place}; nothing was killed this time"

@@ -71,7 +71,7 @@ class HostReport:
         return Finding(self.host.name, cause, evidence, hint, Severity.WARNING)
 
     def problem(self, cause: str, evidence: str, hint: str) -> Finding:
-        """Return something that would make a chapter fail."""
+        """Return a finding with the severity `problem`: a chapter would fail on this host."""
         return Finding(self.host.name, cause, evidence, hint, Severity.PROBLEM)
 
 

@@ -322,7 +322,7 @@ def pullable(hosts: Hosts) -> CheckOutcome:
     pull = _pull(hosts.only(host), image_reference(name, manifest.digest), manifest.digest)
     if not pull.holds:
         return CheckOutcome(False, f"{host} cannot pull {name}:{tag}: {pull.text}", hint=pull.hint)
-    return CheckOutcome(True, f"{host} pulled {name}:{tag}, {manifest.digest[:19]}…, which is complete on the disk")
+    return CheckOutcome(True, f"{host} pulled {name}:{tag}, {manifest.digest[:19]}…; the registry has all its blobs")
 
 
 def smallest_image(registry: Registry) -> tuple[Manifest, str] | None:

@@ -113,7 +113,7 @@ def web_ui_script(container: ContainerReport, port: int, registry: Address | Non
 
 
 def read_reply(output: Output, key: str) -> Reply:
-    """Parse the line of a test; empty if bash or nsenter were missing or could not be used."""
+    """Parse the result of the connection test `key`; empty if bash or nsenter were missing or could not be used."""
     status, _, line = "".join(values(output.stdout, key)[:1]).partition(" ")
     if not status or line.startswith("nsenter:"):
         return Reply()

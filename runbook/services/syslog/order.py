@@ -158,10 +158,10 @@ _REDUCTIONS: Sequence[tuple[str, Callable[[re.Match[str]], str]]] = (
 
 
 def evaluated(expression: str, program: str) -> bool | None:
-    """Return the value of a condition for the lines of a program; None if it is undecided.
+    """Return whether an rsyslog condition holds for the log lines of a program; None if it is undecided.
 
-    Each term is replaced by a digit (`_DIGITS`), and the operators are applied until one digit remains. If anything
-    else remains, the condition is undecided.
+    Each term is replaced by a digit for its truth value (`_DIGITS`), and the operators are applied until one digit
+    remains. If anything else remains, the condition is undecided.
     """
     text, before = _TERM.sub(lambda match: _DIGITS[_term(match, program)], expression), ""
     while text != before:
@@ -284,7 +284,7 @@ done
         if earlier is None:
             summary = f"{MAIN} does not include {self.config}, so rsyslog does not apply its rules"
             diff = f"-{MAIN}: $IncludeConfig {self.config}\n"
-            return Change(f"{summary}: not changed by the runbook", diff, kept=True)
+            return Change(f"{summary}: the runbook leaves it as is", diff, kept=True)
         programs: dict[Statement, list[str]] = {}
         for program in self.programs:
             if rule := discarding(earlier, program):
@@ -293,7 +293,7 @@ done
             return None
         summary = "; ".join(f"{rule} discards the lines of {', '.join(names)}" for rule, names in programs.items())
         diff = "".join(f"+{rule}: {line}\n" for rule in programs for line in rule.text.splitlines())
-        return Change(f"{summary} before {self.config}: not changed by the runbook", diff, kept=True)
+        return Change(f"{summary} before {self.config}: the runbook leaves it as is", diff, kept=True)
 
     def _earlier_rules(self, files: dict[str, str]) -> list[Statement] | None:
         """Return the statements that rsyslog reads before the file `config`; None if that file is not included."""

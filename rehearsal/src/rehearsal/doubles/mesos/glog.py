@@ -44,7 +44,7 @@ class Log:
         os.abort()
 
     def close(self) -> None:
-        """Close the files. A daemon keeps them open until it ends."""
+        """Close the files."""
         with self._lock:
             while self._files:
                 self._files.popitem()[1].close()
