@@ -1,0 +1,203 @@
+"""Whether a task keeps data outside its sandbox, and where. Whatever ends, moves, restarts, or adds a task asks here.
+
+    >>> host_data({"container": {"volumes": [{"containerPath": "/db", "hostPath": "/opt/db", "mode": "RW"}]}})
+    ('/opt/db',)
+
+Sources: `Volume`, `ContainerInfo` and `Resource.DiskInfo` in mesos.proto, and Docker::run in src/docker/docker.cpp, of
+Mesos; Marathon's pages on persistent volumes, external volumes, and pods; the reference of `docker run`.
+"""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Any
+
+Json = Mapping[str, Any]
+
+SANDBOX = "/mnt/mesos/sandbox"
+"""The mount point of a task's sandbox: the default of mesos-slave's `sandbox_directory`."""
+_SANDBOX_ON_HOST = re.compile(r"/slaves/[^/]+/frameworks/[^/]+/executors/[^/]+/runs/[^/]+(/|$)")
+
+
+class Storage(StrEnum):
+    """How a volume is provided. The value precedes its name in a description."""
+
+    PATH = ""
+    NAMED = "Docker volume"
+    INHERITED = "volumes of container"
+    ANONYMOUS = "anonymous volume at"
+    PERSISTENT = "persistent volume"
+    EXTERNAL = "external volume"
+
+
+@dataclass(frozen=True, order=True)
+class DataVolume:
+    """A writable volume outside the sandbox."""
+
+    storage: Storage
+    name: str
+    driver: str = ""
+    mounted_at: str = ""
+
+    def __str__(self) -> str:
+        return f"{self.storage} {self.name}".strip() + (f" (driver {self.driver})" if self.driver else "")
+
+    @property
+    def is_per_task(self) -> bool:
+        """Whether each task gets a volume of its own, so that two tasks never share it."""
+        return self.storage in (Storage.PERSISTENT, Storage.ANONYMOUS)
+
+    @property
+    def is_per_host(self) -> bool:
+        """Whether the same declaration can mean other data on another host. A driver can be a local one."""
+        return self.storage in (Storage.PATH, Storage.NAMED, Storage.INHERITED)
+
+
+def host_data(definition: Json) -> tuple[str, ...]:
+    """Describe all writable data outside the sandbox, sorted. The result is empty for a stateless definition.
+
+    `definition` is an app or a pod of Marathon, a task of Mesos, or one container of `docker inspect`.
+    """
+    return tuple(sorted({str(volume) for volume in data_volumes(definition)}))
+
+
+def data_volumes(definition: Json) -> tuple[DataVolume, ...]:
+    """Return the volumes that `host_data` describes."""
+    readers = (_of_container, _of_resources, _of_pod, _of_inspection)
+    return tuple(sorted({volume for read in readers for volume in read(definition)}))
+
+
+def _is_writable(volume: Json) -> bool:
+    return str(volume.get("mode")).upper() != "RO" and not volume.get("readOnly")
+
+
+def _path(path: str, mounted_at: str) -> Iterator[DataVolume]:
+    """Yield a path of the host, unless it is in the sandbox. A relative path starts there."""
+    path = posixpath.normpath(re.sub(r"^/+", "/", path))
+    if path.split("/")[0] in ("", "..") and not _SANDBOX_ON_HOST.search(path):
+        yield DataVolume(Storage.PATH, path, mounted_at=mounted_at)
+
+
+def _source(source: str, mounted_at: str, driver: str) -> Iterator[DataVolume]:
+    """Yield what Docker mounts for a source: a path, a named volume, or an anonymous one."""
+    if not source:
+        yield DataVolume(Storage.ANONYMOUS, mounted_at, mounted_at=mounted_at)
+    elif source.startswith(("/", "../")):
+        yield from _path(source, mounted_at)
+    else:
+        yield DataVolume(Storage.NAMED, source, "" if driver == "local" else driver, mounted_at)
+
+
+# apps of Marathon, tasks of Mesos
+
+
+def _of_container(definition: Json) -> Iterator[DataVolume]:
+    container = definition.get("container") or (definition.get("executor") or {}).get("container") or {}
+    docker = container.get("docker") or {}
+    parameters = [(str(pair.get("key")).lstrip("-"), str(pair.get("value"))) for pair in docker.get("parameters") or ()]
+    driver = dict(parameters).get("volume-driver") or docker.get("volume_driver") or docker.get("volumeDriver") or ""
+    for volume in filter(_is_writable, container.get("volumes") or ()):
+        yield from _declared(volume, driver)
+    for key, value in parameters:
+        if key in ("volume", "v"):
+            yield from _bind(value, driver)
+        elif key == "mount":
+            yield from _mount(value)
+        elif key == "volumes-from":
+            yield from _inherited(value)
+
+
+def _declared(volume: Json, driver: str) -> Iterator[DataVolume]:
+    inside = str(volume.get("containerPath") or volume.get("container_path") or "")
+    source = volume.get("source") or {}
+    outside = volume.get("hostPath") or volume.get("host_path") or (source.get("host_path") or {}).get("path")
+    if volume.get("persistent") is not None:
+        yield DataVolume(Storage.PERSISTENT, inside, mounted_at=inside)
+    elif (external := volume.get("external") or source.get("docker_volume")) is not None:
+        yield DataVolume(Storage.EXTERNAL, str(external.get("name") or inside), mounted_at=inside)
+    elif outside:  # with a driver, Mesos passes a relative path on as the name of a volume
+        yield from _source(outside, inside, driver) if driver else _path(outside, inside)
+    elif inside.startswith("/") and not (source or volume.get("secret") or volume.get("image")):
+        yield from _source("", inside, driver)
+
+
+def _bind(text: str, driver: str) -> Iterator[DataVolume]:
+    """Read the value of `--volume`: [SOURCE:]TARGET[:OPTIONS]."""
+    parts = text.split(":")
+    options = parts.pop() if len(parts) > 1 and not parts[-1].startswith("/") else ""
+    if "ro" not in options.lower().split(","):
+        yield from _source(":".join(parts[:-1]), parts[-1], driver)
+
+
+def _mount(text: str) -> Iterator[DataVolume]:
+    """Read the value of `--mount`: KEY[=VALUE],…"""
+    fields = {key.strip().lower(): value for key, _, value in (field.partition("=") for field in text.split(","))}
+    read_only = fields.get("readonly", fields.get("ro", "false")).lower() in ("", "1", "t", "true")
+    if not read_only and fields.get("type") != "tmpfs":
+        inside = fields.get("target") or fields.get("destination") or fields.get("dst") or ""
+        yield from _source(fields.get("source") or fields.get("src") or "", inside, fields.get("volume-driver", ""))
+
+
+def _inherited(text: str) -> Iterator[DataVolume]:
+    """Read the value of `--volumes-from`: CONTAINER[:MODE]."""
+    name, _, mode = text.partition(":")
+    if mode.lower() != "ro":
+        yield DataVolume(Storage.INHERITED, name)
+
+
+def _of_resources(task: Json) -> Iterator[DataVolume]:
+    """Yield the persistent volumes of a TaskInfo. In the state of a master, `resources` has only the sums."""
+    resources = task.get("resources")
+    for resource in resources if isinstance(resources, list) else ():
+        disk = resource.get("disk") or {}
+        if "persistence" in disk and _is_writable(volume := disk.get("volume") or {}):
+            inside = str(volume.get("container_path") or disk["persistence"].get("id"))
+            yield DataVolume(Storage.PERSISTENT, inside, mounted_at=inside)
+
+
+# pods of Marathon
+
+
+def _of_pod(definition: Json) -> Iterator[DataVolume]:
+    pod = definition.get("spec") or definition  # the status of a pod contains its definition
+    mounts = [mount for container in pod.get("containers") or () for mount in container.get("volumeMounts") or ()]
+    for volume in pod.get("volumes") or ():
+        uses = [mount for mount in mounts if mount.get("name") == volume.get("name")]
+        for mount in filter(_is_writable, uses or [{}]):
+            inside = str(mount.get("mountPath") or "")
+            if volume.get("persistent") is not None:
+                yield DataVolume(Storage.PERSISTENT, str(volume.get("name")), mounted_at=inside)
+            elif volume.get("host"):
+                yield from _path(volume["host"], inside)
+
+
+# docker inspect
+
+
+def _of_inspection(container: Json) -> Iterator[DataVolume]:
+    """Yield the volumes of a container, except its sandbox."""
+    variables = dict(entry.partition("=")[::2] for entry in (container.get("Config") or {}).get("Env") or ())
+    sandbox = variables.get("MESOS_SANDBOX", SANDBOX)
+    return (volume for volume in _mounted(container) if volume.mounted_at != sandbox)
+
+
+def _mounted(container: Json) -> Iterator[DataVolume]:
+    """Yield the volumes of a container: those of `Mounts`, which is complete, or else the requested ones."""
+    for mount in container.get("Mounts") or ():
+        if mount.get("RW", True) and mount.get("Type") != "tmpfs":
+            source = mount.get("Name") or mount.get("Source") or ""
+            yield from _source(source, mount.get("Destination") or "", mount.get("Driver") or "")
+    if container.get("Mounts"):
+        return
+    host = container.get("HostConfig") or {}
+    for bind in host.get("Binds") or ():
+        yield from _bind(bind, host.get("VolumeDriver") or "")
+    for mount in host.get("Mounts") or ():
+        if not mount.get("ReadOnly") and mount.get("Type") != "tmpfs":
+            yield from _source(mount.get("Source") or "", mount.get("Target") or "", "")
+    for other in host.get("VolumesFrom") or ():
+        yield from _inherited(other)
