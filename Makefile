@@ -75,14 +75,14 @@ $(VENV)/.third-party: rehearsal/tests/contract/third_party/requirements.txt | $(
 	@$(BIN)/python -m pip install -q --no-deps --no-build-isolation --require-hashes -r $<
 	@touch $@
 
-# Real daemons on a busy machine miss a deadline now and then: a test that fails is repeated once, and its failure is shown.
+# Only a test with the mark `flaky` and its reason is repeated (tests/reruns.py); its first failure is shown.
 # The tests on nodes take longest and mostly wait, so one more process runs all others beside them; a third would only
 # slow them down. Contract tests come last: they use the lab's engine, which the first tests on nodes kill.
 .PHONY: test
 test: environment ## everything: checks, unit, contract, lab and browser tests
 	@$(MAKE) --no-print-directory -j 2 lab check $(VENV)/.third-party
 	$(call need,$(CHROMIUM) shellcheck busybox:busybox-static dash jq ssh-agent:openssh-client)
-	$(BIN)/pytest --reruns 1 --rerun-show-tracebacks -rfEsR --durations 15 -n 2 --no-loadscope-reorder \
+	$(BIN)/pytest --rerun-show-tracebacks -rfEsR --durations 15 -n 2 --no-loadscope-reorder \
 		tests/lab tests/unit rehearsal/tests/unit tests/browser tests/contract rehearsal/tests/contract
 
 .PHONY: docs

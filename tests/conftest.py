@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 from centos7_lint import violations
+from reruns import refuse_unjustified
 from xdist.remote import Producer
 from xdist.scheduler import LoadFileScheduling
 
@@ -49,6 +50,11 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
     if "PYTEST_XDIST_WORKER" in os.environ and ON_NODES.match(item.session.items[0].nodeid):
         processors = sorted(os.sched_getaffinity(os.getppid()))
         os.sched_setaffinity(0, processors if ON_NODES.match(item.nodeid) else processors[1:] or processors)
+
+
+@pytest.hookimpl(tryfirst=True)  # before tests are deselected
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    refuse_unjustified(items)
 
 
 def pytest_collection_finish() -> None:
