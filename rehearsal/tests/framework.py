@@ -159,7 +159,7 @@ class Framework:
         def fits(offer: Json) -> bool:
             return offer["id"] not in self._launched_on and matches(offer)
 
-        offers = self.wait("OFFERS", lambda o: any(map(fits, o["offers"])), since=since)["offers"]
+        offers = self.wait("OFFERS", lambda o: any(map(fits, o.get("offers", ()))), since=since)["offers"]
         return next(filter(fits, offers))
 
     def launch(self, offer: Json, *tasks: Json, refuse_seconds: float = 0) -> None:

@@ -16,6 +16,8 @@ from daemons import eventually, free_port, start_double
 from kazoo.client import KazooClient
 from marathons import SERVE, SLEEP, Double, Marathons, address, over_mesos
 
+from rehearsal.doubles.marathon.mesos import IDLE
+
 Json = dict[str, Any]
 
 
@@ -198,6 +200,25 @@ def test_marathon_follows_the_leading_master(zookeeper_for_doubles: str, tmp_pat
         marathon.ask("PUT", "/v2/apps/stays", {"instances": 2})
         marathon.settle(60)
         assert before < marathon.ids("/stays")
+
+
+def test_marathon_leaves_a_silent_master_for_its_successor(zookeeper_for_doubles: str, tmp_path: Path) -> None:
+    """A frozen master keeps its connections open, like one whose host has died."""
+    with over_mesos(zookeeper_for_doubles, tmp_path, slaves=1, masters=3) as marathons:
+        marathon = marathons.instance()
+        marathons.leader()
+        marathon.deploy({"id": "/stays", **SLEEP})
+        frozen = marathons.mesos.leader()
+        frozen.signal(signal.SIGSTOP)
+        others = [master for master in marathons.mesos.masters if master is not frozen]
+
+        def is_subscribed() -> bool:
+            return any(entry["active"] for master in others for entry in master.get("/state")["frameworks"])
+
+        try:
+            eventually(is_subscribed, "Marathon subscribes before three heartbeats are missing", IDLE - 15)
+        finally:
+            frozen.signal(signal.SIGKILL)
 
 
 def test_a_task_without_an_app_is_killed(marathons: Marathons) -> None:

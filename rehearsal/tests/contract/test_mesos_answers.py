@@ -6,7 +6,7 @@ import json
 
 import pytest
 from clusters import Cluster, Json, answer_to
-from recordings import recorded
+from recordings import MESOS, recorded
 
 NOT_IN_THE_DOUBLE = (
     *("not JSON", "no type", "unknown type", "subscribe without body", "revive without framework"),
@@ -19,11 +19,13 @@ ANSWERS: list[Json] = [
     entry for entry in recorded("nine-chapters/answers.json")[0] if entry["case"] not in NOT_IN_THE_DOUBLE
 ]
 RECORDED_LEADER = "198.51.100.11:8150"
+RECORDED_MACHINE = '{"hostname":"198.51.100.13","ip":"198.51.100.13"}'
+"""The machine of a registered slave."""
 
 
 @pytest.mark.parametrize("entry", ANSWERS, ids=[entry["case"] for entry in ANSWERS])
 def test_an_answer_is_the_recorded_one(cluster: Cluster, entry: Json) -> None:
-    """Status, headers except Date, and body, with the address of this leader instead of the recorded one."""
+    """Status, headers except Date, and body, with this leader and one of its slaves instead of the recorded ones."""
     master = cluster.standby if "standby" in entry["case"] else cluster.leader
     if master is None:
         pytest.skip("the cluster under test has a single master")
@@ -31,8 +33,23 @@ def test_an_answer_is_the_recorded_one(cluster: Cluster, entry: Json) -> None:
     leader = f"{state['hostname']}:{state['pid'].rpartition(':')[2]}"
     headers = {name.lower(): text.replace(RECORDED_LEADER, leader) for name, text in entry["headers"].items()}
     request = entry["request"]
-    answer = answer_to(master, request["method"], request["path"], request["body"] or "", request["headers"])
-    assert answer == (entry["status"], headers, entry["body"])
+    sent, body = request["body"] or "", entry["body"]
+    if RECORDED_MACHINE in sent:
+        slave = state["slaves"][0]
+        ip = slave["pid"].partition("@")[2].rpartition(":")[0]
+        machine = json.dumps({"hostname": slave["hostname"], "ip": ip}, separators=(",", ":"))
+        sent, body = sent.replace(RECORDED_MACHINE, machine), body.replace(RECORDED_MACHINE, machine)
+        headers["content-length"] = str(len(body))
+    answer = answer_to(master, request["method"], request["path"], sent, request["headers"])
+    assert answer == (entry["status"], headers, body)
+
+
+@pytest.mark.parametrize("mode", ["down", "up"])
+def test_a_machine_without_a_slave_or_a_window_is_refused_as_recorded(cluster: Cluster, mode: str) -> None:
+    body = (MESOS / "operations/machine-unknown-to-the-master.txt").read_text(encoding="utf-8").splitlines()[3]
+    machine = body.split("'")[1]
+    answer = answer_to(cluster.leader, "POST", f"/master/machine/{mode}", f"[{machine}]")
+    assert answer == (400, {"content-length": str(len(body))}, body)
 
 
 def test_maintenance_is_answered_as_recorded(cluster: Cluster) -> None:

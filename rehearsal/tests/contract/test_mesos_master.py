@@ -105,8 +105,8 @@ def test_teardown_removes_a_framework(cluster: Cluster) -> None:
         body = f"frameworkId={framework.id}"
         answer = requests.post(f"{cluster.leader}/master/teardown", data=body, timeout=10)
         assert answer.status_code == 200
-        framework.wait_for_end()
-    known = cluster.leader_json("/frameworks")
+        # Mesos 0.28.0 leaves the stream open (`removeFramework` in src/master/master.cpp).
+        known = cluster.leader_json("/frameworks")
     assert framework.id not in [framework["id"] for framework in known["frameworks"]]
     assert framework.id in [framework["id"] for framework in known["completed_frameworks"]]
 

@@ -45,7 +45,7 @@ def test_a_subscription_is_answered_as_recorded(framework: Framework) -> None:
     assert framework.headers["content-type"] == headers["Content-Type"]
     framework.wait("HEARTBEAT")
     framework.offer(is_roomy)
-    assert [event["type"] for event in framework.events[:2]] == ["SUBSCRIBED", "HEARTBEAT"]
+    assert framework.events[0]["type"] == "SUBSCRIBED"  # the first HEARTBEAT and OFFERS come in either order
     assert framework.id
     assert framework.id.rpartition("-")[2].isdigit()
     for kind in ("SUBSCRIBED", "HEARTBEAT", "OFFERS"):
@@ -124,7 +124,9 @@ def test_declined_resources_are_offered_after_the_filter_or_revive(framework: Fr
     since = len(framework.events)
     framework.call("DECLINE", decline={"offer_ids": [offer["id"]], "filters": {"refuse_seconds": 3600}})
     with pytest.raises(AssertionError, match="no such OFFERS"):
-        framework.wait("OFFERS", lambda offers: any(map(is_declined, offers["offers"])), since=since, seconds=1.5)
+        framework.wait(
+            "OFFERS", lambda offers: any(map(is_declined, offers.get("offers", ()))), since=since, seconds=1.5
+        )
     framework.call("REVIVE")
     revived = framework.offer(lambda other: other["agent_id"] == offer["agent_id"], since=since)
     since = len(framework.events)

@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from recordings import CONVERSATION
+from recordings import CONVERSATION, recorded
 
 from rehearsal import rpms
 from rehearsal.doubles.common.http import Request, Response
@@ -184,6 +184,13 @@ def test_tasks_of_a_deleted_app_are_killed() -> None:
     assert [moves.kill for moves in scheduler._moves().values()] == [(scheduler.tasks["app.1"],)]
 
 
+def test_inverse_offers_are_ignored() -> None:
+    scheduler = lead()
+    scheduler._handle(*recorded("operations/scheduler-event-inverse-offers.json"))
+    assert not scheduler.stopped
+    assert scheduler.tasks == {}
+
+
 def test_the_delay_after_a_failure_grows_until_it_is_over() -> None:
     """RateLimiterActor of 1.1 removes delays every 10 s: a crash per day must not end in delays of an hour."""
     scheduler = lead(group_root={"apps": {"/app": make_app(), "/other": make_app()}})
@@ -211,9 +218,9 @@ def test_a_malformed_update_is_refused(body: object) -> None:
 
 
 def make_offer(**attributes: str) -> Offer:
-    recorded = next(entry["event"]["offers"] for entry in CONVERSATION if "offers" in entry.get("event", {}))
+    event = next(entry["event"]["offers"] for entry in CONVERSATION if "offers" in entry.get("event", {}))
     typed = [{"name": name, "type": "TEXT", "text": {"value": value}} for name, value in attributes.items()]
-    return Offer({**recorded["offers"][0], "attributes": typed})
+    return Offer({**event["offers"][0], "attributes": typed})
 
 
 def test_a_docker_task_is_launched_like_the_recorded_one() -> None:

@@ -64,13 +64,16 @@ class Driver(threading.Thread):
         self._handle = handle
         self._stopped = threading.Event()
         self._stream: HTTPConnection | None = None
+        self._leader: str | None = None  # as ZooKeeper named it before the current subscription
         self._master = ""
         self._stream_id = ""
         self._framework_id: Json | None = None  # while subscribed
 
     def run(self) -> None:
+        threading.Thread(target=self._follow, name="mesos-leader", daemon=True).start()
         while not self._stopped.is_set():
-            if master := self._masters.leader():
+            self._leader = master = self._masters.leader()
+            if master:
                 try:
                     self._subscribe(master)
                 except (OSError, HTTPException) as error:
@@ -80,9 +83,18 @@ class Driver(threading.Thread):
     def stop(self) -> None:
         """Disconnect. Mesos keeps the framework for its failover_timeout."""
         self._stopped.set()
-        if self._stream and self._stream.sock:
+        self._disconnect()
+
+    def _follow(self) -> None:
+        """End the subscription when another master leads: the stream of a host that died is never closed."""
+        while not self._stopped.wait(PAUSE):
+            if (leader := self._masters.leader()) and leader != self._leader:
+                self._disconnect()
+
+    def _disconnect(self) -> None:
+        if self._stream and (stream := self._stream.sock):
             try:
-                self._stream.sock.shutdown(2)
+                stream.shutdown(2)
             except OSError:
                 return  # closed by Mesos
 
@@ -110,8 +122,10 @@ class Driver(threading.Thread):
         call: Json = {"type": "SUBSCRIBE", "subscribe": {"framework_info": info}}
         if "id" in info:
             call["framework_id"] = info["id"]
-        self._stream = connection = HTTPConnection(master, timeout=IDLE)
+        self._stream = connection = HTTPConnection(master, timeout=CALL_TIMEOUT)
         try:
+            connection.connect()
+            connection.sock.settimeout(IDLE)
             connection.request("POST", PATH, json.dumps(call), _headers())
             response = connection.getresponse()
             if response.status == 307 and redirects:

@@ -308,8 +308,8 @@ class Scheduler:
                     log.info("Subscribed as framework %s", self.framework_id)
                     self._missing = []
                     self._reconcile()
-                case "OFFERS":
-                    self._match([Offer(offer) for offer in event["offers"]["offers"]])
+                case "OFFERS":  # for a maintenance window, Mesos 0.28.0 sends one with nothing but `inverse_offers`
+                    self._match([Offer(offer) for offer in event["offers"].get("offers", ())])
                 case "UPDATE":
                     self._update(event["update"]["status"])
                 case "ERROR":

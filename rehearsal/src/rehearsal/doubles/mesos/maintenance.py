@@ -1,6 +1,7 @@
 """The maintenance schedule, and the machines that are down. Both are stored in the registry.
 
-Sources: tests/payloads/mesos-0.28.0/nine-chapters/maintenance.json and answers.json.
+Sources: tests/payloads/mesos-0.28.0/nine-chapters/maintenance.json and answers.json;
+operations/machine-unknown-to-the-master.txt.
 """
 
 import json
@@ -17,12 +18,23 @@ def machine_of(slave_info: Json) -> Json:
 
 
 class Maintenance:
-    """The endpoints for maintenance. `store` writes fields of the registry; `shut_down` removes a machine's slaves."""
+    """The endpoints for maintenance.
 
-    def __init__(self, registrar: Registrar, store: Callable[[Json], None], shut_down: Callable[[Json], None]) -> None:
+    `store` writes fields of the registry, `shut_down` removes a machine's slaves, and `with_slaves` returns the
+    machines on which a slave is registered.
+    """
+
+    def __init__(
+        self,
+        registrar: Registrar,
+        store: Callable[[Json], None],
+        shut_down: Callable[[Json], None],
+        with_slaves: Callable[[], list[Json]] = list,
+    ) -> None:
         self._registrar = registrar
         self._store = store
         self._shut_down = shut_down
+        self._with_slaves = with_slaves
 
     @property
     def down(self) -> list[Json]:
@@ -54,7 +66,7 @@ class Maintenance:
             return not_allowed(request, "POST")
         machines = json.loads(request.body)
         if others := [machine for machine in machines if machine not in self._draining]:
-            return _refusal(others[0], "is not in DRAINING mode and cannot be brought down")
+            return self._wrong_mode(others[0], "is not in DRAINING mode and cannot be brought down")
         self._store({"down": self.down + machines})
         for machine in machines:
             self._shut_down(machine)
@@ -65,7 +77,7 @@ class Maintenance:
             return not_allowed(request, "POST")
         machines = json.loads(request.body)
         if others := [machine for machine in machines if machine not in self.down]:
-            return _refusal(others[0], "is not in DOWN mode and cannot be brought up")
+            return self._wrong_mode(others[0], "is not in DOWN mode and cannot be brought up")
         windows = [
             window | {"machine_ids": left}
             for window in self._windows
@@ -73,6 +85,11 @@ class Maintenance:
         ]
         self._store({"windows": windows, "down": [machine for machine in self.down if machine not in machines]})
         return text(200)
+
+    def _wrong_mode(self, machine: Json, reason: str) -> Response:
+        """Return the refusal of a change of mode. Only a machine with a slave or a window has a mode."""
+        known = machine in _machines(self._windows) or machine in self._with_slaves()
+        return _refusal(machine, reason if known else "is not part of a maintenance schedule")
 
 
 def _machines(windows: list[Json]) -> list[Json]:

@@ -47,7 +47,7 @@ class Master:
         self.replica = Replica(flags["work_dir"], log)
         self.registrar = Registrar(int(flags.get("quorum") or 1), self._replicas, log)
         self.scheduler = Scheduler(self.cluster, self.id, log, flags.seconds("allocation_interval"))
-        self.maintenance = Maintenance(self.registrar, self._store_maintenance, self._shut_machine_down)
+        self.maintenance = Maintenance(self.registrar, self._store_maintenance, self._shut_machine_down, self._machines)
         self._admitting: set[str] = set()  # pids of slaves
         self.server = listen("master", flags, log)
         self._add_routes()
@@ -290,6 +290,9 @@ class Master:
         if message["type"] == "UNREGISTER":
             self.remove_slave(slave, "the slave unregistered", "reason_unregistered")
         return ok({})
+
+    def _machines(self) -> list[Json]:
+        return [machine_of(slave.info) for slave in list(self.cluster.slaves.values())]
 
     def _shut_machine_down(self, machine: Json) -> None:
         why = "Operator initiated 'Machine DOWN'"
