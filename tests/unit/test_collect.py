@@ -119,7 +119,7 @@ def test_sources_follow_the_roles() -> None:
 def test_secrets_are_masked(monkeypatch: pytest.MonkeyPatch) -> None:
     redactor = secrets.Redactor()
     redactor.register("hunter2 secret")
-    monkeypatch.setattr("runbook.operations.collect.masking.redact", redactor.redact)
+    monkeypatch.setattr("runbook.secrets.masking.redact", redactor.redact)
     text = "a hunter2 secret b\nExecStart=/x --password \\\n  12345 \nplain\nzk://me:pw1@host/x\n"
     text += "-----BEGIN RSA PRIVATE KEY-----\nabc\n-----END RSA PRIVATE KEY-----\nend\n"
     result = masked("configuration.txt", text)

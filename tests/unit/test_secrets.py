@@ -41,6 +41,7 @@ def redactor(monkeypatch: pytest.MonkeyPatch) -> Redactor:
     fresh = Redactor()
     for name in ("register", "redact", "redact_data"):
         monkeypatch.setattr(secrets, name, getattr(fresh, name))
+    monkeypatch.setattr(secrets.reference, "register", fresh.register)
     return fresh
 
 

@@ -91,7 +91,9 @@ show() {
   for f; do
     [ -f "$f" ] || continue
     echo "==> $f <=="
-    case $f in (*[Cc]redential*|*[Ss]ecret*|*[Pp]ass*|*[Tt]oken*|*key*|*htpasswd*) echo '***'; continue;; esac
+    case $f in (*[Cc]redential*|*[Ss]ecret*|*[Pp]ass*|*[Tt]oken*|*key*|*htpasswd*|*[Jj][Aa][Aa][Ss]*)
+      echo '***'; continue;;
+    esac
     head -c 262144 "$f"; echo
   done
 }

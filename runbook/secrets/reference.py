@@ -1,83 +1,24 @@
-"""Secrets: references instead of values in parameter files, and a redactor for every output.
-
-A parameter file holds a `SecretReference`. `resolve()` fetches the value when it is needed, wraps it in a `Secret` and
-registers it with the redactor. From then on `redact` and `redact_data` mask the value, in all common encodings, in
-everything that this process prints or writes. Each process (a rollout, the kernels of its notebooks) has a redactor of
-its own, which masks a secret only after the process has resolved the reference itself.
-"""
+"""References to secrets: what a parameter file holds in place of a value, and how the value is fetched."""
 
 from __future__ import annotations
 
-import base64
-import hmac
-import html
-import json
 import os
 import re
 import shlex
 import stat
-import threading
 from collections.abc import Callable, Container, Iterable, Mapping
 from pathlib import Path
-from typing import Any, ClassVar, NoReturn, TypeGuard
-from urllib.parse import quote, quote_plus
+from typing import Any, ClassVar, TypeGuard
 
 from pydantic import GetCoreSchemaHandler, ValidationInfo
 from pydantic_core import CoreSchema, PydanticCustomError, core_schema
 
 from runbook.errors import SecretError
 from runbook.paths import open_regular
-
-MASK = "***"
-"""The text that replaces a secret."""
-
-SHORTEST = 4
-"""Minimum length of a secret in characters: masking a shorter one would mask half of every output, and so reveal it.
-
-It is longer than `MASK`: a mask never contains a secret, so masking always terminates.
-"""
+from runbook.secrets.redaction import Secret, register
 
 LONGEST = 65536
 """Maximum size of a file with a secret, in bytes: a longer secret fits into no variable or header."""
-
-
-class Secret:
-    """A value that only `reveal()` returns. It is masked when formatted, and cannot be serialised (pickle, JSON)."""
-
-    __slots__ = ("_value",)
-
-    def __init__(self, value: str) -> None:
-        self._value = value
-
-    def reveal(self) -> str:
-        """Return the value, for the one call that needs it."""
-        return self._value
-
-    def __str__(self) -> str:
-        return MASK
-
-    def __repr__(self) -> str:
-        return f"Secret({MASK})"
-
-    def __format__(self, format_spec: str) -> str:
-        return format(MASK, format_spec)
-
-    def __eq__(self, other: object) -> bool:
-        if not isinstance(other, Secret):
-            return NotImplemented
-        return hmac.compare_digest(self._value.encode(), other._value.encode())
-
-    def __hash__(self) -> int:
-        return hash((Secret, self._value))
-
-    def __copy__(self) -> Secret:
-        return self
-
-    def __deepcopy__(self, memo: object) -> Secret:
-        return self
-
-    def __reduce__(self) -> NoReturn:
-        raise TypeError("a Secret cannot be pickled: pass its SecretReference and resolve it in the other process")
 
 
 class SecretReference(str):
@@ -209,144 +150,6 @@ def _keyring(name: str) -> str:
     if value is None:
         raise SecretError("the keyring has no such secret", f"keyring set {shlex.quote(service)} {shlex.quote(user)}")
     return value
-
-
-def _forms(value: str) -> set[str]:
-    """Return the secret and its encodings, as hosts, shells and APIs print them."""
-    data = value.encode()
-    plain = {
-        value,
-        quote(value, safe=""),
-        quote(value),
-        quote_plus(value),
-        quote_plus(value, safe="/"),
-        html.escape(value),
-        html.escape(value).replace("&#x27;", "&#39;").replace("&quot;", "&#34;"),  # as markupsafe and jinja2 do
-        html.escape(value, quote=False),
-        value.replace("'", "'\"'\"'"),  # within single quotes of a shell, by shlex and dash
-        value.replace("'", "'\\''"),  # the same by bash
-        re.sub(r'(["$`\\])', r"\\\1", value),  # within double quotes of a shell
-        re.sub(r"([^\w@%+=:,./-])", r"\\\1", value, flags=re.ASCII),  # as printf %q
-        repr(value)[1:-1],
-    }
-    plain |= {re.sub(r"%[0-9A-F]{2}", lambda match: match[0].lower(), form) for form in plain}
-    for altchars in (b"+/", b"-_"):
-        for before in range(3):
-            # The digits that depend only on the secret, if it begins at byte 0, 1 or 2 of a group of three.
-            digits = base64.b64encode(bytes(before) + data, altchars).decode().rstrip("=")
-            plain.add(digits[-(-before * 8 // 6) : (before + len(data)) * 8 // 6])
-        plain.add(base64.b64encode(data, altchars).decode())
-    once = plain | _in_json(plain)
-    return once | _in_json(once)  # the outputs in a notebook's JSON may be JSON themselves
-
-
-def _in_json(forms: set[str]) -> set[str]:
-    escaped = {json.dumps(form, ensure_ascii=ascii)[1:-1] for form in forms for ascii in (True, False)}
-    return escaped | {form.replace("/", "\\/") for form in escaped}
-
-
-class Redactor:
-    """A set of secrets and the functions that mask them. Thread-safe."""
-
-    def __init__(self) -> None:
-        self._lock = threading.Lock()
-        self._known: frozenset[str] = frozenset()
-        self._longest_first: tuple[str, ...] = ()
-
-    def register(self, value: str) -> None:
-        """Mask `value` from now on.
-
-        Raises SecretError if the value is shorter than `SHORTEST`, or has control characters: it is passed to programs
-        in one line.
-        """
-        if not value:
-            raise SecretError("the secret is empty", "store the secret there")
-        if len(value) < SHORTEST:
-            raise SecretError(
-                f"the secret is shorter than {SHORTEST} characters and cannot be masked in outputs",
-                "choose a longer secret",
-            )
-        if re.search(r"[\x00-\x1f\x7f-\x9f\u2028\u2029\ud800-\udfff]", value):
-            raise SecretError("the secret contains a newline or another control character", "remove the character")
-        with self._lock:
-            if value not in self._known:
-                self._known |= {value}
-                forms = set(self._longest_first) | _forms(value)
-                self._longest_first = tuple(sorted(forms, key=len, reverse=True))
-
-    def redact(self, text: str) -> str:
-        """Return `text` with every secret replaced by `MASK`, also in Base64, URL, JSON, HTML and shell encoding.
-
-        Pass whole texts or whole lines: a part of a secret is not recognised.
-        """
-        # Repeated because a mask and the text around it may form another secret that begins with asterisks.
-        while matches := [form for form in self._longest_first if form in text]:
-            for form in matches:
-                text = text.replace(form, MASK)
-        return text
-
-    def redact_data(self, data: Any) -> Any:
-        """Return JSON-like data with every secret masked: in texts, keys and numbers at any depth, and each `Secret`.
-
-        Mappings are returned as dicts, sets as lists.
-        """
-        if isinstance(data, str):
-            return self.redact(data)
-        if isinstance(data, Mapping):
-            return {self.redact_data(key): self.redact_data(value) for key, value in data.items()}
-        if isinstance(data, tuple):
-            return tuple(self.redact_data(item) for item in data)
-        if isinstance(data, list | set | frozenset):
-            return [self.redact_data(item) for item in data]
-        if data is None or isinstance(data, bool):
-            return data
-        text = str(data)
-        return data if self.redact(text) == text and not isinstance(data, Secret) else MASK
-
-
-SECRET_WORDS = ("pass", "pwd", "secret", "credential", "token", "api_key", "private_key")
-"""Parts of the names of options and variables whose values are secrets. Case is ignored, and `_` is optional."""
-
-_PROSE = "passw|passphrase|secret|credential|token|private[_-]?key"
-_WORD = "|".join(SECRET_WORDS).replace("_", "[_-]?")
-_IN_ARGUMENTS = re.compile(
-    rf"""//(?P<login>[^/\s'"]+)@
-    | (?P<around>['"])(?P<whole>(?=[\w.-]*?(?:{_WORD}))[\w.-]++=)(?!['"])(?:(?!(?P=around)).)+(?=(?P=around))
-    | (?<![\w.-])(?P<name>
-        (?=-[\w.-]*?(?:{_WORD}))[\w.-]++(?:\s|\\\n)++(?=[^\s-])  # its value may be in the next line of a unit
-        | (?=[\w.-]*?(?:{_WORD}))[\w.-]++(?:=|["']?:[ \t]?)
-        | (?=[\w.-]*?(?:{_PROSE}))[\w.-]++[ \t]++(?=[^\s-])(?!\\\n)
-      )
-      (?: "(?:[^"\\]|\\.)*"(?=\s|[,;\]}})]|\Z) | '[^']*'(?=\s|[,;\]}})]|\Z)  # any other quote is part of the value
-        | (?:\\.|"[^"\n]*"|'[^'\n]*'|[^\s'"]|['"](?=[^\s'"]))+
-      )""",
-    re.IGNORECASE | re.VERBOSE,
-)
-
-
-def mask_arguments(text: str) -> str:
-    """Mask the secrets in a command line or unit file by their names: `--password x`, `X_SECRET=x`, `token: x`, and the
-    login in a URL.
-
-    Programs on the hosts have secrets that are not in the parameters, so the redactor cannot know them.
-    """
-    return _IN_ARGUMENTS.sub(_without_value, text)
-
-
-def _without_value(match: re.Match[str]) -> str:
-    if match["login"]:
-        return f"//{MASK}@"
-    if match["whole"]:
-        return f"{match['around']}{match['whole']}{MASK}"
-    value = match[0][len(match["name"]) :]
-    quote = value[0] if value[0] in "'\"" and value[-1] == value[0] and len(value) > 1 else ""
-    return f"{match['name']}{quote}{MASK}{quote}"
-
-
-_redactor = Redactor()
-register = _redactor.register
-redact = _redactor.redact
-redact_data = _redactor.redact_data
 
 
 Place = tuple[str | int, ...]

@@ -1,0 +1,44 @@
+"""Secrets: references instead of values in parameter files, and the masking of every output.
+
+reference  `SecretReference`: what a parameter file holds. `resolve()` fetches the value and registers it
+redaction  `redact`, `redact_data`: remove the registered values, in all common encodings, from any output
+masking    `mask`, `mask_data`: for everything read from a cluster, which also has secrets of other programs
+
+Each process (a rollout, the kernels of its notebooks) has a redactor of its own, which knows a secret only after the
+process has resolved the reference itself.
+"""
+
+from runbook.secrets.masking import SECRET_WORDS, mask, mask_arguments, mask_data
+from runbook.secrets.redaction import MASK, SHORTEST, Redactor, Secret, redact, redact_data, register
+from runbook.secrets.reference import (
+    LONGEST,
+    Place,
+    SecretReference,
+    is_reference,
+    located_references,
+    names_of_secrets,
+    references,
+    reveal,
+)
+
+__all__ = [
+    "LONGEST",
+    "MASK",
+    "SECRET_WORDS",
+    "SHORTEST",
+    "Place",
+    "Redactor",
+    "Secret",
+    "SecretReference",
+    "is_reference",
+    "located_references",
+    "mask",
+    "mask_arguments",
+    "mask_data",
+    "names_of_secrets",
+    "redact",
+    "redact_data",
+    "references",
+    "register",
+    "reveal",
+]

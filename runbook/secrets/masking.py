@@ -1,0 +1,268 @@
+"""Mask what is read from a cluster, wherever it goes: a bundle, a journal, a notebook, a terminal, a page.
+
+Programs on the hosts have secrets that are not in the parameters. Secrets are therefore found in three ways, in this
+order:
+
+1. By known value (`redact`). This comes first: a pattern ends a value at a blank, and the rest would not be recognised.
+2. By structure: environments, of which only the names are kept; argument lists; pairs of a key and a value; the login
+   in a URL; private keys; and JSON inside a text.
+3. By name: the value of an option, variable or field whose name contains one of `SECRET_WORDS`.
+
+Mask a text whole, before it is shortened or wrapped. Decide on the original: the masked text is only for display.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
+
+from runbook.secrets.redaction import MASK, redact, redact_data
+
+SECRET_WORDS = (
+    "pass",
+    "pwd",
+    "secret",
+    "credential",
+    "token",
+    "api_key",
+    "private_key",
+    "access_key",
+    "encryption_key",
+    "signing_key",
+    "super_digest",
+)
+"""Parts of the names of options and variables whose values are secrets. Case is ignored, and `_` is optional."""
+
+_WORD = "|".join(SECRET_WORDS).replace("_", "[_-]?")
+
+
+def mask(text: str) -> str:
+    """Return a text that was read from a cluster without its secrets.
+
+    >>> mask("docker run -e KEY=a b --name web app --password x zk://me:pw@node1/mesos")
+    'docker run -e KEY=*** --name web app --password *** zk://***@node1/mesos'
+    """
+    known = redact(text)
+    masked = _by_patterns(known)
+    return known if masked == known else redact(masked)  # a mask and its neighbours may spell a known value
+
+
+def mask_data(data: Any) -> Any:
+    """Return JSON-like data that was read from a cluster without its secrets. Mappings are returned as dicts.
+
+    >>> mask_data({"env": {"A": "b"}, "args": ["--password", "x"], "labels": [{"key": "API_TOKEN", "value": "x"}]})
+    {'env': {'A': '***'}, 'args': ['--password', '***'], 'labels': [{'key': 'API_TOKEN', 'value': '***'}]}
+    """
+    return redact_data(_by_structure(redact_data(data)))
+
+
+def mask_arguments(text: str) -> str:
+    """Mask the secrets in a command line or unit file. The same as `mask`."""
+    return mask(text)
+
+
+# data
+
+_SECRET_NAME = re.compile(rf"{_WORD}|\*\*\*|^(?:auth|authorization)$", re.IGNORECASE)  # a known value may be "password"
+_SECRET_OPTION = re.compile(rf"(?:-[\w.-]*?(?:{_WORD})|--[\w.-]*\*\*\*)[\w.*-]*", re.IGNORECASE)
+_ENVIRONMENTS = frozenset({"env", "environment"})
+_LABELS = ("key", "name")
+
+
+def _by_structure(data: Any) -> Any:
+    if isinstance(data, str):
+        return _by_patterns(data)
+    if isinstance(data, Mapping):
+        label = next((data[field] for field in _LABELS if isinstance(data.get(field), str)), "")
+        return {key: _field(label if key == "value" and label else str(key), value) for key, value in data.items()}
+    if isinstance(data, list | tuple):
+        return _like(data, _arguments(data))
+    return data
+
+
+def _field(name: str, value: Any) -> Any:
+    """Mask the value of a field, or of a pair such as Mesos' label `{"key": NAME, "value": …}`."""
+    if name.lower() in _ENVIRONMENTS:
+        return _environment(value)
+    return _hidden(value) if _SECRET_NAME.search(name) else _by_structure(value)
+
+
+def _arguments(items: Sequence[Any]) -> Iterator[Any]:
+    """Mask a list. In a list of arguments, the option before a value, or at its beginning, decides."""
+    for previous, item in zip(("", *items), items, strict=False):
+        option = previous if isinstance(previous, str) else ""
+        if not isinstance(item, str | int | float):
+            yield _by_structure(item)
+        elif option in ("-e", "--env") and _ASSIGNMENT.match(str(item)):
+            yield _environment(item)
+        elif _SECRET_OPTION.fullmatch(option) and not str(item).startswith("--"):
+            yield MASK
+        elif isinstance(item, str) and (named := _WHOLE_ARGUMENT.match(item)):
+            yield named[0] + MASK
+        else:
+            yield _by_structure(item)
+
+
+_ASSIGNMENT = re.compile(r"[\w.*-]+=")
+_WHOLE_ARGUMENT = re.compile(rf"(?:--env|-e)=[\w.*-]+=|(?=[\w.-]*?(?:{_WORD}))[\w.-]++=", re.IGNORECASE)
+
+
+def _environment(data: Any) -> Any:
+    """Keep only the names of an environment: Marathon's mapping, Mesos' `variables`, or Docker's `NAME=value` texts."""
+    if isinstance(data, str):
+        return named[0] + MASK if (named := _ASSIGNMENT.match(data)) else MASK
+    if isinstance(data, list | tuple):
+        return _like(data, (_environment(item) if isinstance(item, str) else _hidden([item])[0] for item in data))
+    return _hidden(data)
+
+
+def _hidden(data: Any, shown: Sequence[str] = ()) -> Any:
+    """Mask every value, and keep the shape. The items of a list keep the fields that name them."""
+    if isinstance(data, Mapping):
+        return {key: value if key in shown else _hidden(value) for key, value in data.items()}
+    if isinstance(data, list | tuple):
+        return _like(data, (_hidden(item, (*_LABELS, "type")) for item in data))
+    return None if data is None else MASK
+
+
+def _like(original: Sequence[Any], items: Iterator[Any]) -> Sequence[Any]:
+    return tuple(items) if isinstance(original, tuple) else list(items)
+
+
+# texts
+
+_QUOTED = r""" "(?:[^"\\\n]|\\.)*+" | '(?:[^'\\\n]|\\.)*+' """
+_SHELL_WORD = r"""
+    (?: "(?:[^"\\]|\\.)*"(?=\s|[,;\]})]|\Z) | '[^']*'(?=\s|[,;\]})]|\Z)  # any other quote is part of the value
+      | (?:\\.|"[^"\n]*"|'[^'\n]*'|[^\s'"]|['"](?=[^\s'"]))+ )"""
+_ENV_OPTION = r"-(?<![\w.-]-)(?:(?:e|-env)(?:=|(?:[ \t]|\\\n)++)|e(?=(?-i:[A-Z][A-Z0-9_]*=)))"
+_PROSE = "passw|passphrase|secret|credential|token|private[_-]?key"
+# Messages such as sudo's "a password is required" and MySQL's "(using password: YES)" must stay readable.
+_NO_VALUE = r"(?:is|was|are|has|must|for|of|from|in|to|and|or|not|required|expired|authentication|server)(?![^\s.,:;])"
+
+
+def _rule(pattern: str) -> re.Pattern[str]:
+    return re.compile(pattern, re.IGNORECASE | re.VERBOSE)
+
+
+# Each rule has words of which a text must contain one, which is much faster to test, and a pattern. Of a match, the
+# group `value` is masked.
+_NAMES = tuple({word.replace("_", joint) for word in SECRET_WORDS for joint in ("_", "-", "")})
+_RULES: tuple[tuple[tuple[str, ...], re.Pattern[str]], ...] = (
+    # -e "NAME=a b", and the same in a printed list: '-e', 'NAME=a b'
+    (
+        ("-e",),
+        _rule(rf"""(?:{_ENV_OPTION} | -(?<=['"]-)(?:e|-env)['"],\s*) (?P<around>['"]) [\w.*-]++=
+            (?P<value>(?:\\.|(?!(?P=around)).)+)"""),
+    ),
+    # -e NAME=a b: `ps` prints no quotes, so the value reaches to the next option, if there is one
+    (
+        ("-e",),
+        _rule(rf"""{_ENV_OPTION} [\w.*-]++=
+            (?P<value> (?=['"]){_SHELL_WORD} | (?![ \t]+-)[^\n]{{1,4096}}?(?=[ \t]+--?[a-z]) | {_SHELL_WORD})"""),
+    ),
+    # a printed list of arguments: ['--password', 'x']
+    (_NAMES, _rule(rf"""['"]-(?=[\w.-]*?(?:{_WORD}))[\w.-]++['"],\s* (?!['"]--) (?P<value>{_QUOTED})""")),
+    # a printed pair, as Python, protobuf or cut JSON has it: key: "API_TOKEN" value: "x"
+    (
+        ("value", "variables"),
+        _rule(rf"""(?: variables\s*\{{\s*name:\s*"[^"\n]*" | (?:key|name)['"]?\s*:\s*['"]
+            (?:env|(?=[\w.-]*?(?:{_WORD}))[\w.-]++)['"] ) [,\s]*+ ['"]?value['"]?\s*:\s*
+            (?!['"][\w.*-]+=\*\*\*['"]) (?P<value>{_QUOTED} | ['"].*)"""),
+    ),
+    (("@",), _rule(r"""//(?P<value>[^/\s'"]+)@""")),
+    (("authorization",), _rule(r"""authorization['"]?:[ \t]*['"]?(?:basic|bearer)[ \t]+(?P<value>[^\s'"]+)""")),
+    # the users of a JAAS file (source: ZooKeeper's guide "Client-Server mutual authentication")
+    (("user_",), _rule(rf"""\buser_[\w.-]++[ \t]*=[ \t]*(?P<value>{_QUOTED})""")),
+    # options of one letter (sources: mysql(1), curl(1), docker-login(1))
+    (("mysql",), _rule(rf"""\bmysql(?:admin|dump)?(?=[ \t])[^\n|;]{{0,512}}?[ \t](?-i:-p)(?P<value>{_SHELL_WORD})""")),
+    (("curl",), _rule(rf"""\bcurl(?=[ \t])[^\n|;]{{0,512}}?[ \t](?-i:-u|--user)[ \t]+(?P<value>{_SHELL_WORD})""")),
+    (("login",), _rule(rf"""\bdocker[ \t]login\b[^\n|;]{{0,512}}?[ \t]-p[ \t]+(?P<value>{_SHELL_WORD})""")),
+    # "NAME=a b"
+    (
+        _NAMES,
+        _rule(rf"""(?P<around>['"]) (?=[\w.-]*?(?:{_WORD}))[\w.-]++= (?!['"])
+            (?P<value>(?:(?!(?P=around)).)+) (?=(?P=around))"""),
+    ),
+    # --name x, NAME=x, name: x, name x
+    (
+        (*_NAMES, MASK),
+        _rule(rf"""(?<![\w.*-]) (?:
+              (?=-[\w.-]*?(?:{_WORD})|--[\w.-]*\*\*\*)[\w.*-]++(?:\s|\\\n)++(?=[^\s-])  # also in the next line
+            | (?=[\w.-]*?(?:{_WORD}|\*\*\*))[\w.*-]++(?:=(?!\*\*\*['"])|[ \t]+=[ \t]*)
+            | (?=[\w.-]*?(?:{_WORD}))[\w.-]++["']?:[ \t]*+(?!(?:YES|NO)\)|[\[{{]\s*(?:["\]}}]))
+            | (?=[\w.-]*?(?:{_PROSE}))[\w.-]++[ \t]++(?=[^\s-])(?!\\\n|{_NO_VALUE})
+            ) (?P<value>{_SHELL_WORD})"""),
+    ),
+)
+_TRIGGERS = tuple({word for words, _ in _RULES for word in words})
+_PRIVATE_KEY = re.compile(r"-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(?:-----END [A-Z ]*PRIVATE KEY-----|\Z)", re.DOTALL)
+_JSON_START = re.compile(r'\{\s*"|\[\s*["{]')
+_DECODER = json.JSONDecoder()
+
+
+def _by_patterns(text: str) -> str:
+    return "".join(_by_rules("".join(_by_embedded_json(_PRIVATE_KEY.sub(MASK, text)))))
+
+
+def _by_embedded_json(text: str) -> Iterator[str]:
+    """Yield the parts of a text. JSON in it is masked as data, and written anew only if it has a secret."""
+    done = position = 0
+    while start := _JSON_START.search(text, position):
+        data, length = _json_at(text, start.start())
+        position = start.start() + max(length, 1)
+        if length and (masked := _by_structure(data)) != data:
+            indent = 1 if "\n" in text[start.start() : position] else None
+            yield text[done : start.start()] + json.dumps(masked, ensure_ascii=False, indent=indent)
+            done = position
+    yield text[done:]
+
+
+def _json_at(text: str, start: int) -> tuple[Any, int]:
+    """Return the JSON value that begins at `start`, and its length: 0 if there is none."""
+    size = 1024  # an error costs time in proportion to the text that was passed, and a log has many false starts
+    while True:
+        part = text[start : start + size]
+        try:
+            return _DECODER.raw_decode(part)
+        except json.JSONDecodeError as error:
+            cut = error.pos > size - 16 or (error.msg.startswith("Unterminated") and "\n" not in part[error.pos :])
+            if len(part) < size or not cut:
+                return None, 0
+        except (RecursionError, ValueError):  # nested too deeply, or a number that is too long
+            return None, 0
+        size *= 8
+
+
+def _by_rules(text: str) -> Iterator[str]:
+    """Yield the masked parts of a text. Only lines with a word of a rule are examined, with the two that follow."""
+    block: list[str] = []
+    left = 0
+    for line in text.splitlines(keepends=True):
+        lower = line.lower()
+        left = 3 if any(word in lower for word in _TRIGGERS) else left - 1
+        if left > 0:
+            block.append(line)
+            continue
+        if block:
+            yield _block("".join(block))
+            block = []
+        yield line
+    if block:
+        yield _block("".join(block))
+
+
+def _block(text: str) -> str:
+    lower = text.lower()
+    for words, pattern in _RULES:
+        if any(word in lower for word in words):
+            text = pattern.sub(_without_value, text)
+    return text
+
+
+def _without_value(match: re.Match[str]) -> str:
+    value, (begin, end) = match["value"], match.span("value")
+    quote = value[0] if value[0] in "'\"" and value[-1] == value[0] and len(value) > 1 else ""
+    return f"{match.string[match.start() : begin]}{quote}{MASK}{quote}{match.string[end : match.end()]}"
