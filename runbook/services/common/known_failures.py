@@ -5,15 +5,33 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass
+from enum import StrEnum, auto
 
 from runbook.findings import Finding
+from runbook.secrets import mask
+
+
+class FailureKey(StrEnum):
+    """The known failures that code refers to. Their names are display text, and may be reworded."""
+
+    NO_DOCKER_CONTAINERIZER = auto()
+    EXECUTOR_TOO_LATE = auto()
+    PORT_TAKEN = auto()
+    FIREWALL_CHAINS_GONE = auto()
+    DISK_NEARLY_FULL = auto()
+    DOCKER_VERSION = auto()
+    FRAMEWORK_UNREACHABLE = auto()
+    BOUND_TO_LOOPBACK = auto()
+    REGISTRY_REFUSES = auto()
+    REGISTRY_UNREACHABLE = auto()
+    REGISTRY_STORAGE = auto()
 
 
 @dataclass(frozen=True)
 class KnownFailure:
     """A failure that log lines reveal: `pattern` matches them, `source` is where it is documented or was recorded.
 
-    It is reported only if at least `at_least` lines match.
+    It is reported only if at least `at_least` lines match. `key` is set if code refers to it (`select`).
     """
 
     name: str
@@ -22,11 +40,20 @@ class KnownFailure:
     hint: str
     source: str
     at_least: int = 1
+    key: FailureKey | None = None
+
+
+def select(failures: Iterable[KnownFailure], *keys: FailureKey) -> tuple[KnownFailure, ...]:
+    """Return the failures with these keys, in their own order. Raises KeyError if one of them is missing."""
+    selected = tuple(failure for failure in failures if failure.key in keys)
+    if missing := set(keys) - {failure.key for failure in selected}:
+        raise KeyError(f"no known failure has the key {', '.join(sorted(missing))}")
+    return selected
 
 
 @dataclass(frozen=True)
 class LoggedFailure:
-    """A known failure in a log, with the last line that reveals it."""
+    """A known failure in a log, with the last line that reveals it, masked."""
 
     failure: KnownFailure
     last: str
@@ -45,7 +72,7 @@ def find_failures(lines: Iterable[str], failures: Iterable[KnownFailure]) -> lis
             if failure.pattern.search(line):
                 matches.setdefault(failure, []).append(line.strip())
     return [
-        LoggedFailure(failure, matching[-1])
+        LoggedFailure(failure, mask(matching[-1]))
         for failure, matching in matches.items()
         if len(matching) >= failure.at_least
     ]

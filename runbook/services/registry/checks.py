@@ -27,7 +27,7 @@ from runbook.services.registry import trust
 from runbook.services.registry.certificate import Certificate
 from runbook.services.registry.client import Registry
 from runbook.services.registry.container import ContainerReport
-from runbook.services.registry.diagnose import NO_SUCH_IMAGE, TRANSIENT, explain, find_known
+from runbook.services.registry.diagnose import NO_SUCH_IMAGE, TRANSIENT_ERRORS, explain, find_known
 from runbook.services.registry.manifests import Manifest
 from runbook.services.registry.names import image_reference
 from runbook.services.registry.steps import credentials
@@ -246,8 +246,7 @@ def _push_and_pull(hosts: Hosts, tag: str, name: str, rows: list[tuple[str, str,
         rows.append((command.name, host, f"{'✗' if command.status else '✓'} {result}"))
         if command.status:
             text, hint = explain(command.output)
-            known = find_known(command.output)
-            final = known is None or known.name not in TRANSIENT
+            final = find_known(command.output) not in TRANSIENT_ERRORS
             raise _RoundTripFailed(f"{command.name} on {host}: {text}", hint, final=final)
     if "pull" not in commands:
         raise _RoundTripFailed(f"{host}: {_no_output(output)}", final=False)

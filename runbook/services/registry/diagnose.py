@@ -8,7 +8,8 @@ from collections.abc import Iterator
 from runbook.errors import RunbookError
 from runbook.findings import Finding, Findings
 from runbook.remote.hosts import Hosts
-from runbook.services.common.known_failures import KnownFailure
+from runbook.secrets import mask
+from runbook.services.common.known_failures import FailureKey, KnownFailure, select
 from runbook.services.docker.client import SETTINGS
 from runbook.services.registry import trust
 from runbook.services.registry.certificate import Certificate
@@ -25,8 +26,8 @@ SOURCE = (
 _TRUST = "run section 7.2: it makes Docker on this host trust the registry"
 
 
-def _known(name: str, pattern: str, cause: str, hint: str) -> KnownFailure:
-    return KnownFailure(name, re.compile(pattern), cause=cause, hint=hint, source=SOURCE)
+def _known(name: str, pattern: str, cause: str, hint: str, key: FailureKey | None = None) -> KnownFailure:
+    return KnownFailure(name, re.compile(pattern), cause=cause, hint=hint, source=SOURCE, key=key)
 
 
 KNOWN: tuple[KnownFailure, ...] = (
@@ -73,6 +74,7 @@ KNOWN: tuple[KnownFailure, ...] = (
         r"connection refused",
         "no process listens at the registry's address",
         "run section 7.3; read the registry's log",
+        FailureKey.REGISTRY_REFUSES,
     ),
     _known(
         "unreachable",
@@ -80,6 +82,7 @@ KNOWN: tuple[KnownFailure, ...] = (
         r"|TLS handshake timeout|network is unreachable",
         "the host cannot reach the registry",
         "check the route and the firewall: the registry's port must be open to every Docker host",
+        FailureKey.REGISTRY_UNREACHABLE,
     ),
     _known(
         "unknown name",
@@ -111,6 +114,7 @@ KNOWN: tuple[KnownFailure, ...] = (
         "the registry lost an upload, or cannot write to its directory",
         "read its log, and check disk and owner of its directory. With SELinux run section 7.3, which labels it for "
         "containers; restart the registry if garbage was collected since its start",
+        FailureKey.REGISTRY_STORAGE,
     ),
     _known(
         "no image",
@@ -121,8 +125,12 @@ KNOWN: tuple[KnownFailure, ...] = (
 )
 """Errors in the output of Docker, in order of precedence."""
 
-TRANSIENT = frozenset({"connection refused", "unreachable", "storage"})
-"""The names of known errors that may disappear without intervention."""
+TRANSIENT_ERRORS = select(
+    KNOWN, FailureKey.REGISTRY_REFUSES, FailureKey.REGISTRY_UNREACHABLE, FailureKey.REGISTRY_STORAGE
+)
+"""The known errors that may disappear without intervention."""
+TRANSIENT = frozenset(error.name for error in TRANSIENT_ERRORS)
+"""Their names, for display."""
 
 NO_SUCH_IMAGE = re.compile(
     r"not found|manifest unknown|name unknown|does not exist or no pull access|repository name not known"
@@ -141,7 +149,7 @@ def explain(output: str) -> tuple[str, str | None]:
     The explanation is the cause, if known, and the output of Docker in one line.
     """
     failure = find_known(output)
-    line = " ".join(output.split())[-400:] or "no output"
+    line = " ".join(mask(output).split())[-400:] or "no output"
     return (f"{failure.cause}: {line}", failure.hint) if failure else (line, None)
 
 
