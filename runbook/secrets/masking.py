@@ -140,7 +140,10 @@ _SHELL_WORD = r"""
 _ENV_OPTION = r"-(?<![\w.-]-)(?:(?:e|-env)(?:=|(?:[ \t]|\\\n)++)|e(?=(?-i:[A-Z][A-Z0-9_]*=)))"
 _PROSE = "passw|passphrase|secret|credential|token|private[_-]?key"
 # Messages such as sudo's "a password is required" and MySQL's "(using password: YES)" must stay readable.
-_NO_VALUE = r"(?:is|was|are|has|must|for|of|from|in|to|and|or|not|required|expired|authentication|server)(?![^\s.,:;])"
+_NO_VALUE = (
+    r"(?:is|was|are|has|must|for|of|from|in|to|and|or|not|required|expired|authentication|server|option|file|files)"
+    r"(?![^\s.,:;])"
+)
 
 
 def _rule(pattern: str) -> re.Pattern[str]:
