@@ -8,7 +8,9 @@ from dataclasses import replace
 import pandas as pd
 
 from runbook.chapter import Chapter, ChapterT
-from runbook.remote.checks import CheckOutcome
+from runbook.remote.checks import CheckOutcome, Precondition, require
+from runbook.remote.gate_request import GateRequest
+from runbook.remote.gates import Plan
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode, Status
 from runbook.services.marathon.checks import Instances
@@ -37,14 +39,20 @@ class Operation(Chapter):
         api.run(step, client, self.mode, self.hosts().approval)
 
     def _ask(self, gate: str, question: str, evidence: pd.DataFrame) -> None:
-        """In apply mode, ask for approval. Raises GateRefused."""
-        if self.mode is Mode.APPLY:
-            self.hosts().approval.ask(gate, question, evidence)
+        """In apply mode, ask for approval; in a plan, record the gate. Raises GateRefused.
+
+        Use `_agree` if the question or the evidence depends on the state of the cluster.
+        """
+        self._agree(lambda: GateRequest(gate, question, evidence), lambda request: [request])
+
+    def _agree(self, plan: Callable[[], Plan], requests: Callable[[Plan], Iterable[GateRequest]]) -> Plan:
+        """Return a plan that is current and, in apply mode, approved (`Approval.agree`)."""
+        return self.hosts().approval.agree(self.mode, plan, requests)
 
     def _await(self, claim: str, probe: Callable[[], CheckOutcome], deadline: float = 120.0) -> None:
         """In apply mode, wait up to `deadline` seconds for what the next step depends on. Raises CheckFailed."""
         if self.mode is Mode.APPLY:
-            self._check(claim, probe, deadline)
+            require([Precondition(claim, probe, deadline)])
 
     def _changes(self) -> Table:
         """Return the running section's steps that found a difference, in order."""

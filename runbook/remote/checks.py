@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import html
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import TYPE_CHECKING
 
 from runbook.concurrency import poll
@@ -41,8 +42,8 @@ class CheckOutcome:
     final: True if waiting cannot change the outcome.
     evaluated: False if the claim could not be decided, for example because a service does not answer. The check is then
         reported as not evaluated in plan mode, and as not holding in the other modes.
-    allowed: False if the claim needs an active check and active checks are not allowed. The check is then reported as
-        not evaluated in every mode.
+    allowed: False if the claim was not tried, for example because it needs an active check and active checks are not
+        allowed. The check is then reported as not evaluated in every mode.
     """
 
     holds: bool
@@ -55,13 +56,22 @@ class CheckOutcome:
 
     @classmethod
     def not_evaluated(cls, text: str) -> CheckOutcome:
-        """Return the outcome of a claim that needs an active check, for use while `Chapter.may_act` is False."""
+        """Return the outcome of a claim that was not tried, such as an active one while `Chapter.may_act` is False."""
         return cls(False, text, final=True, evaluated=False, allowed=False)
 
     @classmethod
     def of_error(cls, error: RunbookError) -> CheckOutcome:
         """Return the outcome of a claim whose evaluation raised `error`."""
         return cls(False, error.message, hint=error.hint, evaluated=not isinstance(error, NOT_ANSWERING))
+
+
+@dataclass(frozen=True)
+class Precondition:
+    """A claim that must hold just before a change. `probe` evaluates it; it may take `patience` seconds to hold."""
+
+    claim: str
+    probe: Callable[[], CheckOutcome]
+    patience: float = 60.0
 
 
 @dataclass(frozen=True)
@@ -127,7 +137,7 @@ def check(
     that time, and in plan mode once. A `final` outcome ends the polling. A RunbookError from `probe` counts as an
     outcome (`CheckOutcome.of_error`).
 
-    Raises CheckFailed in apply mode if the claim does not hold in the end.
+    Raises CheckFailed in apply mode if the claim does not hold in the end, unless it is `CheckOutcome.not_evaluated`.
     """
     started = time.monotonic()
     patience = {Mode.APPLY: deadline, Mode.VERIFY: deadline / 10, Mode.PLAN: 0.0}[mode]
@@ -149,20 +159,40 @@ def check(
         seconds=round(result.seconds, 3),
         table=None if outcome.table is None else text_rows(outcome.table),
     )
-    if mode is Mode.APPLY and not outcome.holds:
+    if mode is Mode.APPLY and result.verdict is Verdict.FAILS:
         raise CheckFailed(f"{name}: does not hold after {result.seconds:.0f} s: {outcome.text}", outcome.hint)
     return result
+
+
+def require(preconditions: Iterable[Precondition]) -> bool:
+    """Check each claim as in apply mode, and return whether all held at once, without a wait.
+
+    After a wait, whatever was read before it is outdated. Raises CheckFailed for the first claim that does not hold;
+    one that cannot be evaluated does not hold.
+    """
+    at_once = True
+
+    def evaluate(precondition: Precondition) -> CheckOutcome:
+        nonlocal at_once
+        outcome = _outcome_of(precondition.probe)
+        at_once &= outcome.holds
+        return replace(outcome, allowed=True)
+
+    for precondition in preconditions:
+        check(precondition.claim, partial(evaluate, precondition), deadline=precondition.patience)
+    return at_once
+
+
+def _outcome_of(probe: Callable[[], CheckOutcome]) -> CheckOutcome:
+    try:
+        return probe()
+    except RunbookError as error:
+        return CheckOutcome.of_error(error)
 
 
 def wait_for(name: str, probe: Callable[[], CheckOutcome], patience: float, interval: float = 0.5) -> CheckOutcome:
     """Poll like `check` for up to `patience` seconds, and return the last outcome without recording it."""
     started = time.monotonic()
-
-    def evaluate() -> CheckOutcome:
-        try:
-            return probe()
-        except RunbookError as error:
-            return CheckOutcome.of_error(error)
 
     def show_progress(outcome: CheckOutcome) -> None:
         left = patience - (time.monotonic() - started)
@@ -170,7 +200,7 @@ def wait_for(name: str, probe: Callable[[], CheckOutcome], patience: float, inte
         emit(event="progress", host="", step=step, done=0, total=0)
 
     return poll(
-        evaluate,
+        partial(_outcome_of, probe),
         until=lambda outcome: outcome.holds or outcome.final,
         seconds=patience,
         interval=interval,

@@ -12,14 +12,16 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from runbook.errors import HostUnreachable, RecordError, RunbookError, StepFailed
 from runbook.events import emit
+from runbook.remote.changing import begin_change
+from runbook.remote.checks import Precondition
 from runbook.remote.modes import Mode, Status
 from runbook.remote.queries import setups
 from runbook.remote.relay import NOTICE, Delivery
-from runbook.remote.results import StepResult
+from runbook.remote.results import BAD, StepResult
 from runbook.remote.session import ConnectionLost, DeadlinePassed, ShellBroken, SshSession
 from runbook.remote.shell import Frame, Piece, Transcript, question, quote
 from runbook.remote.step import ANYTHING, Change, Step, Upload, state_path
@@ -82,7 +84,7 @@ class HostRun:
 
     record: the name of the record, under which the host keeps backups.
     seconds: the seconds left for work on this host. Waiting for approval is not counted.
-    deliveries: the outcomes of relays for the next wave.
+    deliveries: the outcomes of relays and uploads for the next wave.
     """
 
     session: SshSession
@@ -99,6 +101,7 @@ class HostRun:
 
     def __post_init__(self) -> None:
         self._runs = [_StepRun(index, step) for index, step in enumerate(self.steps)]
+        self._wave = []
 
     @property
     def host(self) -> str:
@@ -113,7 +116,23 @@ class HostRun:
     @property
     def changes(self) -> list[tuple[Step, Change]]:
         """The changes that the next wave will make."""
-        return [(run.step, run.pending) for run in self._wave if run.pending is not None]
+        return [(run.step, run.pending) for run in self._wave if run.pending is not None and run.result is None]
+
+    @property
+    def predicted(self) -> list[tuple[Step, Change]]:
+        """In plan and verify mode, the changes that an apply would make."""
+        return [(run.step, run.pending) for run in self._runs if run.pending is not None]
+
+    @property
+    def preconditions(self) -> list[Precondition]:
+        """The claims that must hold before the next wave, each once."""
+        claims = (claim for step, change in self.changes for claim in step.preconditions(self.host, change))
+        return list({claim.claim: claim for claim in claims}.values())
+
+    @property
+    def failed(self) -> bool:
+        """Whether a step failed, or the host could not be reached."""
+        return any(result.status in BAD for result in self.results)
 
     @property
     def finished(self) -> bool:
@@ -138,18 +157,57 @@ class HostRun:
         finally:
             self.seconds -= time.monotonic() - began
 
-    def look(self) -> None:
-        """Probe all steps and plan the first wave; in plan and verify mode, determine all results."""
-        self._began = time.monotonic()
+    def look(self, steps: Sequence[Step] | None = None) -> None:
+        """Probe the remaining steps and plan the next wave; in plan and verify mode, determine all results.
+
+        `steps` are a newer description of the steps. After the first change, they only replace those of their labels.
+        """
+        untouched = not any(run.result or run.attempted for run in self._runs)
+        if steps is not None and untouched:
+            self.steps = steps
+            self.__post_init__()
+        elif steps is not None:
+            newer = {step.label: step for step in steps}
+            for run in self._left:
+                run.step = newer.get(run.step.label, run.step)
+        if untouched:
+            self._began = time.monotonic()
         self._probe()
         self._plan()
+
+    def is_converged(self) -> bool:
+        """Return whether the host is known to have no difference. Nothing is recorded."""
+        self._deadline = time.monotonic() + self.seconds
+        try:
+            self._probe()
+            return all(change is None or change.kept for change in (run.plan() for run in self._runs))
+        except RunbookError:
+            return False
+
+    def upload(self) -> None:
+        """Upload the files of the wave that have not arrived yet.
+
+        If an upload fails, its step fails and the steps after it are skipped.
+        """
+        for run in self._wave:
+            for upload in run.pending.uploads if run.pending and run.result is None else ():
+                delivery = self.deliveries.get(upload, Delivery(None))
+                try:
+                    path = delivery.path or self.session.upload(upload, self._deadline, reporting(self.host, upload))
+                except StepFailed as error:
+                    self._end(Status.FAILED, error, run)
+                    return
+                self.deliveries[upload] = replace(delivery, path=path)
 
     def act(self) -> None:
         """Make the changes of the current wave, probe again, and plan the next wave."""
         try:
-            pieces = self._pieces()
+            self.upload()
             if self.finished:  # an upload failed
                 return
+            if labels := [step.label for step, _ in self.changes]:
+                begin_change(self.host, *labels)
+            pieces = self._pieces()
             transcript = self._execute(pieces, exclusive=True)
         except ShellBroken as broken:
             self._judge(broken.transcript)
@@ -175,7 +233,7 @@ class HostRun:
         If `steps` is given, `reason` concerns only these; the other steps report it as that of another step.
         """
         for run in self._left:
-            concerned = not steps or run.step in steps
+            concerned = not steps or run.step.label in {step.label for step in steps}
             self._finish(run, Status.SKIPPED, reason if concerned else f"another step of this host: {reason}")
 
     # the script
@@ -190,34 +248,19 @@ class HostRun:
 
     def _pieces(self) -> list[Piece]:
         """Return the pieces of the wave: its changes with their probes, then the probes of the steps after it."""
-        placings = self._upload()
         pieces = []
         for run in self._left:
             if run in self._wave and (change := run.pending) is not None:
                 run.attempted = change
-                pieces += [Piece(f"place-{run.index}", text, must_succeed=True) for text in placings.get(run.index, ())]
+                for upload in change.uploads:
+                    path, note = self.deliveries[upload].path, self.deliveries[upload].note
+                    assert path is not None
+                    run.notes += filter(None, [note])
+                    pieces.append(Piece(f"place-{run.index}", placing(upload, path), must_succeed=True))
                 pieces.append(Piece(f"change-{run.index}", run.step.script(change), must_succeed=True))
             pieces.append(self._probe_piece(run))
+        self.deliveries.clear()
         return pieces
-
-    def _upload(self) -> dict[int, list[str]]:
-        """Upload the files of the wave, and return the scripts that put them in place, by the index of the step.
-
-        If an upload fails, its step fails and the steps after it are skipped.
-        """
-        placings: dict[int, list[str]] = {}
-        for run in self._wave:
-            for upload in run.change.uploads if run.change else ():
-                delivery = self.deliveries.pop(upload, Delivery(None))
-                if delivery.note:
-                    run.notes.append(delivery.note)
-                try:
-                    arrived = delivery.path or self.session.upload(upload, self._deadline, reporting(self.host, upload))
-                except StepFailed as error:
-                    self._end(Status.FAILED, error, run)
-                    return placings
-                placings.setdefault(run.index, []).append(placing(upload, arrived))
-        return placings
 
     def _execute(self, pieces: Sequence[Piece], exclusive: bool = False) -> Transcript:
         ended = 0

@@ -16,6 +16,8 @@ if TYPE_CHECKING:
 
 RECORDED = 200
 """Maximum number of rows of a gate's table that are shown and recorded. Garbage, for instance, may have thousands."""
+STEP_COLUMNS = ("host", "step", "consequence")
+"""The columns of the table for steps on hosts, in which each row is a consequence of its own."""
 
 
 @dataclass(frozen=True)
@@ -40,15 +42,28 @@ class GateRequest:
     @cached_property
     def plan(self) -> str:
         """The SHA-256 of question and table, as JSON in UTF-8 with sorted keys and without blanks."""
-        content = {"question": redact_data(self.question), "table": self.rows}
-        return sha256(json.dumps(content, ensure_ascii=False, sort_keys=True, separators=(",", ":")).encode())
+        return _digest({"question": redact_data(self.question), "table": self.rows})
+
+    @cached_property
+    def consequences(self) -> frozenset[str]:
+        """Hashes of what an approval accepts: of the gate with its plan or, for steps on hosts, with each row.
+
+        A plan shows the changes of all hosts at once, while an apply may ask for them wave by wave.
+        """
+        of_steps = bool(self.rows) and tuple(self.rows[0]) == STEP_COLUMNS
+        return frozenset(_digest([self.name, part]) for part in (self.rows if of_steps else [self.plan]))
+
+
+def _digest(content: object) -> str:
+    return sha256(json.dumps(content, ensure_ascii=False, sort_keys=True, separators=(",", ":")).encode())
 
 
 @dataclass(frozen=True)
 class GateAnswer:
     """The answer at a gate.
 
-    how: `--yes`, `approval in the parameters`, `button` or `typed`; empty if no one could answer.
+    how: `--yes`, `--approve`, `reviewed plan NAME`, `approval in the parameters`, `terminal`, `button` or `typed`;
+    empty if no one could answer.
     """
 
     approved: bool

@@ -1,21 +1,23 @@
 """Gates: approvals before disruptive changes.
 
-A gate is approved by `--yes`, by an approval in the parameters, or by a person in a notebook. If no one can answer, the
-gate is refused, and the change is not made. Each answer is recorded with the question, the table shown, and the SHA-256
-of both, so that an approval can be limited to one plan.
+A gate is approved by an option of the command, by an approval in the parameters, or by a person at a terminal or in a
+notebook. If no one can answer, the gate is refused, and the change is not made. Each answer is recorded with the
+question, the table shown, and the SHA-256 of both. An approval is valid for that plan alone.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import UTC, date, datetime
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeVar
 
-from runbook.errors import GateRefused, SigningError
+from runbook.errors import GateRefused, SigningError, StepFailed
 from runbook.events import emit
 from runbook.interactive import is_interactive, operator
+from runbook.remote.consent import Consent
 from runbook.remote.gate_request import RECORDED, GateAnswer, GateRequest
+from runbook.remote.modes import Mode
 from runbook.site import ApprovalParameters, Site
 from runbook.views.tables import folded
 
@@ -24,14 +26,23 @@ if TYPE_CHECKING:
 
 BUTTON_DEADLINE = 600.0
 """Seconds to wait for the press of a button."""
+ROUNDS = 5
+"""How often a change is planned again before its plan counts as unsteady."""
+WITHOUT_OUTAGE = frozenset(
+    {"abdicate-marathon", "collect-garbage", "delete-tag", "drain-slave", "move-registry", "overwrite-tags"}
+)
+"""The gates whose changes end no task before it is replaced, and stop no daemon. Any other may cause an outage."""
+
+Plan = TypeVar("Plan")
 
 
 @dataclass(frozen=True)
 class Approval:
-    """How gates are approved: all of them with `yes`, those that `approvals` cover, and others by a person.
+    """How gates are approved: all of them with `yes`, those that `consent` or `approvals` cover, others by a person.
 
     With `require_reason` an approval counts only if it has a reason, which `yes` does not give. The gates in
-    `two_persons` also need a second person: `second` waits for one, and returns the name or None.
+    `two_persons` also need a second person: `second` waits for one, and returns the name or None. `terminal`
+    asks the person at the terminal, if there is one; its second argument is `require_reason`.
     """
 
     yes: bool = False
@@ -39,6 +50,8 @@ class Approval:
     require_reason: bool = False
     two_persons: frozenset[str] = frozenset()
     second: Callable[[GateRequest, GateAnswer], str | None] | None = None
+    consent: Consent = field(default_factory=Consent)
+    terminal: Callable[[GateRequest, bool], GateAnswer] | None = None
 
     @classmethod
     def of(cls, site: Site, yes: bool = False) -> Approval:
@@ -60,16 +73,52 @@ class Approval:
                 second = self.second(request, answer) if self.second else None
             except SigningError as error:
                 problem = error
-            problem = problem or SigningError("no second person signed the plan", "run again, and let one sign it")
+            problem = problem or SigningError(
+                "no second person signed the plan", "rerun, and have a second person sign it"
+            )
             answer = replace(answer, approved=second is not None)
         self._record(request, answer, second)
         if not answer.approved:
             raise self._refusal(request, problem)
         return answer
 
+    def foresee(self, name: str, question: str, evidence: pd.DataFrame | None = None) -> None:
+        """Record in a plan that its apply will `ask` this."""
+        request = GateRequest(name, question, evidence)
+        emit(
+            event="gate_expected",
+            name=request.name,
+            question=request.question,
+            outage=request.name not in WITHOUT_OUTAGE,
+            consequences=sorted(request.consequences),
+            **_shown(request),
+        )
+
+    def agree(self, mode: Mode, plan: Callable[[], Plan], requests: Callable[[Plan], Iterable[GateRequest]]) -> Plan:
+        """Return a result of `plan` that is current and, in apply mode, approved at the gates that `requests` names.
+
+        `plan` is called again after the answers, which may have taken long, and what differs then is asked again. In
+        plan mode the gates are only recorded. Raises GateRefused, and StepFailed if the plan keeps changing.
+        """
+        approved: set[str] = set()
+        for _ in range(ROUNDS):
+            current = plan()
+            unapproved = [request for request in requests(current) if not request.consequences <= approved]
+            for request in unapproved:
+                if mode is Mode.PLAN:
+                    self.foresee(request.name, request.question, request.evidence)
+                elif mode is Mode.APPLY:
+                    self.ask(request.name, request.question, request.evidence)
+                    approved |= request.consequences
+            if mode is not Mode.APPLY or not unapproved:
+                return current
+        raise unsteady(unapproved[0].question)
+
     def _answer(self, request: GateRequest) -> GateAnswer:
         if self.yes and not self.require_reason:
-            return GateAnswer(True, "--yes")
+            return GateAnswer(True, "--yes", self.consent.reason)
+        if (answer := self.consent.answer(request)) and (answer.reason or not self.require_reason):
+            return answer
         for approval in self.approvals:
             if approval.gate == request.name and mismatch(approval, request) is None:
                 return GateAnswer(True, "approval in the parameters", approval.reason)
@@ -79,13 +128,10 @@ class Approval:
             text = f"waiting for an answer at the gate {request.name}"
             emit(event="progress", host="", step=text, done=0, total=0)
             return ask_person(request, self.require_reason, BUTTON_DEADLINE)
-        return GateAnswer(False)
+        return self.terminal(request, self.require_reason) if self.terminal else GateAnswer(False)
 
     @staticmethod
     def _record(request: GateRequest, answer: GateAnswer, second: str | None) -> None:
-        more: dict[str, object] = {"rows": len(request.rows)} if len(request.rows) > RECORDED else {}
-        if second is not None:
-            more["second"] = second
         emit(
             event="gate",
             name=request.name,
@@ -94,10 +140,8 @@ class Approval:
             by=operator() if answer.how else "",
             how=answer.how,
             reason=answer.reason,
-            hosts=request.hosts,
-            plan=request.plan,
-            table=request.rows[:RECORDED],
-            **more,
+            **_shown(request),
+            **({} if second is None else {"second": second}),
         )
 
     def _refusal(self, request: GateRequest, problem: SigningError | None) -> GateRefused:
@@ -111,16 +155,36 @@ class Approval:
             return GateRefused("\n".join(lines), "the change was not made; run the cell again to be asked again")
         lines.append(f"plan: {request.plan}")
         add = f"add '{request.name}' to approvals in the parameters"
-        hint = f"{add}, with a reason," if self.require_reason else f"run with --yes, or {add},"
+        hint = f"run with --approve {request.name} or --yes, or {add},"
+        if self.require_reason:
+            hint = f"run with --approve {request.name} --reason TEXT, or {add}, with a reason,"
         return GateRefused("\n".join(lines), f"{hint} if you accept the consequences")
 
     def _ignored(self, request: GateRequest) -> Iterable[str]:
         """Return why approvals that were given in advance do not count."""
         if self.yes and self.require_reason:
             yield "--yes does not count: the site requires a reason for each approval"
+        if answer := self.consent.answer(request):
+            yield f"{answer.how} does not count without --reason: the site requires a reason for each approval"
+        elif self.consent.plan:
+            yield f"the reviewed plan {self.consent.plan} did not show these consequences: make a new plan"
         for approval in self.approvals:
             if approval.gate == request.name and (why := mismatch(approval, request)):
                 yield f"the approval in the parameters does not count: {why}"
+
+
+def _shown(request: GateRequest) -> dict[str, object]:
+    """Return the fields of a journal entry that describe a request."""
+    cut = {"rows": len(request.rows)} if len(request.rows) > RECORDED else {}
+    return {"hosts": request.hosts, "plan": request.plan, "table": request.rows[:RECORDED], **cut}
+
+
+def unsteady(subject: str) -> StepFailed:
+    """Return the error for a change whose plan or preconditions differed in each of `ROUNDS` rounds."""
+    return StepFailed(
+        f"{subject}: the state changed {ROUNDS} times between the plan and the change; the change was not made",
+        "wait until the cluster is steady, for instance until no task is restarting, then run it again",
+    )
 
 
 def mismatch(approval: ApprovalParameters, request: GateRequest, today: date | None = None) -> str | None:

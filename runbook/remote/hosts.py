@@ -16,21 +16,21 @@ from typing import Self
 from runbook.concurrency import run_concurrently
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused, RunbookError, StepFailed
 from runbook.events import emit
-from runbook.remote.checks import CheckOutcome, check
+from runbook.remote.checks import CheckOutcome, Precondition, require
 from runbook.remote.connection import OPENING, Gateway
 from runbook.remote.engine import HostRun
 from runbook.remote.gates import Approval
 from runbook.remote.login import Login
 from runbook.remote.modes import Mode, Status
-from runbook.remote.relay import relay
 from runbook.remote.results import BAD, ApplyResult
 from runbook.remote.session import SshSession
 from runbook.remote.shell import Piece, question, quote
-from runbook.remote.step import Step, Upload
+from runbook.remote.step import Step
 from runbook.remote.targets import NOT_SELECTED, Targets
+from runbook.remote.waves import Waves, foresee
 from runbook.secrets import redact
 from runbook.site import HostParameters, Site
-from runbook.wording import plural
+from runbook.wording import first, plural
 
 DEADLINE = 300.0
 """Default number of seconds that a call may take on each host."""
@@ -185,12 +185,17 @@ class Hosts:
         are changed, how many at the same time, and how many may fail before no further change is started.
 
         Raises ApplyFailed if a step failed or a host could not be reached. Raises GateRefused if a change was not
-        approved; the hosts concerned then skip all changes of that wave and of later waves. Both errors carry the
-        results of all hosts. Raises ValueError if two steps of a host have the same label.
+        approved; the hosts concerned then skip all changes of that wave and of later waves. Raises CheckFailed if the
+        precondition of a step does not hold; no further change is started then. These errors carry the results of all
+        hosts. Raises ValueError if two steps of a host have the same label.
         """
-        runs = self._runs(steps, deadline)
+        runs, waves = self._runs(steps, deadline), self._waves(steps)
         _announce(name, self.mode, runs)
-        return _concluded(name, self.mode, runs, self._work(runs, _Gates(self.approval)))
+        _look(runs)
+        waves.make(runs)
+        if self.mode is Mode.PLAN:
+            foresee(self.approval, runs)
+        return _concluded(name, self.mode, runs, waves.stopped)
 
     def rolling(
         self,
@@ -202,135 +207,111 @@ class Hosts:
         name: str = "",
         deadline: float = DEADLINE,
         patience: float = 60.0,
+        all_well: Callable[[Sequence[HostParameters]], CheckOutcome] | None = None,
     ) -> ApplyResult:
         """Bring the hosts to the desired state one after the other, so that a quorum is never lost.
 
+        A host is changed only while every earlier host is well, whether or not this call changed it. Otherwise each
+        rerun would break one more host. Of the hosts outside `targets`, those count that have no difference: leaving
+        out a host that is down is the way to continue without it.
+
         order: sorts the hosts, such as followers before the leader.
         before: evaluates whether the cluster can do without a host. This must hold before the host is changed.
-        until: evaluates whether a host is back. This must hold after the host was changed, before the next one.
-        patience: seconds within which `before` and `until` must hold.
+        until: evaluates whether a host is well. all_well: does so for several hosts, if that is faster.
+        patience: seconds within which they must hold.
 
-        If one of them does not hold, or a host fails or cannot be reached, the remaining hosts are not changed.
-        Approval for the first wave is requested once for all hosts. In plan and verify mode this is the same as
-        `apply`. Raises ApplyFailed, GateRefused and CheckFailed with the results of all hosts.
+        If one of them does not hold, a gate is refused, or a host fails or cannot be reached, the remaining hosts are
+        not changed. Approval is requested once for all hosts. At its turn, each host gets its `steps` and its plan
+        again, and a different consequence needs a new approval. In plan and verify mode this is the same as `apply`.
+        Raises ApplyFailed, GateRefused and CheckFailed with the results of all hosts.
         """
         if self.mode is not Mode.APPLY:
             return self.apply(steps, name, deadline)
         hosts = order(self.members)
-        if sorted(host.name for host in hosts) != sorted(host.name for host in self.members):
+        names = [host.name for host in hosts]
+        if sorted(names) != sorted(host.name for host in self.members):
             raise ValueError(f"`order` must return each of {', '.join(host.name for host in self.members)} once")
-        runs = {run.host: run for run in self._runs(steps, deadline)}
-        gates = _Gates(self.approval)
+        runs, waves = {run.host: run for run in self._runs(steps, deadline)}, self._waves(steps)
         _announce(name, self.mode, list(runs.values()))
         _look(list(runs.values()))
-        stopped: GateRefused | CheckFailed | None = gates.ask([runs[host.name] for host in hosts])
+        if not any(run.failed for run in runs.values()):
+            waves.ask([runs[name] for name in names])
+        watched = self._watched(steps, deadline) if not all(run.finished for run in runs.values()) else set()
         for position, host in enumerate(hosts):
             run = runs[host.name]
             if run.finished:
                 continue
             turn = f"host {position + 1} of {len(hosts)}"
-            names = [other.name for other in hosts]
             emit(event="progress", host=host.name, step=turn, done=position, total=len(hosts), order=names)
-            if bad := [other.host for other in runs.values() if _is_bad(other)]:
-                run.skip(f"not changed, because {', '.join(bad)} failed or cannot be reached")
-            elif isinstance(stopped, CheckFailed):
-                run.skip(f"not changed, because of an earlier host: {stopped.message}")
-            else:
+            if reason := _ended([other.host for other in runs.values() if other.failed], waves.stopped):
+                run.skip(reason)
+                continue
+            conditions = []
+            if earlier := [other for other in hosts[:position] if other.name in watched]:
+                probe = partial(all_well, earlier) if all_well else partial(_each_is_well, until, earlier)
+                conditions.append(Precondition(f"the hosts before {host.name} are well", probe, patience))
+            if before is not None:
+                conditions.append(
+                    Precondition(f"the cluster can do without {host.name}", partial(before, host), patience)
+                )
+            waves.make([run], conditions)
+            if any(result.status is Status.CHANGED for result in run.results) and not (run.failed or waves.stopped):
                 try:
-                    if before is not None:
-                        check(f"the cluster can do without {host.name}", partial(before, host), deadline=patience)
-                    stopped = self._work([run], gates) or stopped
-                    if any(result.status is Status.CHANGED for result in run.results) and not _is_bad(run):
-                        check(f"{host.name} is back", partial(until, host), deadline=patience)
+                    require([Precondition(f"{host.name} is back", partial(until, host), patience)])
                 except CheckFailed as error:
-                    stopped = error
-                    run.skip(f"not changed: {error.message}")
-        return _concluded(name, self.mode, list(runs.values()), stopped)
+                    waves.stopped = error
+        return _concluded(name, self.mode, list(runs.values()), waves.stopped)
+
+    def _watched(self, steps: Steps, deadline: float) -> set[str]:
+        """Return the hosts that must be well during a rolling change: those selected, and others without difference."""
+
+        def is_watched(host: HostParameters) -> bool:
+            return self.targets.include(host.name) or self._run(host, steps, deadline).is_converged()
+
+        answers = run_concurrently(is_watched, self.members, workers=OPENING)
+        return {host.name for host, watched in zip(self.members, answers, strict=True) if watched}
+
+    def _waves(self, steps: Steps) -> Waves:
+        hosts = {host.name: host for host in self.members}
+        return Waves(self.approval, self.targets, lambda name: _steps_of(hosts[name], steps))
+
+    def _run(self, host: HostParameters, steps: Steps, deadline: float) -> HostRun:
+        return HostRun(self._fleet.sessions[host.name], _steps_of(host, steps), self.mode, self.record, deadline)
 
     def _runs(self, steps: Steps, deadline: float) -> list[HostRun]:
-        runs = []
-        for host in self.members:
-            own = steps(host) if callable(steps) else steps
-            labels = Counter(step.label for step in own)
-            if twice := [label for label, count in labels.items() if count > 1]:
-                raise ValueError(
-                    f"{host.name}: more than one step is called '{twice[0]}': join them (Lines takes several lines) "
-                    "or apply them in separate calls"
-                )
-            run = HostRun(self._fleet.sessions[host.name], own, self.mode, self.record, deadline)
-            if not self.targets.include(host.name):
+        runs = [self._run(host, steps, deadline) for host in self.members]
+        for run in runs:
+            if not self.targets.include(run.host):
                 run.skip(NOT_SELECTED)
-            runs.append(run)
         return runs
 
-    def _work(self, runs: list[HostRun], gates: _Gates) -> GateRefused | None:
-        """Probe the hosts, then make their changes wave by wave, with the gates before each wave.
 
-        Returns the last refusal, or None.
-        """
-        refused: GateRefused | None = None
-        selected = [run for run in runs if self.targets.include(run.host)]
-
-        def stop() -> str | None:
-            if self.targets.max_errors is None:  # reading all results for each host would take quadratic time
-                return None
-            return self.targets.stop([run.host for run in selected if _is_bad(run)], len(selected))
-
-        def act(run: HostRun) -> None:
-            if reason := stop():
-                run.skip(reason)
-            else:
-                run.guarded(run.act)
-
-        _look(runs)
-        while left := [run for run in runs if not run.finished]:
-            refused = gates.ask(left) or refused
-            workers = self.targets.workers(len(selected))
-            approved = [run for run in left if not run.finished]
-            if not stop():
-                _relay(approved, workers)
-            run_concurrently(act, approved, workers=workers)
-        return refused
+def _steps_of(host: HostParameters, steps: Steps) -> Sequence[Step]:
+    """Return the steps of a host. Raises ValueError if two have the same label."""
+    own = steps(host) if callable(steps) else steps
+    labels = Counter(step.label for step in own)
+    if twice := [label for label, count in labels.items() if count > 1]:
+        raise ValueError(
+            f"{host.name}: more than one step is called '{twice[0]}': join them (Lines takes several lines) "
+            "or apply them in separate calls"
+        )
+    return own
 
 
-@dataclass
-class _Gates:
-    """The gates of one call. Approval is requested once per gate, and remains valid for the hosts that it covered."""
+def _ended(failed: Sequence[str], stopped: GateRefused | CheckFailed | None) -> str | None:
+    """Return why a rolling change goes no further; None if it does."""
+    if failed:
+        return f"not changed, because {', '.join(failed)} failed or cannot be reached"
+    if isinstance(stopped, GateRefused):
+        return "not changed, because a gate of another host was not approved"
+    return f"not changed, because of an earlier host: {stopped.message}" if stopped else None
 
-    approval: Approval
-    _approved: set[tuple[str, str]] = field(default_factory=set)
 
-    def ask(self, runs: Sequence[HostRun]) -> GateRefused | None:
-        """Ask for the approvals that the next wave of each host needs, and skip the hosts whose gate is refused.
-
-        Returns the last refusal, or None.
-        """
-        gates: dict[str, list[tuple[HostRun, Step, str]]] = {}
-        for run in runs:
-            for step, change in run.changes if not run.finished else ():
-                if change.gate is not None and (change.gate, run.host) not in self._approved:
-                    gates.setdefault(change.gate, []).append((run, step, change.consequence or change.summary))
-        refused: GateRefused | None = None
-        for gate, changes in gates.items():
-            changes = [change for change in changes if not change[0].finished]
-            if changes:  # otherwise all these hosts were skipped because another gate was refused
-                refused = self._ask(gate, changes) or refused
-        return refused
-
-    def _ask(self, gate: str, changes: Sequence[tuple[HostRun, Step, str]]) -> GateRefused | None:
-        import pandas as pd
-
-        rows = [(run.host, step.label, consequence) for run, step, consequence in changes]
-        evidence = pd.DataFrame(rows, columns=["host", "step", "consequence"])
-        try:
-            self.approval.ask(gate, f"{gate} on {', '.join(evidence['host'].unique())}", evidence)
-        except GateRefused as refused:
-            for run in {run.host: run for run, _, _ in changes}.values():
-                steps = [step for other, step, _ in changes if other is run]
-                run.skip(f"gate '{gate}' was not approved", steps)
-            return refused
-        self._approved |= {(gate, run.host) for run, _, _ in changes}
-        return None
+def _each_is_well(until: Callable[[HostParameters], CheckOutcome], hosts: Sequence[HostParameters]) -> CheckOutcome:
+    for host, outcome in zip(hosts, run_concurrently(until, hosts), strict=True):
+        if not outcome.holds:
+            return replace(outcome, text=f"{host.name} is not: {outcome.text}")
+    return CheckOutcome(True, first([host.name for host in hosts], 20))
 
 
 def _announce(name: str, mode: Mode, runs: Sequence[HostRun]) -> None:
@@ -343,24 +324,6 @@ def _announce(name: str, mode: Mode, runs: Sequence[HostRun]) -> None:
 
 def _look(runs: Sequence[HostRun]) -> None:
     run_concurrently(lambda run: run.guarded(run.look), [run for run in runs if not run.finished], workers=OPENING)
-
-
-def _relay(runs: Sequence[HostRun], workers: int | None) -> None:
-    """Relay each file that several hosts with `ssh.relay` need for their next wave.
-
-    A relay may take as long as the hosts have left. Its time is not deducted from theirs, because they need that time
-    for a direct upload if the relay fails.
-    """
-    needed: dict[Upload, dict[str, HostRun]] = {}
-    for run in runs:
-        for _, change in run.changes if run.session.login.relay else ():
-            for upload in change.uploads:
-                needed.setdefault(upload, {})[run.host] = run
-    for upload, hosts in needed.items():
-        if len(hosts) > 1:
-            deadline = time.monotonic() + min(run.seconds for run in hosts.values())
-            for host, delivery in relay(upload, [run.session for run in hosts.values()], deadline, workers).items():
-                hosts[host].deliveries[upload] = delivery
 
 
 def _concluded(
@@ -380,10 +343,6 @@ def _concluded(
         stopped.result = result
         raise stopped
     return result
-
-
-def _is_bad(run: HostRun) -> bool:
-    return any(result.status in BAD for result in run.results)
 
 
 def _record() -> str:

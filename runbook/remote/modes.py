@@ -38,8 +38,8 @@ DIFFERING = (Status.WOULD_CHANGE, Status.KEPT)
 class Verdict(StrEnum):
     """The result of a check.
 
-    `not evaluated`: in plan mode, the claim could not be decided yet; in any mode, it needs an active check that is not
-    allowed.
+    `not evaluated`: in plan mode, the claim could not be decided yet; in any mode, it was not tried, as when it needs
+    an active check that is not allowed.
     """
 
     HOLDS = "holds"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from abc import ABC, abstractmethod
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING
@@ -13,6 +14,8 @@ from runbook.remote.queries import Queries
 
 if TYPE_CHECKING:
     import pandas as pd
+
+    from runbook.remote.checks import Precondition
 
 STATE_DIR = "/var/lib/runbook"
 
@@ -103,6 +106,13 @@ class Step(ABC):
     @abstractmethod
     def script(self, change: Change) -> str:
         """Return the sh text that makes `change`. Any exit status but 0 is a failure."""
+
+    def preconditions(self, host: str, change: Change) -> Sequence[Precondition]:
+        """Return the claims that must hold just before `change` is made on the host with this name.
+
+        They are evaluated after the gate, however the step is applied. Hosts are then changed one at a time.
+        """
+        return ()
 
 
 class StateStep(Step):

@@ -1,19 +1,22 @@
 """Steps for HTTP APIs, such as the desired state of a Marathon app or of a registry's tag.
 
-`run` takes a step through the same stages as a step on a host: read, plan, gate, read again, apply, verify, one result.
+`run` takes a step through the same stages as a step on a host: read, plan, gate, read again, preconditions, apply,
+verify, one result.
 """
 
 from __future__ import annotations
 
 import time
 from abc import ABC, abstractmethod
-from collections.abc import Callable
-from contextlib import AbstractContextManager, nullcontext
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from typing import Any, ClassVar, Generic, TypeVar
 
-from runbook.errors import ApplyFailed, ConnectionCut, GateRefused, RunbookError, StepFailed
-from runbook.remote.checks import NOT_ANSWERING
-from runbook.remote.gates import Approval
+from runbook.errors import ApplyFailed, CheckFailed, ConnectionCut, GateRefused, RunbookError, StepFailed
+from runbook.remote.changing import begin_change
+from runbook.remote.checks import NOT_ANSWERING, Precondition, require
+from runbook.remote.gate_request import GateRequest
+from runbook.remote.gates import ROUNDS, Approval, unsteady
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import ApplyResult, StepResult
 from runbook.remote.step import Change
@@ -48,6 +51,13 @@ class ApiStep(ABC, Generic[Client, State]):
     @abstractmethod
     def apply(self, client: Client, change: Change) -> Any:
         """Make the change. The return value is passed to `verify` as `applied`."""
+
+    def preconditions(self, client: Client, change: Change) -> Sequence[Precondition]:
+        """Return the claims that must hold just before `change` is made.
+
+        They are also evaluated before its gate, so that no one is asked to approve what would be refused.
+        """
+        return ()
 
     def validate(self, state: State) -> None:
         """Raise an error if the service would refuse the change from `state`.
@@ -84,12 +94,13 @@ def run(
     """Bring a resource of an API, such as an app or a tag, to its desired state, and record the result.
 
     In `plan` and `verify` mode only the difference is recorded. A change with a gate is planned again after the
-    approval, and not made if it differs from the approved one. `exclusive` returns a context manager, such as a lock,
-    that is held during the change.
+    approval, and needs a new one if it differs. `exclusive` returns a context manager, such as a lock, that is held
+    during that plan and the change.
 
-    Raises GateRefused and, in apply and plan mode, the error that ended the step. The result is recorded first;
-    GateRefused and ApplyFailed carry it as `result`. In plan mode, a service that does not answer is not an error if
-    `step.foreseen()` returns a change. In a rollout on selected hosts (`--hosts`) the step is skipped.
+    Raises GateRefused, CheckFailed if a precondition does not hold, and, in apply and plan mode, the error that ended
+    the step. The result is recorded first; GateRefused, CheckFailed and ApplyFailed carry it as `result`. In plan mode,
+    a service that does not answer is not an error if `step.foreseen()` returns a change. In a rollout on selected hosts
+    (`--hosts`) the step is skipped.
     """
     began = time.monotonic()
 
@@ -107,13 +118,18 @@ def run(
         change = step.plan(state)
         if change and mode is Mode.PLAN:
             step.validate(state)
+            if request := _request(change):
+                approval.foresee(request.name, request.question, request.evidence)
         if mode is not Mode.APPLY:
             return end(Status.WOULD_CHANGE, change.summary, change.diff) if change else end(Status.OK)
-        applied = _apply(step, client, change, approval, exclusive) if change else None
+        with _cleared(step, client, change, approval, exclusive) as change:
+            if change:
+                begin_change(step.service, step.label)
+            applied = step.apply(client, change) if change else None
         step.verify(client, change, applied)
-    except GateRefused as refused:
-        refused.result = end(Status.SKIPPED, f"gate '{change.gate}' was not approved" if change else refused.message)
-        raise
+    except _Refused as refused:
+        refused.error.result = end(Status.SKIPPED, refused.summary)
+        raise refused.error from None
     except RunbookError as error:
         silent = isinstance(error, SILENT)
         if silent and mode is Mode.PLAN and (expected := step.foreseen()):
@@ -122,31 +138,71 @@ def run(
         result = end(Status.UNREACHABLE if silent else Status.FAILED, summary, change.diff if change else "")
         if mode is Mode.VERIFY:
             return result
-        if isinstance(error, ApplyFailed):
+        if isinstance(error, ApplyFailed | GateRefused):
             error.result = result
         raise
     return end(Status.CHANGED, change.summary, change.diff) if change else end(Status.OK)
 
 
-def _apply(
+class _Refused(Exception):
+    """A gate or a precondition stopped a step before it changed anything. `summary` is that of its result."""
+
+    def __init__(self, error: GateRefused | CheckFailed, summary: str) -> None:
+        self.error, self.summary = error, summary
+
+
+def _request(change: Change | None) -> GateRequest | None:
+    if change is None or change.gate is None:
+        return None
+    return GateRequest(change.gate, change.consequence or change.summary, change.evidence)
+
+
+@contextmanager
+def _cleared(
     step: ApiStep[Client, State],
     client: Client,
-    change: Change,
+    change: Change | None,
     approval: Approval,
     exclusive: Callable[[], AbstractContextManager[object]],
-) -> Any:
-    """Make a change, and return what `step.apply` returns.
+) -> Iterator[Change | None]:
+    """Yield, inside `exclusive`, the change that is current, approved, and whose preconditions hold; or None.
 
-    If the change has a gate, ask for approval first, and then make the change only if it is still the same.
+    Every wait, at a gate or for a precondition, is followed by a new plan. Raises _Refused and StepFailed.
     """
-    if change.gate is None:
-        with exclusive():
-            return step.apply(client, change)
-    approval.ask(change.gate, change.consequence or change.summary, change.evidence)
-    with exclusive():
-        if step.plan(step.read(client)) != change:
+    approved: dict[str, Change] = {}  # by the hash of the plan
+
+    def unapproved(change: Change) -> GateRequest | None:
+        request = _request(change)
+        if request and approved.get(request.plan, change) != change:  # asking again would not show what differs
             raise StepFailed(
                 f"{step.label}: the state changed while waiting for approval; nothing was changed",
                 "review the current state and run it again",
             )
-        return step.apply(client, change)
+        return request if request and request.plan not in approved else None
+
+    def hold_at_once(change: Change) -> bool:
+        try:
+            return require(step.preconditions(client, change))
+        except CheckFailed as error:
+            raise _Refused(error, f"not changed: {error.message}") from None
+
+    outdated = False
+    for _ in range(ROUNDS):
+        if change is None:
+            yield None
+            return
+        if request := unapproved(change):
+            hold_at_once(change)
+            try:
+                approval.ask(request.name, request.question, request.evidence)
+            except GateRefused as error:
+                raise _Refused(error, f"gate '{request.name}' was not approved") from None
+            approved[request.plan] = change
+        with exclusive():
+            if outdated or change.gate:
+                change = step.plan(step.read(client))
+            if change is None or (not unapproved(change) and hold_at_once(change)):
+                yield change
+                return
+        outdated = True
+    raise unsteady(step.label)

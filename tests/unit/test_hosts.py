@@ -690,15 +690,16 @@ def test_rolling_changes_one_host_at_a_time_in_order(fleet: Fleet, ensemble: Ens
     assert statuses(result) == everywhere(CHANGED)
     assert result.hosts == [*ALL]
     assert ensemble.log == [
-        *("before node3 0", "until node3 1", "before node2 1", "until node2 2", "before node1 2", "until node1 3")
+        *("before node3 0", "until node3 1", "before node2 1", "until node2 2"),
+        *("until node3 2", "before node1 2", "until node1 3"),
     ]
 
 
-def test_rolling_does_not_check_hosts_without_changes(fleet: Fleet, ensemble: Ensemble) -> None:
+def test_rolling_needs_no_spare_quorum_for_a_host_without_changes(fleet: Fleet, ensemble: Ensemble) -> None:
     (fleet["node2"].home / "a.done").touch()
     with fleet.hosts() as hosts:
         assert statuses(rolled(hosts, ensemble)) == {"node1": [CHANGED], "node2": [OK], "node3": [CHANGED]}
-    assert not any("node2" in entry for entry in ensemble.log)
+    assert [entry for entry in ensemble.log if "node2" in entry] == ["until node2 1"]
 
 
 def test_rolling_probes_again_before_each_host(fleet: Fleet, ensemble: Ensemble) -> None:

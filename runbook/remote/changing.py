@@ -1,0 +1,17 @@
+"""The last thing that happens before any change."""
+
+from __future__ import annotations
+
+from runbook.events import emit
+
+EVENT = "change_started"
+
+
+def begin_change(host: str, what: str, *more: str) -> None:
+    """Announce that `what`, such as the label of a step, is about to be changed on `host` or by a service.
+
+    The open chapter checks that it still has the lock of the cluster, and writes the entry to its journal. So the
+    record shows the change even if the process dies before it has a result. Raises LockHeld, LockUnavailable and
+    RecordError; the change must not be made then.
+    """
+    emit(event=EVENT, host=host, steps=[what, *more])

@@ -1,0 +1,51 @@
+"""Whether something runs: present, absent, or unknown. Only evidence of absence counts as absent."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Iterator
+from enum import StrEnum
+
+
+class Presence(StrEnum):
+    """The three answers to the question whether a daemon, a task or a host runs.
+
+    It has no truth value: `if not presence` would count `unknown` as one of the other two.
+    """
+
+    PRESENT = "present"
+    ABSENT = "absent"
+    UNKNOWN = "unknown"
+
+    def __bool__(self) -> bool:
+        raise TypeError("compare a Presence with PRESENT, ABSENT or UNKNOWN")
+
+
+def listening(address: str, port: int, timeout: float = 3.0) -> Presence:
+    """Return whether a program accepts TCP connections at a port, after at most `timeout` seconds."""
+    try:
+        socket.create_connection((address, port), timeout).close()
+    except OSError as error:
+        return presence_of(error)
+    return Presence.PRESENT
+
+
+def presence_of(error: BaseException) -> Presence:
+    """Return what a failed request shows about its server: absent if the connection was refused, otherwise unknown.
+
+    A time-out, a reset and a missing route also happen to a server that runs.
+    """
+    refused = any(isinstance(cause, ConnectionRefusedError) for cause in _causes(error))
+    return Presence.ABSENT if refused else Presence.UNKNOWN
+
+
+def _causes(error: BaseException) -> Iterator[BaseException]:
+    """Yield an error and those behind it. urllib3 keeps the cause in `reason`, and requests in the arguments."""
+    seen: set[int] = set()
+    left: list[object] = [error]
+    while left:
+        cause = left.pop()
+        if isinstance(cause, BaseException) and id(cause) not in seen:
+            seen.add(id(cause))
+            yield cause
+            left += [cause.__cause__ or cause.__context__, getattr(cause, "reason", None), *cause.args]

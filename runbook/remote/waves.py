@@ -1,0 +1,169 @@
+"""What stands between the plan of a wave and its changes: gates, a second look at the host, and preconditions.
+
+Every change on a host passes `Waves.make`, whichever chapter, range or call it comes from.
+"""
+
+from __future__ import annotations
+
+import time
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+from typing import TYPE_CHECKING
+
+from runbook.concurrency import run_concurrently
+from runbook.errors import CheckFailed, GateRefused
+from runbook.remote.checks import Precondition, require
+from runbook.remote.engine import HostRun
+from runbook.remote.gate_request import STEP_COLUMNS
+from runbook.remote.gates import ROUNDS, Approval, unsteady
+from runbook.remote.relay import relay
+from runbook.remote.step import Change, Step, Upload
+from runbook.remote.targets import Targets
+
+if TYPE_CHECKING:
+    import pandas as pd
+
+
+@dataclass
+class Waves:
+    """The changes of one call in mode `apply`.
+
+    `steps` returns the current steps of a host. `stopped` is the last refused gate or failed precondition.
+    """
+
+    approval: Approval
+    targets: Targets
+    steps: Callable[[str], Sequence[Step]]
+    stopped: GateRefused | CheckFailed | None = None
+    _approved: set[tuple[str, _Row]] = field(default_factory=set)
+    _looks: Counter[str] = field(default_factory=Counter)  # by host, since its last change
+
+    def ask(self, runs: Sequence[HostRun]) -> None:
+        """Ask for the approvals that the next wave of each host lacks, and skip the hosts whose gate is refused.
+
+        One question covers all hosts. The approval is valid for the consequences that it listed, and for no others.
+        """
+        for gate in dict.fromkeys(gate for run in runs for gate, _ in self._unapproved(run)):
+            rows = [row for run in runs for name, row in self._unapproved(run) if name == gate]
+            if not rows:  # these hosts were skipped because another gate was refused
+                continue
+            try:
+                self.approval.ask(gate, *_question(gate, rows))
+            except GateRefused as refused:
+                self.stopped = refused
+                for run in runs:
+                    if labels := [label for host, label, _ in rows if host == run.host]:
+                        run.skip(f"gate '{gate}' was not approved", [s for s in run.steps if s.label in labels])
+            else:
+                self._approved.update((gate, row) for row in rows)
+
+    def make(self, runs: Sequence[HostRun], conditions: Sequence[Precondition] = ()) -> None:
+        """Make the changes of hosts that were probed, wave by wave. `conditions` must hold before each wave.
+
+        Hosts are changed at the same time, unless a precondition is involved: the change of one host may falsify the
+        precondition of another.
+        """
+        selected = [run for run in runs if self.targets.include(run.host)]
+
+        def advance(run: HostRun, doubtful: bool, alone: bool) -> None:
+            if reason := self._stop(selected):
+                run.skip(reason)
+            elif not doubtful or self._may_change(run, conditions, alone):
+                self._looks[run.host] = 0
+                run.guarded(run.act)
+
+        while left := [run for run in runs if not run.finished]:
+            gated = any(change.gate for run in left for _, change in run.changes)
+            self.ask(left)
+            left = [run for run in left if not run.finished]
+            alone = bool(conditions) or any(run.preconditions for run in left)
+            workers = self.targets.workers(len(selected))
+            if not self._stop(selected):
+                _relay(left, workers)
+            run_concurrently(
+                partial(advance, doubtful=gated or alone, alone=alone), left, workers=1 if alone else workers
+            )
+
+    def _may_change(self, run: HostRun, conditions: Sequence[Precondition], alone: bool) -> bool:
+        """Plan the wave of a host again, and return whether it is approved and its preconditions hold at this moment.
+
+        Whatever takes time (an upload, a wait for a precondition) is followed by another plan. If the result is False
+        and the host has no results, it comes back with the next round.
+        """
+        self._looks[run.host] += 1
+        run.guarded(partial(self._look_again, run))
+        if run.finished or any(self._unapproved(run)) or (run.preconditions and not alone):
+            return False
+        try:
+            return require([*conditions, *run.preconditions])
+        except CheckFailed as error:
+            self.stopped = error
+            run.skip(f"not changed: {error.message}")
+            return False
+
+    def _look_again(self, run: HostRun) -> None:
+        if self._looks[run.host] > ROUNDS:
+            raise unsteady(run.host)
+        run.upload()
+        if not run.finished:
+            run.look(self.steps(run.host))
+
+    def _stop(self, selected: Sequence[HostRun]) -> str | None:
+        """Return why no further change may be started; None if it may."""
+        if isinstance(self.stopped, CheckFailed):
+            return f"not changed, because of an earlier host: {self.stopped.message}"
+        if self.targets.max_errors is None:  # reading all results for each host would take quadratic time
+            return None
+        return self.targets.stop([run.host for run in selected if run.failed], len(selected))
+
+    def _unapproved(self, run: HostRun) -> Iterator[tuple[str, _Row]]:
+        gated = () if run.finished else _gated(run.host, run.changes)
+        return (item for item in gated if item not in self._approved)
+
+
+_Row = tuple[str, str, str]
+"""A consequence: the host, the label of the step, and what its change does."""
+
+
+def _gated(host: str, changes: Iterable[tuple[Step, Change]]) -> Iterator[tuple[str, _Row]]:
+    """Yield the gate and the consequence of each change that has a gate."""
+    for step, change in changes:
+        if change.gate is not None:
+            yield change.gate, (host, step.label, change.consequence or change.summary)
+
+
+def _question(gate: str, rows: Sequence[_Row]) -> tuple[str, pd.DataFrame]:
+    import pandas as pd
+
+    hosts = ", ".join(dict.fromkeys(host for host, _, _ in rows))
+    return f"{gate} on {hosts}", pd.DataFrame(rows, columns=list(STEP_COLUMNS))
+
+
+def foresee(approval: Approval, runs: Sequence[HostRun]) -> None:
+    """Record the gates that the changes of a plan have."""
+    gates: dict[str, list[_Row]] = {}
+    for gate, row in (item for run in runs for item in _gated(run.host, run.predicted)):
+        gates.setdefault(gate, []).append(row)
+    for gate, rows in gates.items():
+        approval.foresee(gate, *_question(gate, rows))
+
+
+def _relay(runs: Sequence[HostRun], workers: int | None) -> None:
+    """Relay each file that several hosts with `ssh.relay` need for their next wave.
+
+    A relay may take as long as the hosts have left. Its time is not deducted from theirs, because they need that time
+    for a direct upload if the relay fails.
+    """
+    needed: dict[Upload, dict[str, HostRun]] = {}
+    for run in runs:
+        for _, change in run.changes if run.session.login.relay else ():
+            for upload in change.uploads:
+                if upload not in run.deliveries:
+                    needed.setdefault(upload, {})[run.host] = run
+    for upload, hosts in needed.items():
+        if len(hosts) > 1:
+            deadline = time.monotonic() + min(run.seconds for run in hosts.values())
+            for host, delivery in relay(upload, [run.session for run in hosts.values()], deadline, workers).items():
+                hosts[host].deliveries[upload] = delivery
