@@ -1,4 +1,4 @@
-"""What a user can change on the board: each action is a step behind a gate.
+"""What a user can change on the board: each action is a step behind a gate, which names the data of its app.
 
 An action ends as soon as Marathon has accepted the change. Its deployment is then visible on the board, where it can be
 rolled back. If the action waited for the deployment to end, it would block the rollback.
@@ -11,15 +11,16 @@ from dataclasses import dataclass
 from typing import Any
 
 from runbook.concurrency import poll
-from runbook.errors import AppLocked, StepFailed
+from runbook.errors import AppLocked, NotFound, StepFailed
 from runbook.events import emit
 from runbook.remote.step import Change
-from runbook.services.marathon.apps import app_id
+from runbook.services.marathon.app_data import AppTransition, guarded
+from runbook.services.marathon.apps import App, app_id
 from runbook.services.marathon.client import AppChange, Marathon
 from runbook.services.marathon.deployments import CHANGE
 from runbook.services.marathon.diagnose import explain_lock, slaves_of
 from runbook.services.marathon.recovery import KILL
-from runbook.services.marathon.tables import tasks_table, with_host_names
+from runbook.services.marathon.tables import named_tasks
 from runbook.site import Site
 from runbook.steps.api import ApiStep, State
 from runbook.wording import plural
@@ -52,7 +53,7 @@ class _BoardStep(ApiStep[Marathon, State]):
 
 
 @dataclass(frozen=True)
-class Scale(_BoardStep[int | None]):
+class Scale(_BoardStep[App | None]):
     """An app with this number of instances; 0 suspends it. Its state is None if there is no such app."""
 
     app: str
@@ -62,27 +63,32 @@ class Scale(_BoardStep[int | None]):
     def label(self) -> str:
         return f"scale {app_id(self.app)} to {self.instances}" if self.instances else f"suspend {app_id(self.app)}"
 
-    def read(self, client: Marathon) -> int | None:
-        app = client.find(self.app)
-        return None if app is None else int(app["instances"])
+    def read(self, client: Marathon) -> App | None:
+        return client.find(self.app)
 
-    def plan(self, state: int | None) -> Change | None:
+    def plan(self, state: App | None) -> Change | None:
         if state is None:
             raise StepFailed(f"{app_id(self.app)} does not exist", "it was deleted meanwhile: select another app")
-        if state == self.instances:
+        current, tasks = state["instances"], None
+        if current == self.instances:
             return None
-        consequence = f"{self.label}: {plural(state, 'instance')} at the moment"
-        if self.instances < state:
-            consequence += f", of which {state - self.instances} will end"
-        diff = f"-instances: {state}\n+instances: {self.instances}\n"
-        return Change(f"instances: {state} -> {self.instances}", diff, gate=CHANGE, consequence=consequence)
+        consequence = f"{self.label}: {plural(current, 'instance')} at the moment"
+        if self.instances < current:
+            consequence += f", of which {current - self.instances} will end"
+            tasks = named_tasks(state["tasks"], self.site)
+        summary, diff = (
+            f"instances: {current} -> {self.instances}",
+            f"-instances: {current}\n+instances: {self.instances}\n",
+        )
+        change = Change(summary, diff, gate=CHANGE, consequence=consequence, evidence=tasks)
+        return guarded(change, self.site, AppTransition.scaling(state, self.instances))
 
     def apply(self, client: Marathon, change: Change) -> AppChange:
         return self._deploy(client, lambda: client.scale(self.app, self.instances))
 
 
 @dataclass(frozen=True)
-class Restart(_BoardStep[Mapping[str, Any] | None]):
+class Restart(_BoardStep[App | None]):
     """Replace all tasks of an app."""
 
     app: str
@@ -91,18 +97,19 @@ class Restart(_BoardStep[Mapping[str, Any] | None]):
     def label(self) -> str:
         return f"restart {app_id(self.app)}"
 
-    def read(self, client: Marathon) -> Mapping[str, Any] | None:
+    def read(self, client: Marathon) -> App | None:
         return client.find(self.app)
 
-    def plan(self, state: Mapping[str, Any] | None) -> Change | None:
+    def plan(self, state: App | None) -> Change | None:
         if state is None:
             raise StepFailed(f"{app_id(self.app)} does not exist", "it was deleted meanwhile: select another app")
-        tasks = with_host_names(tasks_table(state["tasks"]), self.site)[["task", "host", "ports"]]
+        tasks = named_tasks(state["tasks"], self.site)
         if tasks.empty:
             return None
         diff = "".join(f"-{task}\n" for task in tasks["task"])
         summary = f"replace {plural(len(tasks), 'task')}"
-        return Change(summary, diff, gate=CHANGE, consequence=f"{self.label}: {summary}", evidence=tasks)
+        change = Change(summary, diff, gate=CHANGE, consequence=f"{self.label}: {summary}", evidence=tasks)
+        return guarded(change, self.site, AppTransition(state, state))
 
     def apply(self, client: Marathon, change: Change) -> AppChange:
         return self._deploy(client, lambda: client.restart(self.app))
@@ -112,7 +119,7 @@ class Restart(_BoardStep[Mapping[str, Any] | None]):
 
 
 @dataclass(frozen=True)
-class KillTask(_BoardStep[bool]):
+class KillTask(_BoardStep[App | None]):
     """End one task of an app. Marathon replaces it."""
 
     app: str
@@ -122,14 +129,15 @@ class KillTask(_BoardStep[bool]):
     def label(self) -> str:
         return f"kill task {self.task}"
 
-    def read(self, client: Marathon) -> bool:
-        return any(task["id"] == self.task for task in client.tasks(self.app))
+    def read(self, client: Marathon) -> App | None:
+        return client.find(self.app)
 
-    def plan(self, state: bool) -> Change | None:
-        if not state:
+    def plan(self, state: App | None) -> Change | None:
+        if state is None or all(task["id"] != self.task for task in state["tasks"]):
             return None
         consequence = f"{self.label}; Marathon then starts another one"
-        return Change("end the task", f"-{self.task}\n", gate=KILL, consequence=consequence)
+        change = Change("end the task", f"-{self.task}\n", gate=KILL, consequence=consequence)
+        return guarded(change, self.site, AppTransition.killing(state, self.task))
 
     def apply(self, client: Marathon, change: Change) -> None:
         client.kill_task(self.app, self.task)
@@ -138,8 +146,12 @@ class KillTask(_BoardStep[bool]):
         """Do nothing: a task may take some time to end, and the board shows when it has."""
 
 
+_Rollback = tuple[Mapping[str, Any], list[AppTransition]]
+"""A deployment, and what its rollback does to each of its apps."""
+
+
 @dataclass(frozen=True)
-class RollBack(_BoardStep[Mapping[str, Any] | None]):
+class RollBack(_BoardStep[_Rollback | None]):
     """Cancel a deployment, and restore the previous state."""
 
     deployment: str
@@ -148,15 +160,24 @@ class RollBack(_BoardStep[Mapping[str, Any] | None]):
     def label(self) -> str:
         return f"roll back deployment {self.deployment}"
 
-    def read(self, client: Marathon) -> Mapping[str, Any] | None:
+    def read(self, client: Marathon) -> _Rollback | None:
+        deployment = self._find(client)
+        if deployment is None:
+            return None
+        apps = filter(None, map(client.find, sorted(deployment["affectedApps"])))
+        return deployment, [_undoing(client, app, deployment["version"]) for app in apps]
+
+    def _find(self, client: Marathon) -> Mapping[str, Any] | None:
         return next((item for item in client.deployments() if item["id"] == self.deployment), None)
 
-    def plan(self, state: Mapping[str, Any] | None) -> Change | None:
+    def plan(self, state: _Rollback | None) -> Change | None:
         if state is None:
             return None
-        apps = ", ".join(state["affectedApps"])
-        consequence = f"cancel the deployment of {apps} (started {state['version']}), and restore the previous state"
-        return Change(f"restore {apps}", f"-{self.deployment}\n", gate=CHANGE, consequence=consequence)
+        deployment, transitions = state
+        apps, started = ", ".join(deployment["affectedApps"]), deployment["version"]
+        consequence = f"cancel the deployment of {apps} (started {started}), and restore the previous state"
+        change = Change(f"restore {apps}", f"-{self.deployment}\n", gate=CHANGE, consequence=consequence)
+        return guarded(change, self.site, *transitions)
 
     def apply(self, client: Marathon, change: Change) -> str:
         deployment = client.roll_back(self.deployment)
@@ -165,5 +186,14 @@ class RollBack(_BoardStep[Mapping[str, Any] | None]):
 
     def verify(self, client: Marathon, change: Change | None, applied: str | None) -> None:
         """Wait until Marathon has cancelled the deployment. Raises StepFailed if it has not after `CANCELLED` s."""
-        poll(lambda: self.read(client) is None, seconds=CANCELLED)
+        poll(lambda: self._find(client) is None, seconds=CANCELLED)
         super().verify(client, change, applied)
+
+
+def _undoing(client: Marathon, app: App, version: str) -> AppTransition:
+    """Return the transition to the definition before `version`; a restart if Marathon does not list the versions."""
+    try:
+        previous = client.version_before(app["id"], version)
+    except NotFound:
+        return AppTransition(app, app)
+    return AppTransition(app, None) if previous is None else AppTransition.between(app, previous)

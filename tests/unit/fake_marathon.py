@@ -21,10 +21,12 @@ class FakeMarathon:
 
     `runs`: whether tasks of deployed apps start. `locked`: answer every change with 409. `elections`: how many requests
     for the leader are answered with 404. `deployments`: those that run. `asked`: the requests so far.
+    `versions`: the earlier definitions of each app, by version.
     """
 
     def __init__(self) -> None:
         self.apps: dict[str, Json] = {}
+        self.versions: dict[str, dict[str, Json]] = {}
         self.runs = True
         self.locked = False
         self.elections = 0
@@ -75,6 +77,9 @@ class FakeMarathon:
             case "POST", "/v2/apps":
                 self.put(body)
                 return answer(201, {**self.apps[body["id"]], "deployments": [{"id": "d1"}]})
+        app, history, version = name.partition("/versions")
+        if history and app in self.versions:
+            return answer(200, self.versions[app][version[1:]] if version else {"versions": list(self.versions[app])})
         name, _, task = name.partition("/tasks/")
         name = name.removesuffix("/restart") if method == "POST" else name
         if name not in self.apps:

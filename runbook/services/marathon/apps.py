@@ -148,8 +148,14 @@ def port_mappings_of(app: App) -> list[App] | None:
 
 def tied_to(app: App) -> str:
     """Return the hostname of the slave that an app is tied to; empty if any slave may run it."""
-    constraints = (constraint for constraint in app.get("constraints") or () if len(constraint) > 2)
-    return next((value for field, operator, value in constraints if (field, operator) == ("hostname", "CLUSTER")), "")
+    for field, operator, value in (words for words in app.get("constraints") or () if len(words) == 3):
+        if field not in ("hostname", "@hostname") or not value:
+            continue
+        if operator in ("CLUSTER", "IS"):
+            return str(value)
+        if operator == "LIKE" and re.fullmatch(r"(?:[\w-]|\\?\.)+", value):  # a pattern that is a plain name
+            return str(value).replace("\\", "")
+    return ""
 
 
 # differences

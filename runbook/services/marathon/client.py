@@ -24,6 +24,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass
+from datetime import datetime
 from typing import Any, Literal, NoReturn
 from urllib.parse import quote
 
@@ -159,6 +160,16 @@ class Marathon(HttpClient):
             return self.app(name)
         except NotFound:
             return None
+
+    def version_before(self, name: str, version: str) -> App | None:
+        """Return the last definition of an app before `version`; None if it had none. Raises NotFound."""
+        versions = self._list(self._send("GET", f"{_path(name)}/versions"), "versions")
+        earlier = [item for item in versions if datetime.fromisoformat(item) < datetime.fromisoformat(version)]
+        if not earlier:
+            return None
+        return self._object(
+            self._send("GET", f"{_path(name)}/versions/{max(earlier, key=datetime.fromisoformat)}"), "id"
+        )
 
     def tasks(self, name: str | None = None) -> list[Json]:
         """Return the tasks of one app, or of all apps."""

@@ -4,6 +4,8 @@
 result (`runbook.steps.api`). In apply mode a step waits until the deployment has ended, even if nothing differed: an
 app has its desired state only when all its instances run, and another run may have started a deployment.
 
+A change that concerns data outside the sandbox gets a gate that names the data (`app_data`).
+
 Marathon never lets a deployment fail, but keeps trying until the deployment is cancelled. `follow` therefore has a
 deadline, after which it explains what prevents the deployment from ending.
 """
@@ -21,15 +23,17 @@ import pandas as pd
 from runbook.concurrency import poll
 from runbook.errors import AppLocked, ApplyFailed, DeploymentFailed, ServiceError
 from runbook.events import emit
+from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.gates import Approval
 from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult
 from runbook.remote.step import Change
 from runbook.secrets import names_of_secrets, redact, references
-from runbook.services.marathon.apps import App, AppDifference, app_id, body_of, field_values, update_of
+from runbook.services.marathon.app_data import AppTransition, fingerprint, guarded
+from runbook.services.marathon.apps import App, AppDifference, app_id, body_of, field_values, update_of, without_fields
 from runbook.services.marathon.client import ELECTING, AppChange, Marathon
 from runbook.services.marathon.diagnose import explain_app, explain_lock, slaves_of
-from runbook.services.marathon.tables import is_instance, task_state, tasks_table, with_host_names
+from runbook.services.marathon.tables import is_instance, named_tasks, task_state
 from runbook.site import Site
 from runbook.steps.api import ApiStep, State, run
 from runbook.wording import plural
@@ -56,6 +60,8 @@ class AppStep(ApiStep[Marathon, State]):
     """A step whose change is a deployment.
 
     `force` cancels another deployment that locks the app. `deadline`: seconds that the deployment may take.
+
+    `plan` returns its change through `guarded`. A step that does not is refused for an app that keeps data.
     """
 
     service = "marathon"
@@ -76,6 +82,26 @@ class AppStep(ApiStep[Marathon, State]):
     @abstractmethod
     def request(self, client: Marathon) -> AppChange:
         """Request the change."""
+
+    def transition(self, current: App) -> AppTransition:
+        """Return what the change does to the app `current`. By default, it replaces all tasks."""
+        return AppTransition(current, current)
+
+    def guarded(self, change: Change, current: App) -> Change:
+        """Return `change` with the gate that the data of the app requires, if any. `current` includes its tasks."""
+        return guarded(change, self.site, self.transition(current))
+
+    def preconditions(self, client: Marathon, change: Change) -> Sequence[Precondition]:
+        """Refuse the change if it concerns data or tasks other than those that its gate names."""
+        current = client.find(self.name)
+        if current is None:
+            return ()
+        transition = self.transition(current)
+        if transition.gate is None or change.observed == fingerprint([transition]):
+            return ()
+        hint = "run it again; a step of your own must return its change through `guarded`"
+        outcome = CheckOutcome(False, transition.describe(self.site.names), hint=hint, final=True)
+        return (Precondition(f"the plan names the data of {self.name}", lambda: outcome),)
 
     def run(self, mode: Mode, approval: Approval | None = None) -> ApplyResult:
         """Run the step with the Marathon of the site.
@@ -174,7 +200,14 @@ class DeployedApp(AppStep[tuple[App | None, list[AppDifference]]]):
 
     def plan(self, state: tuple[App | None, list[AppDifference]]) -> Change | None:
         current, differences = state
-        return self.foreseen() if current is None else _change_of(differences)
+        if current is None:
+            return self.foreseen()
+        change = _change_of(differences)
+        return change and self.guarded(change, current)
+
+    def transition(self, current: App) -> AppTransition:
+        desired = without_fields(self.app, ["instances"] if self.keep_instances else [])
+        return AppTransition.between(current, desired)
 
     def foreseen(self) -> Change:
         return Change("create", "".join(f"+{name}: {value}\n" for name, value in field_values(self.app).items()))
@@ -200,7 +233,7 @@ class NamedAppStep(AppStep[State]):
 
 
 @dataclass(frozen=True)
-class ScaledApp(NamedAppStep[int | None]):
+class ScaledApp(NamedAppStep[App | None]):
     """An existing app with this number of instances, all of which run."""
 
     instances: int
@@ -209,12 +242,18 @@ class ScaledApp(NamedAppStep[int | None]):
     def label(self) -> str:
         return f"instances of {self.name}"
 
-    def read(self, client: Marathon) -> int | None:
-        app = client.find(self.name)
-        return None if app is None else app["instances"]
+    def read(self, client: Marathon) -> App | None:
+        return client.find(self.name)
 
-    def plan(self, state: int | None) -> Change | None:
-        return None if state == self.instances else _change_of([AppDifference("instances", state, self.instances)])
+    def plan(self, state: App | None) -> Change | None:
+        instances = None if state is None else state["instances"]
+        if instances == self.instances:
+            return None
+        change = _change_of([AppDifference("instances", instances, self.instances)])
+        return self.guarded(change, state) if change and state else change
+
+    def transition(self, current: App) -> AppTransition:
+        return AppTransition.scaling(current, self.instances)
 
     def foreseen(self) -> Change | None:
         return self.plan(None)
@@ -233,11 +272,14 @@ class AbsentApp(NamedAppStep[App | None]):
     def plan(self, state: App | None) -> Change | None:
         if state is None:
             return None
-        tasks = with_host_names(tasks_table(state["tasks"]), self.site)[["task", "host", "ports", "state"]]
+        tasks = named_tasks(state["tasks"], self.site)
         consequence = f"delete {self.name} and end its {plural(len(tasks), 'task')}"
         if self.force and state["deployments"]:
             consequence += f"; cancel its deployment {', '.join(item['id'] for item in state['deployments'])}"
-        return replace(self.foreseen(), gate=DELETE, consequence=consequence, evidence=tasks)
+        return self.guarded(replace(self.foreseen(), gate=DELETE, consequence=consequence, evidence=tasks), state)
+
+    def transition(self, current: App) -> AppTransition:
+        return AppTransition(current, None)
 
     def foreseen(self) -> Change:
         return Change("delete", f"-{self.name}\n")

@@ -98,6 +98,11 @@ def with_host_names(tasks: pd.DataFrame, site: Site) -> pd.DataFrame:
     return tasks.assign(host=tasks["host"].replace(site.names))
 
 
+def named_tasks(tasks: Iterable[Task], site: Site) -> pd.DataFrame:
+    """Return the tasks as a gate shows them: sorted, and without their state and age, which change by themselves."""
+    return with_host_names(tasks_table(sorted(tasks, key=lambda task: task["id"])), site)[["task", "host", "ports"]]
+
+
 def task_place(task: Task, names: Mapping[str, str]) -> str:
     """Return `host:port` of a task, with all its ports; `names` maps the addresses of hosts to their names."""
     return f"{names.get(task['host'], task['host'])}:{', '.join(map(str, task.get('ports') or ()))}"

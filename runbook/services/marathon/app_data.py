@@ -1,0 +1,193 @@
+"""What a change of an app does to the data that it keeps outside its sandbox, and the gate that follows from it.
+
+Marathon knows nothing about a directory of a host. It starts a task on any slave that the constraints allow, and by
+default it starts the new tasks of an upgrade before it ends the old ones.
+
+Sources: Marathon's documentation, 'Constraints' and 'Application Deployments' (`upgradeStrategy`).
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Any
+
+import pandas as pd
+
+from runbook.hashing import sha256
+from runbook.remote.step import Change
+from runbook.services.common.host_data import DataVolume, Storage, data_volumes, host_data
+from runbook.services.marathon.apps import App, differences, tied_to
+from runbook.site import Site
+from runbook.wording import plural
+
+RESTART_STATEFUL = "restart-stateful-app"
+"""The gate before tasks of an app with data are restarted or ended, if the data stays in use where it is."""
+MOVE_DATA = "move-app-data"
+"""The gate before a task may start without the data of its app, or is added on the data of another task."""
+
+
+@dataclass(frozen=True)
+class AppTransition:
+    """A change of an existing app. `current` includes its tasks; `desired` is None if the app is deleted.
+
+    `restarts`: tasks are replaced; otherwise only their number changes. `only`: the ids of the tasks that end, if the
+    caller chooses them. Marathon then starts each replacement after the end of its predecessor. `relocates`: the
+    caller knows that the data is left behind, although the definitions do not show it.
+    """
+
+    current: App
+    desired: App | None
+    restarts: bool = True
+    only: frozenset[str] | None = None
+    relocates: bool = False
+
+    @classmethod
+    def scaling(cls, current: App, instances: int) -> AppTransition:
+        """Return the transition to another number of instances."""
+        return cls(current, {**current, "instances": instances}, restarts=False)
+
+    @classmethod
+    def killing(cls, current: App, *tasks: str) -> AppTransition:
+        """Return the transition in which these tasks end, and Marathon replaces them."""
+        return cls(current, current, only=frozenset(tasks))
+
+    @classmethod
+    def between(cls, current: App, desired: App) -> AppTransition:
+        """Return the transition by an update. Omitted fields stay in force, except constraints, which are reset."""
+        given = {name: value for name, value in desired.items() if value is not None}
+        restarts = any(difference.field != "instances" for difference in differences(desired, current))
+        return cls(current, {**current, "constraints": [], **given}, restarts)
+
+    @property
+    def gate(self) -> str | None:
+        """The gate that the data requires; None if the app has none, or if the change does not concern it."""
+        if self.leaves_data or (self.shares_data and self._added > 0):
+            return MOVE_DATA
+        concerned = self._ending or self.desired is None
+        return RESTART_STATEFUL if concerned and (self._before or self._after) else None
+
+    @property
+    def leaves_data(self) -> bool:
+        """Whether a task may run without the current data, now or when the app is next scaled up."""
+        if self.desired is None:
+            return False
+        if self.relocates or self._before - self._after:
+            return True
+        if self._starts and self._ending and any(volume.storage is Storage.ANONYMOUS for volume in self._before):
+            return True
+        target = tied_to(self.desired)
+        retied = target != tied_to(self.current)
+        if any(volume.is_per_host for volume in self._before):
+            return (self._starts or retied) and not (target and self._hosts == {target})
+        persistent = any(volume.storage is Storage.PERSISTENT for volume in self._before)
+        return persistent and retied and bool(target) and self._hosts != {target}
+
+    @property
+    def shares_data(self) -> bool:
+        """Whether the change may start a task on a volume that another task of the app uses at that time."""
+        if self.desired is None or not self._starts:
+            return False
+        apart = ["hostname", "UNIQUE"] in [list(words[:2]) for words in self.desired.get("constraints") or ()]
+        common = {(v.storage, v.name) for v in self._after if not v.is_per_task and not (apart and v.is_per_host)}
+        if self._instances > 1:
+            return bool(common)
+        strategy = self.desired.get("upgradeStrategy") or {}
+        overlaps = any(strategy.get(name, 1) > 0 for name in ("minimumHealthCapacity", "maximumOverCapacity"))
+        in_use = {(volume.storage, volume.name) for volume in self._before}
+        return overlaps and self.only is None and bool(self._ending) and bool(common & in_use)
+
+    def describe(self, names: Mapping[str, str]) -> str:
+        """Return the data, its hosts, and what happens to it. `names` maps the addresses of hosts to their names."""
+        hosts = ", ".join(sorted(names.get(host, host) for host in self._hosts)) or "a host that is not known"
+        data = ", ".join(host_data(self.current))
+        parts = [f"keeps data in {data} on {hosts}" if data else f"will keep data in {self._destination(names)}"]
+        if self._ending:
+            count = plural(len(self._tasks), "task")
+            parts.append(f"ending: {count if self._ending == len(self._tasks) else f'{self._ending} of its {count}'}")
+        if self.leaves_data:
+            parts.append(f"afterwards it uses {self._destination(names)}, and the data is not copied")
+        if self.shares_data:
+            parts.append("two of its tasks may write to the same data at once")
+        return f"{self.current['id']} {'; '.join(parts)}"
+
+    def rows(self, names: Mapping[str, str]) -> Iterator[tuple[str, str, str, str]]:
+        """Yield task, host, data, and the place of the data afterwards for each task; one row if there is no task."""
+        places = [(task["id"], task["host"]) for task in self._tasks] or [("", tied_to(self.current))]
+        for task, host in sorted(places):
+            yield task, names.get(host, host), ", ".join(host_data(self.current)), self._destination(names)
+
+    def _destination(self, names: Mapping[str, str]) -> str:
+        if self.desired is None or not self._after:
+            return "no volume"
+        target = tied_to(self.desired)
+        data = ", ".join(host_data(self.desired))
+        if target or any(volume.is_per_host for volume in self._after):
+            return f"{data} on {names.get(target, target) or 'any slave'}"
+        return data
+
+    @property
+    def _before(self) -> frozenset[DataVolume]:
+        return frozenset(data_volumes(self.current))
+
+    @property
+    def _after(self) -> frozenset[DataVolume]:
+        return frozenset(data_volumes(self.desired or {}))
+
+    @property
+    def _tasks(self) -> list[Mapping[str, Any]]:
+        """The tasks that the change may end. A lost task counts: it may still run, and its host has the data."""
+        return [task for task in self.current.get("tasks") or () if self.only is None or task["id"] in self.only]
+
+    @property
+    def _hosts(self) -> set[str]:
+        """The hosts that have the data; empty if the app has no task and is not tied to a host."""
+        return {task["host"] for task in self._tasks} or {tied_to(self.current)} - {""}
+
+    @property
+    def _instances(self) -> int:
+        return 0 if self.desired is None else int(self.desired.get("instances", 1))
+
+    @property
+    def _added(self) -> int:
+        return self._instances - int(self.current.get("instances", 1))
+
+    @property
+    def _starts(self) -> bool:
+        return self._instances > 0 and (self.restarts or self._added > 0)
+
+    @property
+    def _ending(self) -> int:
+        return len(self._tasks) if self.restarts else max(len(self._tasks) - self._instances, 0)
+
+
+def guarded(change: Change, site: Site, *transitions: AppTransition) -> Change:
+    """Return `change` with a gate that names the data, hosts, and tasks; unchanged if it does not concern any data.
+
+    A change that has a gate keeps it. Only `move-app-data` replaces it, so that a standing approval of restarts never
+    covers a move; it does not replace a gate that needs more approvers.
+    """
+    concerned = [transition for transition in transitions if transition.gate]
+    if not concerned:
+        return change
+    gate = change.gate or RESTART_STATEFUL
+    approvers = {str(name): count for name, count in site.approvers.items()}
+    if any(transition.gate == MOVE_DATA for transition in concerned) and (
+        change.gate is None or approvers.get(gate, 1) <= approvers.get(MOVE_DATA, 1)
+    ):
+        gate = MOVE_DATA
+    descriptions = (transition.describe(site.names) for transition in concerned)
+    rows = [row for transition in concerned for row in transition.rows(site.names)]
+    return replace(
+        change,
+        gate=gate,
+        observed=fingerprint(concerned),
+        consequence=". ".join([change.consequence or change.summary, *descriptions]),
+        evidence=pd.DataFrame(rows, columns=["task", "host", "data", "afterwards"]),
+    )
+
+
+def fingerprint(transitions: Sequence[AppTransition]) -> str:
+    """Return the hash of the tasks and data that the transitions concern. `guarded` puts it into `Change.observed`."""
+    return sha256(json.dumps([list(transition.rows({})) for transition in transitions]).encode())
