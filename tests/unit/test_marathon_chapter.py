@@ -130,7 +130,7 @@ def test_the_drill_runs_in_apply_mode_only(opened: Opener, mode: str) -> None:
 def test_a_refused_gate_skips_the_drill_and_the_chapter_continues(opened: Opener) -> None:
     opened.fake.put(HELLO)
     chapter = opened("apply")
-    assert skipped(chapter.crash()).startswith("gate 'kill-task' was not approved: run with --yes")
+    assert skipped(chapter.crash()).startswith("gate 'kill-task' was not approved: run with --approve")
     assert [event["answer"] for event in opened.recorded("gate")] == ["refused"]
     assert [event["status"] for event in opened.recorded("step")] == ["skipped"]
     opened.fake.apps["/hello"]["tasks"] = []
