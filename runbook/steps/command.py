@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from runbook.remote.step import ANYTHING, Change, Step
+from runbook.secrets import mask
 
 
 @dataclass(frozen=True)
@@ -39,7 +40,7 @@ class Command(Step):
         first, _, output = state.partition("\n")
         if first == "holds=0":
             return None
-        current = "".join(f"-{line}\n" for line in output.splitlines())
+        current = "".join(f"-{line}\n" for line in mask(output).splitlines())
         return Change("run", f"{current}+{self.name}\n", gate=self.gate, consequence=self.consequence)
 
     def script(self, change: Change) -> str:

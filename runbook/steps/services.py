@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field, replace
 from typing import ClassVar
 
 from runbook.errors import StepFailed
+from runbook.remote.checks import Precondition
 from runbook.remote.diff import Differences, before_after
 from runbook.remote.probes import values
 from runbook.remote.queries import Queries, Query
@@ -90,14 +91,43 @@ def _outdated(files: Sequence[str]) -> tuple[str, str]:
     return f"older than {', '.join(files)}", "current"
 
 
+Guard = Callable[[str, Change], Sequence[Precondition]]
+"""A function that returns the preconditions of a change on a host, which it gets by name."""
+
+
+def starts(change: Change) -> bool:
+    """Return whether the change of a service starts a process."""
+    return not {"start", "restart"}.isdisjoint(change.actions)
+
+
+def pending_paths(change: Change) -> frozenset[str]:
+    """Return the paths that earlier steps will have changed when the change of a guarded service is made."""
+    return frozenset(change.observed.splitlines())
+
+
 @dataclass(frozen=True)
-class Service(StateStep):
+class _Guarded(StateStep):
+    """A service whose changes have the preconditions of `guard`."""
+
+    guard: Guard | None = field(default=None, kw_only=True, compare=False, repr=False)
+
+    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+        change = super().plan(state, pending)
+        return replace(change, observed="\n".join(sorted(pending))) if change and self.guard else change
+
+    def preconditions(self, host: str, change: Change) -> Sequence[Precondition]:
+        return self.guard(host, change) if self.guard else ()
+
+
+@dataclass(frozen=True)
+class Service(_Guarded):
     """A systemd unit: running or not, enabled or not, restarted if a watched file changed after it started.
 
     enabled: None leaves enablement as it is.
     restart_if_newer: the paths of the watched files.
     gate: the approval required for a restart or stop.
     consequence: the side effects of a restart or stop, shown at the gate.
+    guard: returns what must hold just before a change, such as a quorum of the other hosts.
 
     Sources: systemctl(1); the units of Mesos have Restart=always.
     """
@@ -230,7 +260,7 @@ class Service(StateStep):
             if action in ("start", "restart"):
                 lines.append(f"systemctl reset-failed {name} 2>/dev/null")  # lifts the limit on starts
             lines.append(f"systemctl {action} {name} || {{ {status}; exit 1; }}")
-        if {"start", "restart"} & set(change.actions):
+        if starts(change):
             lines += [
                 f"{steady()}state() {{ systemctl show -p ActiveState,SubState,MainPID {name}; }}",
                 f"steady state && state | grep -qx ActiveState=active || {{ {status}; exit 1; }}",
@@ -300,7 +330,7 @@ steady pid_of || failed "ended as soon as it had started: read its log"
 
 
 @dataclass(frozen=True)
-class CommandService(StateStep):
+class CommandService(_Guarded):
     """A service with start and stop commands instead of a unit, such as ZooKeeper's zkServer.sh (document 1.2).
 
     The service counts as running if the process in `pid_file` exists and has `process` in its command line: the number

@@ -54,6 +54,7 @@ from runbook.rollout.resuming import UPTIME
 from runbook.secrets import Secret
 from runbook.services.common import logs
 from runbook.services.common.addresses import connection_file
+from runbook.services.common.configured import in_place
 from runbook.services.common.daemon import AllowUnitStart, BlockUnitStart, ConfiguredDaemon, PackagedDaemon
 from runbook.services.common.flag_directory import FlagDirectory
 from runbook.services.docker import client as docker_client
@@ -66,7 +67,8 @@ from runbook.services.marathon.recovery import CrashDrill
 from runbook.services.mesos import forecast
 from runbook.services.mesos import steps as mesos_steps
 from runbook.services.mesos.chapter import MesosMasters
-from runbook.services.mesos.diagnose import REGISTRATION
+from runbook.services.mesos.checks import MASTER_PROCESS
+from runbook.services.mesos.diagnose import DESTROYED, REGISTRATION
 from runbook.services.mesos.flags import ListFlag, flag_source
 from runbook.services.mesos.reset import EndLeftoverTasks, ResetSlaveMetadata
 from runbook.services.mesos.slave_info import Incompatibility
@@ -369,7 +371,10 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
         "rollout.anchors.logged": lambda: anchors.LOGGED,
         "services.common.logs.links": ask(lambda hosts: logs.links(hosts, directory, masters)),
         "services.common.logs.last_lines": ask(lambda hosts: logs.last_lines(hosts, directory, (masters,), 5)),
-        "services.common.logs.milestones_table": ask(
+        "services.common.configured.in_place": ask(
+            lambda hosts: in_place(hosts, host.name, [mesos_steps.quorum(site)], "")
+        ),
+        "services.common.logs.reached_milestones": ask(
             lambda hosts: logs.milestones_table(hosts, directory, "mesos-slave", REGISTRATION)
         ),
         "services.common.logs.explain": ask(lambda hosts: logs.explain(hosts, marathon, ())),
@@ -387,7 +392,8 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
         "services.marathon.recovery.CrashDrill.kill": ask(drill.kill),
         "services.mesos.chapter.MesosChapter._versions": ask_in(MesosMasters, "_versions"),
         "services.mesos.forecast.forecasts": lambda: forecast.probe_of(site),
-        "services.mesos.slaves.registration": lambda: logs.milestones_probe("/var/log", "mesos-slave", REGISTRATION),
+        "services.mesos.checks.MasterEnsemble.ask": lambda: MASTER_PROCESS,
+        "services.mesos.slaves._Rollout.is_back": lambda: logs.milestones_probe("/var/log", "x", {"x": DESTROYED}),
         "services.mysql.chapter.MySql._in_container": lambda: mysql_client.exec_script(ID, 3306, account, ("x",)),
         "services.mysql.chapter.MySql._kill": lambda: f"docker kill {ID}",
         "services.mysql.checks.runs": lambda: mysql_checks.options_question(ID),
@@ -420,8 +426,7 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
             web_ui, 8400, ("10.0.0.1", 8600)
         ),
         "services.syslog.steps.delivered.deliver": ask(lambda hosts: syslog.delivered(site, hosts)),
-        "services.zookeeper.chapter.ZooKeeper._running_members": ask_in(ZooKeeper, "_running_members"),
-        "services.zookeeper.chapter.ZooKeeper._is_back": lambda: zookeeper.service(site).probe(),
+        "services.zookeeper.running.running_members": ask_in(ZooKeeper, "_running_members"),
         "services.zookeeper.chapter.ZooKeeper.logs": ask_in(ZooKeeper, "logs"),
         "services.zookeeper.chapter.ZooKeeper._find_causes": lambda: zookeeper_report.probe(site),
     }

@@ -142,7 +142,8 @@ def test_the_first_of_three_is_back_before_there_is_a_quorum() -> None:
     ("masters", "order"),
     [
         (ensemble(), ["node2", "node3", "node1"]),
-        (ensemble({"node3": DOWN}), ["node3", "node2", "node1"]),
+        (ensemble({"node3": DOWN}, THIRD), ["node3", "node2", "node1"]),
+        (ensemble({"node3": DOWN}), ["node2", "node1", "node3"]),  # its replica is online: it may run
         (ensemble({"node2": DOWN}, quorum=3), ["node3", "node1", "node2"]),  # the quorum grows before others join
     ],
 )

@@ -11,6 +11,7 @@ from runbook.remote.shell import Facts, facts, heredoc, quote
 from runbook.remote.step import Change, Step
 from runbook.services.common.flags import ACTIVATE, Flags, FlagSource
 from runbook.steps import Service
+from runbook.steps.services import starts
 from runbook.wording import plural
 
 
@@ -184,7 +185,7 @@ class ConfiguredDaemon(PackagedDaemon):
             return None
         flags = Flags.read(self.flags, state)
         if flags.running is None:
-            if {"start", "restart"} & set(change.actions):
+            if starts(change):
                 foreign = "".join(f"+foreign {flag}\n" for flag in flags.foreign(self.allowed))
                 return replace(change, diff=change.diff + foreign)
             return change

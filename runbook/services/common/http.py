@@ -43,6 +43,7 @@ from runbook.errors import (
     ServiceError,
     UnexpectedAnswer,
 )
+from runbook.secrets import mask
 
 Query = Mapping[str, str | int | list[str]]
 """Query parameters; a list repeats its parameter."""
@@ -105,7 +106,7 @@ class Answer:
 
     def excerpt(self) -> str:
         """Return the beginning of the body on one line, without HTML tags, for messages."""
-        text = self.text
+        text = mask(self.text)
         if "html" in self.headers.get("content-type", "").lower() or re.match(r"\s*<(!doctype )?html", text, re.I):
             text = html.unescape(re.sub(r"(?is)<(script|style)\b.*?</\1\s*>|<[^>]*>", " ", text))
         line = " ".join("".join(char if char.isprintable() else " " for char in text).split())

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
 
 import pandas as pd
 
@@ -15,6 +16,7 @@ from runbook.findings import Finding, Findings
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.probes import values
 from runbook.remote.shell import quote
+from runbook.secrets import mask
 from runbook.services.common.known_failures import KnownFailure, find_failures
 from runbook.services.common.typed_table import whole_numbers
 from runbook.views.tables import Table
@@ -75,7 +77,9 @@ def last_lines(hosts: Hosts, directory: str, programs: Iterable[str], lines: int
     rows = []
     for host, output in hosts.run(script).items():
         files = re.findall(r"^file=(\S+) (\d+)\n(.*?)(?=^file=|\Z)", output.stdout, re.MULTILINE | re.DOTALL)
-        rows += [(host, name, size, text.rstrip()) for name, size, text in files] or [(host, "", "", _reason(output))]
+        rows += [(host, name, size, _shortened(text, 400)) for name, size, text in files] or [
+            (host, "", "", _reason(output))
+        ]
         if dropped := values(output.stdout, "suppressed"):
             rows.append((host, "⚠ journald", "", "\n".join([*dropped, f"no log has these lines: {RAISE_LIMIT}"])))
     frame = pd.DataFrame(rows, columns=["host", "log", "bytes", "last lines"])
@@ -87,7 +91,7 @@ _LAST = """\
 cd {directory} 2>/dev/null || exit 0
 for f in {names}; do
   [ -f "$f" ] || continue
-  echo "file=$f $(stat -c %s "$f")"; tail -c 65536 "$f" | grep -av 'HTTP GET for' | tail -n {lines} | cut -c 1-400; echo
+  echo "file=$f $(stat -c %s "$f")"; tail -c 65536 "$f" | grep -av 'HTTP GET for' | tail -n {lines}; echo
 done
 """
 
@@ -97,6 +101,14 @@ done
 
 Milestones = Mapping[str, re.Pattern[str]]
 """Patterns for the log lines of a healthy start, by name; the first group of a pattern is the detail to show."""
+
+
+@dataclass(frozen=True)
+class Reached:
+    """The milestones in one log, each with its detail; or the `problem` that kept the log from being read."""
+
+    details: Mapping[str, str]
+    problem: str = ""
 
 
 def find_milestones(lines: Iterable[str], milestones: Milestones) -> dict[str, str]:
@@ -109,13 +121,25 @@ def find_milestones(lines: Iterable[str], milestones: Milestones) -> dict[str, s
     return reached
 
 
+def reached_milestones(hosts: Hosts, directory: str, program: str, milestones: Milestones) -> dict[str, Reached]:
+    """Return the milestones found in each host's current log, by host name."""
+    return {
+        host: Reached(find_milestones(output.stdout.splitlines(), milestones), "" if output.ok else _reason(output))
+        for host, output in hosts.run(milestones_probe(directory, program, milestones)).items()
+    }
+
+
 def milestones_table(hosts: Hosts, directory: str, program: str, milestones: Milestones) -> Table:
     """Return a table of the milestones found in each host's current log."""
+    return draw_milestones(reached_milestones(hosts, directory, program, milestones), program, milestones)
+
+
+def draw_milestones(logs: Mapping[str, Reached], program: str, milestones: Milestones) -> Table:
+    """Return the result of `reached_milestones` as a table."""
     rows = []
-    for host, output in hosts.run(milestones_probe(directory, program, milestones)).items():
-        reached = find_milestones(output.stdout.splitlines(), milestones)
-        row = {name: f"✓ {reached[name]}" if name in reached else "–" for name in milestones}
-        rows.append({"host": host} | (row if output.ok else {"problem": _reason(output)}))
+    for host, log in logs.items():
+        row = {name: f"✓ {log.details[name]}" if name in log.details else "–" for name in milestones}
+        rows.append({"host": host} | ({"problem": log.problem} if log.problem else row))
     columns = ["host", *milestones, *(["problem"] if any("problem" in row for row in rows) else [])]
     frame = pd.DataFrame(rows, columns=columns, dtype=object).fillna("")
     return Table(frame, f"{program}.INFO: milestones of the start", states=tuple(milestones))
@@ -163,7 +187,9 @@ def _explained(host: str, output: Output, failures: Iterable[KnownFailure]) -> I
     logged = find_failures(lines, failures)
     yield from (failure.finding(host) for failure in logged)
     if not logged and state != "active":
-        evidence = "\n".join([f"state {state or 'unknown'}", *(lines[-8:] or ["no recent log lines"])])
+        evidence = "\n".join(
+            [f"state {state or 'unknown'}", _shortened("\n".join(lines[-8:]), 1000) or "no recent log lines"]
+        )
         yield Finding(host, "it does not run, and its log shows no known cause", evidence, "read its log")
     if dropped := values(text, "suppressed"):
         yield Finding(host, "journald dropped log lines: the cause may be missing", dropped[-1], RAISE_LIMIT)
@@ -174,9 +200,14 @@ def _explained(host: str, output: Output, failures: Iterable[KnownFailure]) -> I
 _JOURNAL = """\
 systemctl is-active {unit}
 journalctl -q -o cat --no-pager --since {since} _SYSTEMD_UNIT={unit} + SYSLOG_IDENTIFIER={program} |
-  tail -n 300 | cut -c 1-1000
+  tail -n 300
 {suppressed}
 """
+
+
+def _shortened(text: str, width: int) -> str:
+    """Mask log lines, then cut each to `width`: a secret that was cut first would no longer be recognised."""
+    return "\n".join(line[:width] for line in mask(text).rstrip().splitlines())
 
 
 def _reason(output: Output) -> str:

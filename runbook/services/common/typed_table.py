@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from functools import lru_cache
 from typing import Any
 
 import numpy as np
@@ -21,6 +22,12 @@ def typed_table(schema: Schema, columns: Mapping[str, Sequence[Any]]) -> pd.Data
     `columns` holds the values by column name: times in seconds since 1970, spans in seconds.
     """
     return pd.DataFrame({name: _series(columns[name], kind) for name, kind in schema.items()})
+
+
+@lru_cache(maxsize=4096)
+def shared_frame(columns: tuple[str, ...], rows: tuple[tuple[object, ...], ...]) -> pd.DataFrame:
+    """Return these rows as a DataFrame that must not be modified: a polled check shows the same rows many times."""
+    return pd.DataFrame(list(rows), columns=list(columns), dtype=object)
 
 
 def whole_numbers(texts: pd.Series[Any]) -> pd.Series[Any]:

@@ -134,36 +134,30 @@ class MesosMasters(MesosChapter):
         before the next master is stopped. On hosts without the role `mesos_slave`, mesos-slave is stopped and disabled.
         Raises ApplyFailed or CheckFailed with the cause from the logs.
         """
+        leaderless = False
         try:
-            ensemble = MasterEnsemble.ask(self.site)
+            leaderless = MasterEnsemble.ask(self.site, self.members).leaderless
         except RunbookError as error:
             display(unavailable(self.mode, error))
-            ensemble = None
-        leaderless = ensemble is not None and ensemble.leader is None
         return self.members.rolling(
-            lambda host: self._start_steps(host, ensemble),
-            before=lambda host: MasterEnsemble.ask(self.site).can_spare(host.name, leaderless=leaderless),
+            lambda host: self._start_steps(host, leaderless),
             until=lambda host: MasterEnsemble.ask(self.site).is_back(host.name),
-            order=lambda hosts: MasterEnsemble.ask(self.site).order(hosts),
+            order=lambda hosts: MasterEnsemble.ask(self.site, self.members).order(hosts),
             name="service mesos-master start",
         )
 
-    def _start_steps(self, host: HostParameters, ensemble: MasterEnsemble | None) -> Sequence[Step]:
+    def _start_steps(self, host: HostParameters, leaderless: bool) -> Sequence[Step]:
         site = self.site
         planned: tuple[Step, ...] = ()
         if self.mode is Mode.PLAN:  # a plan includes restarts that pending packages and settings will cause
             configuration = (steps.quorum(site), *steps.identity(site, host), *steps.master_settings(site))
             planned = (*steps.install(site), *configuration)
-        gate, consequence = None, ""
-        view = ensemble.answering.get(host.name) if ensemble is not None else None
-        if view is not None and view.quorum is not None and view.quorum != site.quorum:
-            gate, consequence = steps.QUORUM, steps.quorum_consequence(view.quorum, site.quorum)
         return (
             *planned,
             *steps.drift(site, MASTER),
             steps.flag_directory(MASTER),
             AllowUnitStart(MASTER),
-            steps.master_service(site, gate, consequence),
+            steps.master_service(site, hosts=self.members, leaderless=leaderless),
             *steps.without_slave(host),
         )
 
@@ -205,14 +199,15 @@ class MesosMasters(MesosChapter):
         return self._check("the log of every master shows the election", self._election, deadline=150.0)
 
     def _election(self) -> CheckOutcome:
-        frame = logs.milestones_table(self.members, self.log_dir, self.program, ELECTION).frame
-        names_leader = frame["names the leader"].str.startswith("✓")
+        reached = logs.reached_milestones(self.members, self.log_dir, self.program, ELECTION)
+        named = {host: log.details.get("names the leader") for host, log in reached.items()}
         problems = []
-        if not names_leader.all():
-            problems.append(f"the log of {', '.join(frame.loc[~names_leader, 'host'])} names no leader")
-        if not frame["has the registry"].str.startswith("✓").any():
+        if unaware := [host for host, leader in named.items() if leader is None]:
+            problems.append(f"the log of {', '.join(unaware)} names no leader")
+        if not any("has the registry" in log.details for log in reached.values()):
             problems.append("no log shows a master that was elected and recovered the registry")
-        leaders = frame.loc[names_leader, "names the leader"].str.removeprefix("✓ ").unique()
+        leaders = dict.fromkeys(filter(None, named.values()))
+        frame = logs.draw_milestones(reached, self.program, ELECTION).frame
         hint = "wait for the election; then read mesos-master.WARNING and ERROR"
         return CheckOutcome(not problems, "; ".join(problems) or f"they name {', '.join(leaders)}", frame, hint)
 
@@ -287,7 +282,7 @@ class MesosSlaves(MesosChapter):
 
         If Mesos would refuse the new settings, the slave must be reset. The gate `reset-slave-metadata` then lists the
         tasks that will be lost, before anything on the host is changed. The next host follows when the slave is
-        registered. Raises ApplyFailed, CheckFailed and GateRefused.
+        registered and its tasks still run. Raises ApplyFailed, CheckFailed and GateRefused.
         """
         return slaves.roll_out(self.site, self.members)
 

@@ -11,24 +11,38 @@ Sources: 'Operational Guide' of Mesos' documentation (how many masters a quorum 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from functools import cached_property
 from typing import Any
 
 import humanize
 import pandas as pd
 
-from runbook.errors import RunbookError, ServiceError
+from runbook.errors import EndpointUnreachable, RunbookError, ServiceError
 from runbook.findings import Finding, Severity
 from runbook.remote.checks import CheckOutcome
+from runbook.remote.hosts import Hosts
+from runbook.remote.presence import Presence, presence_of
+from runbook.remote.shell import facts
 from runbook.services.common.addresses import ip_of
+from runbook.services.common.typed_table import shared_frame
 from runbook.services.common.zookeeper_session import session
 from runbook.services.mesos.client import Masters, MesosMaster, State, master_url
 from runbook.services.mesos.election import Election, MasterView, address_of, judge_masters, read_election
-from runbook.services.mesos.flags import flag_differences, master_flags
+from runbook.services.mesos.flags import MASTER, flag_differences, master_flags
 from runbook.services.mesos.tables import slaves_table
 from runbook.site import HostParameters, Role, Site
 from runbook.views.tables import Table
 from runbook.wording import plural
+
+MASTER_PROCESS = f"systemctl show -p MainPID {MASTER}\n"
+"""The sh text that prints `MainPID=0` if the unit of the master has no process."""
+
+_UNKNOWN = (
+    "check the firewall and the load of the host; if the master hangs or listens at another address, stop it by hand "
+    f"(systemctl stop {MASTER}), then run this again"
+)
+_START_OTHERS = "start the masters that do not run, and wait until each announces its replica"
 
 
 def masters_of(site: Site) -> Masters:
@@ -47,25 +61,70 @@ class MasterEnsemble:
 
     `views`: the report of each master, or the error if it does not answer, by host name. `election`: the znodes of the
     masters. `addresses`: the `ip:port` that each master announces, by host name. `quorum`: the quorum set in the
-    parameters.
+    parameters. `processes`: whether a probe over SSH found the process of a master that does not answer, by host name.
     """
 
     views: Mapping[str, MasterView | RunbookError]
     election: Election
     addresses: Mapping[str, str]
     quorum: int
+    processes: Mapping[str, bool] = field(default_factory=dict)
 
     @classmethod
-    def ask(cls, site: Site) -> MasterEnsemble:
-        """Ask every master and ZooKeeper. Raises ServiceError if ZooKeeper does not answer."""
-        addresses = _addresses(site, "mesos_master", site.mesos.master.port)
-        with masters_of(site) as masters, session(site.zookeeper_hosts) as zookeeper:
-            return cls(masters.views(), read_election(zookeeper, site.mesos.zk_path), addresses, site.quorum)
+    def ask(cls, site: Site, hosts: Hosts | None = None, *, also: Sequence[HostParameters] = ()) -> MasterEnsemble:
+        """Ask every master and ZooKeeper. Raises ServiceError if ZooKeeper does not answer.
 
-    @property
+        With `hosts`, the hosts of masters that do not answer are probed for the process. With `also`, the masters on
+        these hosts are asked too, and those on all other hosts without the role that have a log replica.
+        """
+        with session(site.zookeeper_hosts) as zookeeper:
+            election = read_election(zookeeper, site.mesos.zk_path)
+        members = {host.name: host for host in (*site.having("mesos_master"), *also)}
+        if also:
+            members |= {host.name: host for host in site.hosts if ip_of(host) in map(_ip, election.replicas)}
+        addresses = {name: f"{ip_of(host)}:{site.mesos.master.port}" for name, host in members.items()}
+        with Masters(MesosMaster(master_url(site, host), name=name) for name, host in members.items()) as masters:
+            ensemble = cls(masters.views(), election, addresses, site.quorum)
+        if hosts is None:
+            return ensemble
+        outputs = hosts.only(*(ensemble.views.keys() - ensemble.answering.keys())).run(MASTER_PROCESS, deadline=20.0)
+        pids = {host: facts(output.stdout).get("MainPID") for host, output in outputs.items() if output.ok}
+        return replace(ensemble, processes={host: pid != "0" for host, pid in pids.items() if pid})
+
+    @cached_property
     def answering(self) -> dict[str, MasterView]:
         """The reports of the masters that answer, by host name."""
         return {name: view for name, view in self.views.items() if isinstance(view, MasterView)}
+
+    def presence(self, host: str) -> Presence:
+        """Return whether the master on `host` runs.
+
+        A firewall refuses connections as a closed port does. So without a probe of its process, a master counts as
+        stopped only if ZooKeeper no longer lists its replica either.
+        """
+        view = self.views[host]
+        if isinstance(view, MasterView):
+            return Presence.PRESENT
+        if host in self.processes:
+            stopped = not self.processes[host]
+        else:
+            stopped = _is_refusal(view) and self.addresses[host] not in self.replicas
+        return Presence.ABSENT if stopped else Presence.UNKNOWN
+
+    @property
+    def unknown(self) -> list[str]:
+        """The hosts whose master neither answers nor is known to be stopped."""
+        return [host for host in self.views if self.presence(host) is Presence.UNKNOWN]
+
+    @property
+    def strangers(self) -> list[str]:
+        """The `ip:port` of each log replica that belongs to none of these masters."""
+        return sorted(self.replicas - {*self.addresses.values(), *(view.address for view in self.answering.values())})
+
+    @property
+    def leaderless(self) -> bool:
+        """Whether it is certain that no master works as the leader, not even one that this machine cannot ask."""
+        return self.leader is None and not self.unknown and not self.strangers
 
     @property
     def leader(self) -> str | None:
@@ -76,7 +135,7 @@ class MasterEnsemble:
                 return name
         return None
 
-    @property
+    @cached_property
     def replicas(self) -> frozenset[str]:
         """The `ip:port` of each master that announces a log replica."""
         return frozenset(self.election.replicas)
@@ -109,39 +168,81 @@ class MasterEnsemble:
         """Check that the master on `host` may be started or restarted.
 
         A running master may be restarted if the log replicas of the others form a quorum. A stopped one may be started
-        if no more than 2 * quorum - 1 masters then run: more can corrupt the log. `leaderless`: there was no leader
-        before the rollout, so a missing leader does not prevent a restart.
+        if no more than 2 * quorum - 1 masters then run, for the smallest quorum among them: more can corrupt the log.
+        `leaderless`: there was no leader before the rollout, so a missing leader does not prevent a restart.
         """
-        view, address = self.views[host], self.addresses[host]
+        view = self.views[host]
         if not isinstance(view, MasterView):
-            running, most = self.replicas | {address}, 2 * self.quorum - 1
-            strangers = sorted(self.replicas - set(self.addresses.values()))
-            text = f"{host} does not run; with it, {len(running)} masters would run ({most} at most)"
-            hint = "first restart the running masters with the new quorum"
-            if strangers:
-                hint = f"stop the other masters at {', '.join(strangers)}"
-            return self._outcome(len(running) <= most, text, hint)
-        if len(self.views) == 1:
+            return self._can_start(host) if self.presence(host) is Presence.ABSENT else self._undecided([host])
+        if (view.quorum or 0) > self.quorum and not (fits := self._fits(host, self.quorum, "restarts")).holds:
+            return fits
+        if len(self.views) == 1 and not self.strangers:
             return self._outcome(True, f"{host} is the only master: no master leads while it restarts")
-        if self.leader is None:
-            if leaderless:
+        leader = self.leader
+        if leader is None:
+            if leaderless and self.leaderless:
                 return self._outcome(True, "no master leads, so there is no quorum to lose")
+            if unknown := self.unknown:
+                return self._undecided(unknown)
             outcome = self.led()
             return self._outcome(False, outcome.text or "no master leads", outcome.hint)
         # The leader uses the quorum with which it was started, even if the parameters have changed since.
-        needed = self.answering[self.leader].quorum or self.quorum
-        remaining = len(self.replicas - {address})
-        if self.quorum <= remaining < needed and self.replicas == set(self.addresses.values()):
+        needed = self.answering[leader].quorum or self.quorum
+        remaining = self._replicas_besides(host)
+        if self.quorum <= remaining < needed and remaining == len(self.views) - 1 and not self.strangers:
             # 'Decreasing the quorum size': once the removed masters are gone, the old quorum needs all remaining ones.
             return self._outcome(True, f"the quorum decreases: writes to the registry wait while {host} restarts")
-        return self._outcome(
-            remaining >= needed,
-            f"{remaining} log replicas remain without {host}, quorum needs {needed}",
-            "start the masters that do not run, and wait until each announces its replica",
-        )
+        text = f"{remaining} log replicas remain without {host}, quorum needs {needed}"
+        return self._outcome(remaining >= needed, text, _START_OTHERS)
+
+    def can_stop(self, host: str) -> CheckOutcome:
+        """Check that the master on `host` may be stopped for good: the others have the quorum with which they run."""
+        if _ip(self.addresses[host]) not in map(_ip, self.replicas):
+            return self._outcome(True, f"{host} has no replica of this cluster's log")
+        elected = self.election.leader
+        if elected is not None and elected.address not in (view.address for view in self.answering.values()):
+            return self._outcome(False, f"the elected master at {elected.address} does not answer", _UNKNOWN)
+        others = [view.quorum or self.quorum for name, view in self.answering.items() if name != host]
+        remaining, needed = self._replicas_besides(host), max(others, default=self.quorum)
+        text = f"{remaining} log replicas remain without {host}, quorum needs {needed}"
+        return self._outcome(remaining >= needed, text, _START_OTHERS)
+
+    def _replicas_besides(self, host: str) -> int:
+        """Count the replicas of the other masters that answer. The znode of a dead master stays for 10 s."""
+        return sum(name != host and self.addresses[name] in self.replicas for name in self.answering)
+
+    def _can_start(self, host: str) -> CheckOutcome:
+        quorums = [view.quorum for view in self.answering.values()]
+        quorums += [None for name in self.unknown if self.addresses[name] in self.replicas]
+        if self.strangers and not self.answering:
+            quorums.append(None)
+        # A master whose quorum cannot be read may still have the one before: it changes by one, and never from 1.
+        earlier = max(self.quorum - 1, 2)
+        return self._fits(host, min([self.quorum, *(quorum or earlier for quorum in quorums)]), "does not run")
+
+    def _fits(self, host: str, quorum: int, state: str) -> CheckOutcome:
+        """Check that with the master on `host` no more masters run than `quorum` allows."""
+        strangers = self.strangers
+        others = [name for name in self.views if name != host and self.presence(name) is not Presence.ABSENT]
+        running, most = 1 + len(others) + len(strangers), 2 * quorum - 1
+        hint = "first restart the running masters with the new quorum; each must answer this machine"
+        if strangers:
+            hint = f"stop the other masters at {', '.join(strangers)}"
+        text = f"{host} {state}; with it, {running} masters would run ({most} at most) for a quorum of {quorum}"
+        return self._outcome(running <= most, text, hint)
+
+    def _undecided(self, hosts: Sequence[str]) -> CheckOutcome:
+        reasons = []
+        for host in hosts:
+            error = self.views[host]
+            assert isinstance(error, RunbookError)
+            signs = ["its process runs"] if self.processes.get(host) else []
+            signs += ["ZooKeeper lists its replica"] if self.addresses[host] in self.replicas else []
+            reasons.append(f"cannot tell whether the master on {host} votes: {', but '.join([error.message, *signs])}")
+        return self._outcome(False, "; ".join(reasons), _UNKNOWN)
 
     def is_back(self, host: str) -> CheckOutcome:
-        """2.2.6: check that the master just started on `host` answers, names a leader, and has its log replica online.
+        """2.2.6: check that the master on `host` answers, names a living leader, and has its log replica online.
 
         The next master may then follow. Whether the leader works is checked before the next restart (`can_spare`) and
         at the end (`led`), because no leader works until a quorum of masters runs.
@@ -155,26 +256,38 @@ class MasterEnsemble:
             return self._outcome(False, f"{count}, the one on {host} ({self.addresses[host]}) is missing", hint)
         if view.leader is None:
             return self._outcome(False, f"{host} knows no leader", "wait about 10 s; then check ZooKeeper")
+        # a redirect names the leader by hostname, the state by ip
+        named = next((record.address for record in self.election.masters if record.name == view.leader), view.leader)
+        elected = [self.addresses[name] for name, other in self.answering.items() if other.elected]
+        if named in self.addresses.values() and named not in elected:
+            hint = "wait about 10 s, until the session of the former leader expires"
+            return self._outcome(False, f"{host} names {view.leader}, which does not lead", hint)
         return self._outcome(True, f"{count}, {host} names {view.leader}")
 
     def order(self, hosts: Sequence[HostParameters]) -> list[HostParameters]:
         """Return the hosts in the order in which to restart their masters: stopped ones, standbys, then the leader.
 
-        If any master runs with a quorum other than that of the parameters, stopped masters come last: an additional
-        master must not join before the running ones have the new quorum.
+        If any master runs with a smaller quorum than that of the parameters, stopped masters follow the leader: an
+        additional master must not join before the running ones have the new quorum. A master whose state is unknown
+        comes last.
         """
-        changing = any(view.quorum not in (None, self.quorum) for view in self.answering.values())
+        growing = any((view.quorum or self.quorum) < self.quorum for view in self.answering.values())
 
         def rank(host: HostParameters) -> int:
             view = self.views[host.name]
-            if isinstance(view, RunbookError):
-                return 3 if changing else 0
-            return 2 if view.elected else 1
+            if isinstance(view, MasterView):
+                return 2 if view.elected else 1
+            if self.presence(host.name) is Presence.UNKNOWN:
+                return 4
+            return 3 if growing else 0
 
         return sorted(hosts, key=rank)
 
     def table(self) -> Table:
         """Return the masters as a table."""
+        return Table(self._frame().copy(), f"Mesos: {len(self.views)} masters", states=("role", "log replica"))
+
+    def _frame(self) -> pd.DataFrame:
         znodes = {record.address: record.znode for record in self.election.masters}
         rows = []
         for name, view in self.views.items():
@@ -195,11 +308,17 @@ class MasterEnsemble:
             rows.append(row)
         columns = ["host", "role", "address", "version", "elected (UTC)", "uptime", "znode", "log replica", "names"]
         columns += ["problem"] if len(self.answering) < len(self.views) else []
-        frame = pd.DataFrame(rows, columns=columns, dtype=object).fillna("")
-        return Table(frame, f"Mesos: {len(frame)} masters", states=("role", "log replica"))
+        return shared_frame(tuple(columns), tuple(tuple(row.get(name, "") for name in columns) for row in rows))
 
     def _outcome(self, holds: bool, text: str, hint: str | None = None) -> CheckOutcome:
-        return CheckOutcome(holds, text, None if holds else self.table().frame, hint)
+        return CheckOutcome(holds, text, None if holds else self._frame(), hint)
+
+
+def _is_refusal(error: RunbookError) -> bool:
+    """Return whether a port refused the connection. An error of the network has that as its cause."""
+    if error.__cause__ is None:
+        return isinstance(error, EndpointUnreachable)
+    return presence_of(error) is Presence.ABSENT
 
 
 def masters_complete(site: Site) -> CheckOutcome:

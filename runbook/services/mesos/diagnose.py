@@ -6,12 +6,21 @@ import re
 from collections.abc import Iterator, Mapping
 from datetime import timedelta
 
-from runbook.services.common.known_failures import KnownFailure
+from runbook.services.common.known_failures import FailureKey, KnownFailure
 from runbook.services.common.logs import Milestones
 from runbook.services.mesos.flags import DEFAULT_WORK_DIR, runs_docker
 from runbook.site.ports import PortRanges
 
 _RECORDED = "recorded from Mesos 0.28.0"
+
+DESTROYED = re.compile(r"Failed to update resources for container \S+ of executor '(\S+)' .* destroying container")
+"""The log line of a slave that ends a task when it restarts. The group is the id of the executor."""
+
+UNIFIED_CGROUP = (
+    "/proc/self/cgroup has a line `0::`, which Mesos 0.28.0 cannot parse: each restart of its slave then ends the "
+    "Docker tasks"
+)
+"""The warning for a kernel with the unified hierarchy of cgroups (src/linux/cgroups.cpp of 0.28.0)."""
 
 KNOWN: tuple[KnownFailure, ...] = (
     KnownFailure(
@@ -20,6 +29,7 @@ KNOWN: tuple[KnownFailure, ...] = (
         cause="the slave runs with --containerizers=mesos, the default, and received a Docker task",
         hint="write docker,mesos to /etc/mesos-slave/containerizers and restart the slave",
         source="Mesos, src/slave/slave.cpp; 'Docker Containerizer' of its documentation",
+        key=FailureKey.NO_DOCKER_CONTAINERIZER,
     ),
     KnownFailure(
         "executor registered too late",
@@ -27,6 +37,7 @@ KNOWN: tuple[KnownFailure, ...] = (
         cause="pulling the image took longer than --executor_registration_timeout, 1 minute by default",
         hint="set /etc/mesos-slave/executor_registration_timeout to 5mins or more; load the image beforehand",
         source="Mesos, src/slave/slave.cpp; 'Docker Containerizer' of its documentation",
+        key=FailureKey.EXECUTOR_TOO_LATE,
     ),
     KnownFailure(
         "incompatible slave info",
@@ -36,11 +47,19 @@ KNOWN: tuple[KnownFailure, ...] = (
         source=f"{_RECORDED}: slave-incompatible-*.log",
     ),
     KnownFailure(
+        "restart destroys containers",
+        DESTROYED,
+        cause="the slave could not read the cgroups of a task when it restarted, and destroyed its container",
+        hint="if /proc/self/cgroup has a line `0::`, use a kernel without it, or drain each slave before a restart",
+        source=f"{_RECORDED}: slave-restart-destroys-docker-task.log",
+    ),
+    KnownFailure(
         "port taken by something else",
         re.compile(r"port is already allocated|[Aa]ddress already in use"),
         cause="another process listens on a port that Mesos offers, or on the port of the service itself",
         hint="compare `ss -ltnp` with the ports of the slave, and remove that port from its resources",
         source="Docker, libnetwork's portallocator; libprocess, src/process.cpp",
+        key=FailureKey.PORT_TAKEN,
     ),
     KnownFailure(
         "registry cannot be read",
@@ -63,6 +82,7 @@ KNOWN: tuple[KnownFailure, ...] = (
         hint="set LIBPROCESS_IP in /etc/default/marathon, or ip in /etc/mesos-slave, to a reachable address",
         source="Mesos, src/master/master.cpp",
         at_least=3,
+        key=FailureKey.FRAMEWORK_UNREACHABLE,
     ),
     KnownFailure(
         "bound to the loopback",
@@ -70,6 +90,7 @@ KNOWN: tuple[KnownFailure, ...] = (
         cause="--ip (LIBPROCESS_IP for a framework) is not set, and the name of the host resolves to 127.0.0.1",
         hint="set ip in /etc/mesos-master or /etc/mesos-slave, or Marathon's LIBPROCESS_IP, to the host's address",
         source=f"{_RECORDED}: slave-incompatible-resources.log",
+        key=FailureKey.BOUND_TO_LOOPBACK,
     ),
     KnownFailure(
         "slave lost",
@@ -112,6 +133,7 @@ KNOWN: tuple[KnownFailure, ...] = (
         cause="firewalld or another program removed the iptables chains of Docker",
         hint="drain the host and restart Docker, which restores them; start the firewall before Docker",
         source="Docker, libnetwork's iptables",
+        key=FailureKey.FIREWALL_CHAINS_GONE,
     ),
     KnownFailure(
         "disk nearly full",
@@ -119,6 +141,7 @@ KNOWN: tuple[KnownFailure, ...] = (
         cause="sandboxes, images or exited mesos-* containers fill the disk of the work_dir",
         hint="lower gc_delay (1weeks) and docker_remove_delay (6hrs), remove exited containers",
         source=f"{_RECORDED}: the form of the line, KEY-LOG-LINES.log; Mesos, src/slave/slave.cpp",
+        key=FailureKey.DISK_NEARLY_FULL,
     ),
     KnownFailure(
         "flag given twice",
@@ -147,9 +170,10 @@ KNOWN: tuple[KnownFailure, ...] = (
         cause="`docker --version` prints a version with a suffix, as on Debian (20.10.24+dfsg1)",
         hint="install the docker-engine package, which prints a plain version",
         source="seen with Mesos 0.28.0 and Debian's docker.io",
+        key=FailureKey.DOCKER_VERSION,
     ),
 )
-"""The known failures of masters and slaves. The diagnoses of Docker and Marathon select some of them by name."""
+"""The known failures of masters and slaves. The diagnoses of Docker and Marathon select some of them by key."""
 
 
 ELECTION: Milestones = {

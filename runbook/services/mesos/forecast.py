@@ -25,14 +25,16 @@ from runbook.remote.hosts import Hosts, Output
 from runbook.remote.probes import values
 from runbook.remote.shell import Facts, decoded, facts, quote
 from runbook.services.common.addresses import ip_of
+from runbook.services.common.logs import as_extended
 from runbook.services.common.versions import version_numbers
 from runbook.services.mesos.checks import Registrations
 from runbook.services.mesos.client import MesosSlave, State
+from runbook.services.mesos.diagnose import DESTROYED, UNIFIED_CGROUP
 from runbook.services.mesos.flags import DEFAULT_WORK_DIR, LISTS, SLAVE, same_value, slave_flags
 from runbook.services.mesos.reset import describe_loss
 from runbook.services.mesos.slave_info import Incompatibility, Machine, SlaveInfo, incompatibilities
+from runbook.services.mesos.slave_tasks import SlaveTask, live_tasks
 from runbook.services.mesos.steps import slave_service
-from runbook.services.mesos.tables import tasks_table
 from runbook.site import HostParameters, Site
 from runbook.views.tables import Table
 
@@ -48,7 +50,8 @@ class Forecast:
     be started or restarted. `known_from`: where its registered settings were read from; empty if they are
     unknown. `differences`: the changes that Mesos would refuse. `work_dir`: the current work_dir. `docker`: whether
     Docker is installed. `tasks`: the tasks on the slave; None if no leader can list them. `problem`: why there is no
-    forecast.
+    forecast. `live`: the same tasks as data. `unified_cgroup`: whether its kernel has the cgroup line `0::`.
+    `has_destroyed`: whether the last start of the slave ended a task.
     """
 
     host: str
@@ -60,6 +63,9 @@ class Forecast:
     docker: bool = False
     tasks: tuple[str, ...] | None = None
     problem: str = ""
+    live: tuple[SlaveTask, ...] = ()
+    unified_cgroup: bool = False
+    has_destroyed: bool = False
 
     @property
     def needs_reset(self) -> bool:
@@ -78,6 +84,10 @@ class Forecast:
             return f"– unchanged (Mesos would refuse a restart: {refused})" if refused else "– unchanged"
         if not self.slave_id:
             return "✓ registers for the first time"
+        if self.has_destroyed:
+            return "⚠ restarts; its last restart ended tasks"
+        if self.known_from and self.docker and self.unified_cgroup:
+            return f"⚠ restarts; {UNIFIED_CGROUP}"
         return "✓ restarts, its tasks continue" if self.known_from else "⚠ unknown until it is started"
 
 
@@ -107,11 +117,13 @@ def forecasts(site: Site, hosts: Hosts) -> dict[str, Forecast]:
     Queries the hosts, their slaves and the leader. Raises no error if one of them does not answer.
     """
     leader = Registrations.ask(site).state
-    tasks = None if leader is None else running_tasks(leader)
+    live = {} if leader is None else live_tasks(leader)
+    tasks = _described(live)
     outputs = hosts.run(probe_of(site))
     running = [host for host in hosts if facts(outputs[host.name].stdout).get("ActiveState") == "active"]
     states = slave_states(site, running)
-    return {host.name: forecast_host(site, host, outputs[host.name], states.get(host.name), tasks) for host in hosts}
+    made = (forecast_host(site, host, outputs[host.name], states.get(host.name), tasks) for host in hosts)
+    return {forecast.host: replace(forecast, live=live.get(forecast.slave_id, ())) for forecast in made}
 
 
 def slave_states(site: Site, hosts: Sequence[HostParameters]) -> dict[str, State]:
@@ -133,10 +145,11 @@ def slave_states(site: Site, hosts: Sequence[HostParameters]) -> dict[str, State
 
 def running_tasks(leader: State) -> dict[str, tuple[str, ...]]:
     """Return a description of each task that has not ended, grouped by slave id. `leader`: the state of the leader."""
-    tasks = tasks_table(leader).query("live").sort_values("id")
-    names = tasks["framework"].fillna(tasks["framework_id"])
-    descriptions = tasks["id"] + " (" + tasks["state"] + ", " + names + ")"
-    return {str(slave_id): tuple(group) for slave_id, group in descriptions.groupby(tasks["slave_id"])}
+    return _described(live_tasks(leader))
+
+
+def _described(live: Mapping[str, Sequence[SlaveTask]]) -> dict[str, tuple[str, ...]]:
+    return {slave_id: tuple(map(str, tasks)) for slave_id, tasks in live.items()}
 
 
 def probe_of(site: Site) -> str:
@@ -145,7 +158,12 @@ def probe_of(site: Site) -> str:
     # the probe of the service does not depend on the host
     service = slave_service(site, site.having("mesos_slave")[0]).probe()
     return service + _PROBE.format(
-        directory=directory, unit=SLAVE, default=DEFAULT_WORK_DIR, machine=Machine.probe('"$w"')
+        directory=directory,
+        unit=SLAVE,
+        default=DEFAULT_WORK_DIR,
+        machine=Machine.probe('"$w"'),
+        log=quote(f"{site.mesos.master.log_dir}/{SLAVE}.INFO"),
+        destroyed=quote(as_extended(DESTROYED.pattern)),
     )
 
 
@@ -172,6 +190,8 @@ for f in {directory}/*; do
   fi
 done
 command -v docker >/dev/null 2>&1 && echo docker=yes
+grep -qs '^0::' /proc/self/cgroup && echo unified_cgroup=yes
+grep -qsaE {destroyed} {log} && echo destroyed=yes
 printf 'machine='; ( {machine} ) | tr '\\n' ' '; echo
 systemctl is-active -q {unit} || {{
   printf 'refusal='
@@ -214,14 +234,25 @@ def forecast_host(
         slave_id = ""  # after a reboot it registers under a new id in any case
     if not slave_id:
         return Forecast(host.name, "", restarts, work_dir=work_dir, docker=docker, tasks=())
-    lost = None if tasks is None else tasks.get(slave_id, ())
+    lost = None if tasks is None else tasks.get(slave_id)  # a slave that is not listed may still run tasks
     machine = Machine.parse(current["machine"])
     stored, known_from = _registration(current, files, machine, slave_id, state)
     differences = incompatibilities(stored, SlaveInfo.desired(flags, machine)) if stored is not None else []
     if work_dir != site.mesos.slave.work_dir:
         # in another work_dir a slave finds no registration and registers under a new id: its tasks are lost too
         differences.insert(0, Incompatibility("work_dir", work_dir, site.mesos.slave.work_dir))
-    return Forecast(host.name, slave_id, restarts, known_from, tuple(differences), work_dir, docker, lost)
+    return Forecast(
+        host.name,
+        slave_id,
+        restarts,
+        known_from,
+        tuple(differences),
+        work_dir,
+        docker,
+        lost,
+        unified_cgroup="unified_cgroup" in current,
+        has_destroyed="destroyed" in current,
+    )
 
 
 def _files(output: str) -> tuple[dict[str, str], set[str]]:

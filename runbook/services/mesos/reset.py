@@ -1,18 +1,24 @@
-"""Reset a slave so that it registers under a new id, and end the executors that earlier registrations left running."""
+"""The steps that end tasks: reset a slave, stop it for good, end the executors of its earlier registrations."""
 
 from __future__ import annotations
 
+import json
 import re
-from collections.abc import Iterator
-from dataclasses import dataclass
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field, replace
 from typing import ClassVar
 
+from runbook.errors import StepFailed
+from runbook.remote.checks import Precondition
 from runbook.remote.probes import values
 from runbook.remote.shell import facts, quote
 from runbook.remote.step import Change, Step
-from runbook.secrets import mask_arguments
+from runbook.secrets import mask
+from runbook.services.common.host_data import host_data
 from runbook.services.mesos.flags import SLAVE
 from runbook.services.mesos.slave_info import Incompatibility
+from runbook.services.mesos.slave_tasks import with_data
+from runbook.steps import Service
 from runbook.wording import plural
 
 RESET = "reset-slave-metadata"
@@ -24,19 +30,24 @@ def latest_path(work_dir: str) -> str:
     return f"{work_dir}/meta/slaves/latest"
 
 
+def _probe_latest(path: str) -> str:
+    return f'latest=$(readlink {quote(path)} 2>/dev/null)\necho "latest=${{latest##*/}}"\n'
+
+
 @dataclass(frozen=True)
 class ResetSlaveMetadata(Step):
     """Removal of the registration `slave_id`, so that the slave can register with its new settings.
 
     The step stops the slave and removes only the link `<work_dir>/meta/slaves/latest`, because a work_dir may also
     contain the replicated log of a master. `differences`: the settings that Mesos refuses. `tasks`: the tasks that will
-    be lost; None if no leader can list them.
+    be lost; None if no leader can list them. `requires`: what must hold just before the reset.
     """
 
     work_dir: str
     slave_id: str
     differences: tuple[Incompatibility, ...]
     tasks: tuple[str, ...] | None
+    requires: tuple[Precondition, ...] = field(default=(), compare=False, repr=False)
 
     @property
     def path(self) -> str:
@@ -52,7 +63,7 @@ class ResetSlaveMetadata(Step):
         return "registration of the slave"
 
     def probe(self) -> str:
-        return f'latest=$(readlink {quote(self.path)} 2>/dev/null)\necho "latest=${{latest##*/}}"\n'
+        return _probe_latest(self.path)
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         if facts(state)["latest"] != self.slave_id:
@@ -70,6 +81,9 @@ class ResetSlaveMetadata(Step):
             consequence=f"{describe_loss(self.tasks)}; Mesos refuses {'; '.join(map(str, self.differences))}",
         )
 
+    def preconditions(self, host: str, change: Change) -> Sequence[Precondition]:
+        return self.requires
+
     def script(self, change: Change) -> str:
         return (
             f'{self.probe()}[ "${{latest##*/}}" = {quote(change.observed)} ] || {{\n'
@@ -82,7 +96,7 @@ class ResetSlaveMetadata(Step):
 def describe_loss(tasks: tuple[str, ...] | None) -> str:
     """Describe the tasks that are lost in a reset. `tasks`: None if no leader can list them."""
     if tasks is None:
-        return "its tasks are lost, and cannot be listed: no master leads"
+        return "its tasks are lost, and cannot be listed: no master leads, or the leader does not list this slave"
     return f"{plural(len(tasks), 'task')} lost: {'; '.join(tasks)}" if tasks else "it runs no tasks"
 
 
@@ -95,6 +109,7 @@ class LeftoverExecutor:
     pids: tuple[int, ...] = ()
     container: str = ""
     command: str = ""
+    data: tuple[str, ...] = ()
 
     def __str__(self) -> str:
         parts = [f"container {self.container}"] if self.container else []
@@ -123,9 +138,11 @@ class EndLeftoverTasks(Step):
         return "executors of earlier slaves"
 
     def probe(self) -> str:
-        return _PROBE_EXECUTORS.format(latest=quote(latest_path(self.work_dirs[0])))
+        return _probe_latest(latest_path(self.work_dirs[0])) + _PROBE_EXECUTORS
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+        if "containers" in facts(state):
+            raise StepFailed("could not list the containers: Docker does not answer", "see `systemctl status docker`")
         executors = list(self.leftovers(state))
         if not executors:
             return None
@@ -138,7 +155,7 @@ class EndLeftoverTasks(Step):
             "".join(f"-{executor}\n" for executor in executors),
             actions=tuple(actions),
             gate=RESET,
-            consequence=f"these run outside Mesos and will be ended: {', '.join(left.executor for left in executors)}",
+            consequence=f"these run outside Mesos and will be ended: {_names(executors)}",
         )
 
     def leftovers(self, state: str) -> Iterator[LeftoverExecutor]:
@@ -146,19 +163,7 @@ class EndLeftoverTasks(Step):
         latest = facts(state)["latest"]
         if not latest:  # without a current registration, nothing shows which executors are leftovers
             return
-        processes: dict[tuple[str, str], list[tuple[int, str]]] = {}
-        for line in values(state, "process"):
-            pid, slave_id, sandbox, executor, command = line.split(" ", 4)
-            ours = any(sandbox.startswith(f"{work_dir}/slaves/{slave_id}/") for work_dir in self.work_dirs)
-            if slave_id != latest and ours:
-                processes.setdefault((executor, slave_id), []).append((int(pid), mask_arguments(command.strip())))
-        for (executor, slave_id), commands in processes.items():
-            yield LeftoverExecutor(executor, slave_id, tuple(pid for pid, _ in commands), command=commands[0][1])
-        for line in values(state, "container"):
-            name, _, image = line.partition(" ")
-            match = re.fullmatch(r"mesos-(.+-S\d+)\.([^.]+)", name)
-            if match and match[1] != latest:
-                yield LeftoverExecutor(match[2], match[1], container=name, command=image)
+        yield from (executor for executor in _executors(state, self.work_dirs) if executor.slave_id != latest)
 
     def script(self, change: Change) -> str:
         return _END_EXECUTORS.format(
@@ -168,19 +173,68 @@ class EndLeftoverTasks(Step):
         )
 
 
+@dataclass(frozen=True)
+class StopSlave(Service):
+    """A slave that is stopped for good. Its gate names the executors that run on the host, and their data."""
+
+    def probe(self) -> str:
+        return f"{super().probe()}if systemctl is-active -q {SLAVE}; then\n{_PROBE_EXECUTORS}echo listed=yes\nfi\n"
+
+    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+        change, current = super().plan(state, pending), facts(state)
+        if change is None or "stop" not in change.actions:
+            return change
+        names = [_names(list(_executors(state)))]
+        if "containers" in current or "listed" not in current:
+            names.append("tasks that cannot be listed")
+        lost = ", ".join(filter(None, names)) or "none runs"
+        return replace(change, consequence=f"{change.consequence}: {lost}")
+
+
+def _executors(state: str, work_dirs: Sequence[str] | None = None) -> Iterator[LeftoverExecutor]:
+    """Yield the executors in the output of `_PROBE_EXECUTORS`; with `work_dirs`, only the processes below them."""
+    processes: dict[tuple[str, str], list[tuple[int, str]]] = {}
+    executors: dict[str, str] = {}  # by the id of the container, with which the path of a sandbox ends
+    for line in values(state, "process"):
+        pid, slave_id, sandbox, executor, command = line.split(" ", 4)
+        executors[sandbox.rpartition("/")[2]] = executor
+        if work_dirs is None or any(sandbox.startswith(f"{work_dir}/slaves/{slave_id}/") for work_dir in work_dirs):
+            processes.setdefault((executor, slave_id), []).append((int(pid), mask(command.strip())[:200]))
+    for (executor, slave_id), commands in processes.items():
+        yield LeftoverExecutor(executor, slave_id, tuple(pid for pid, _ in commands), command=commands[0][1])
+    mounts = dict(line.removeprefix("/").split(" ", 1) for line in values(state, "mounts"))
+    for line in values(state, "container"):
+        name, _, image = line.partition(" ")
+        if match := re.fullmatch(r"mesos-(.+-S\d+)\.([^.]+)", name):
+            data = host_data({"Mounts": json.loads(mounts[name])}) if name in mounts else ("volumes that are unknown",)
+            yield LeftoverExecutor(executors.get(match[2], match[2]), match[1], (), name, image, data)
+
+
+def _names(executors: Sequence[LeftoverExecutor]) -> str:
+    """Name each executor once, with its data: a Docker task has both processes and a container."""
+    data: dict[str, set[str]] = {}
+    for executor in executors:
+        data.setdefault(executor.executor, set()).update(executor.data)
+    return ", ".join(f"{name}{with_data(sorted(data[name]))}" for name in sorted(data))
+
+
+# If the daemon of Docker is stopped, so are its containers.
 _PROBE_EXECUTORS = """\
-latest=$(readlink {latest} 2>/dev/null)
-echo "latest=${{latest##*/}}"
-of() {{ printf '%s\\n' "$environ" | sed -n "s/^$1=//p" | head -n 1; }}
+of() { printf '%s\\n' "$environ" | sed -n "s/^$1=//p" | head -n 1; }
 for f in $(grep -lz '^MESOS_SLAVE_ID=' /proc/[0-9]*/environ 2>/dev/null); do
-  p=${{f%/environ}}
+  p=${f%/environ}
   environ=$(tr '\\0' '\\n' 2>/dev/null < "$f") || continue
   sandbox=$(of MESOS_DIRECTORY); [ -n "$sandbox" ] || sandbox=$(of MESOS_SANDBOX)
-  echo "process=${{p#/proc/}} $(of MESOS_SLAVE_ID) ${{sandbox:--}} $(of MESOS_EXECUTOR_ID) \
-$(tr '\\0\\n' '  ' 2>/dev/null < "$p/cmdline" | cut -c 1-200)"
+  echo "process=${p#/proc/} $(of MESOS_SLAVE_ID) ${sandbox:--} $(of MESOS_EXECUTOR_ID) \
+$(tr '\\0\\n' '  ' 2>/dev/null < "$p/cmdline")"
 done
 if command -v docker >/dev/null 2>&1; then
-  timeout 20 docker ps --format '{{{{.Names}}}} {{{{.Image}}}}' 2>/dev/null | sed -n 's/^mesos-/container=mesos-/p'
+  if running=$(timeout 20 docker ps --format '{{.Names}} {{.Image}}' 2>/dev/null); then
+    printf '%s\\n' "$running" | sed -n 's/^mesos-/container=mesos-/p'
+    printf '%s\\n' "$running" | sed -n 's/^\\(mesos-[^ ]*\\) .*/\\1/p' |
+      xargs -r timeout 20 docker inspect --format 'mounts={{.Name}} {{json .Mounts}}' 2>/dev/null || :
+  elif [ "$(systemctl is-active docker)" = active ]; then echo containers=unknown
+  fi
 fi
 """
 

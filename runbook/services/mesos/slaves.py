@@ -3,49 +3,133 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 
 import pandas as pd
 
-from runbook.remote.checks import CheckOutcome
+from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult
 from runbook.remote.step import Step
 from runbook.services.common import logs
 from runbook.services.common.daemon import AllowUnitStart
-from runbook.services.mesos import steps
-from runbook.services.mesos.checks import MasterEnsemble, Registrations
-from runbook.services.mesos.diagnose import REGISTRATION, slave_warnings
+from runbook.services.mesos import guards, steps
+from runbook.services.mesos.checks import Registrations
+from runbook.services.mesos.client import State
+from runbook.services.mesos.diagnose import DESTROYED, REGISTRATION, slave_warnings
 from runbook.services.mesos.flags import SLAVE, flag_differences, running_slave_flags, runs_docker
 from runbook.services.mesos.forecast import Forecast, forecasts, slave_states
 from runbook.services.mesos.reset import ResetSlaveMetadata
+from runbook.services.mesos.slave_tasks import SlaveTask, ended_tasks
 from runbook.site import HostParameters, Site
 from runbook.site.ports import PortRanges
+from runbook.wording import plural
+
+INTERRUPT = "interrupt-tasks"
+"""The gate for restarting a slave with tasks on a cluster on which such a restart has ended tasks."""
 
 
 def roll_out(site: Site, hosts: Hosts) -> ApplyResult:
     """Configure and start the slaves of these hosts, one at a time.
 
+    The next slave follows when this one is registered and its tasks still run. If the log of any slave shows that its
+    last restart ended a task, a restart needs the gate `interrupt-tasks`.
+
     Chapter 5 calls this again after installing Docker: until then, slaves run without the containerizer `docker`.
     Raises ApplyFailed, CheckFailed and GateRefused, each with the results of all hosts.
     """
-    expected = forecasts(site, hosts)
+    first = forecasts(site, hosts)
+    rollout = _Rollout(site, hosts, first, destroying(first))
     return hosts.rolling(
-        lambda host: start_steps(site, host, expected[host.name], hosts.mode),
-        before=lambda host: MasterEnsemble.ask(site).led(),
-        until=lambda host: registration(hosts.only(host.name)),
+        rollout.steps,
+        until=rollout.is_back,
+        all_well=lambda earlier: Registrations.ask(site).registered([host.name for host in earlier]),
         name="service mesos-slave start",
     )
 
 
-def start_steps(site: Site, host: HostParameters, forecast: Forecast, mode: Mode) -> Sequence[Step]:
+def destroying(expected: Mapping[str, Forecast]) -> bool:
+    """Return whether these forecasts show that the restart of a slave ends tasks on this cluster."""
+    return any(forecast.has_destroyed for forecast in expected.values())
+
+
+@dataclass
+class _Rollout:
+    """One rolling change of slaves.
+
+    `unused`: the forecasts that were made for all hosts at once; each serves for the first plan of its host.
+    `destructive`: whether restarts are known to end tasks. `tasks`: those of each slave just before its restart.
+    """
+
+    site: Site
+    hosts: Hosts
+    unused: dict[str, Forecast]
+    destructive: bool
+    tasks: dict[str, tuple[SlaveTask, ...]] = field(default_factory=dict)
+
+    def steps(self, host: HostParameters) -> Sequence[Step]:
+        """Return the steps of a host, according to its current state."""
+        forecast = self.unused.get(host.name)
+        if self.hosts.targets.include(host.name):
+            forecast = self.unused.pop(host.name, None)
+        return start_steps(
+            self.site,
+            host,
+            forecast or forecasts(self.site, self.hosts.only(host.name))[host.name],
+            self.hosts.mode,
+            hosts=self.hosts,
+            observe=lambda last: self.tasks.update({last.host: last.live}),
+            destructive=self.destructive,
+        )
+
+    def is_back(self, host: HostParameters) -> CheckOutcome:
+        """Check that a slave is registered, and that its restart has ended no task without an approval."""
+        outcome, before = registration(self.hosts.only(host.name)), self.tasks.get(host.name)
+        if not outcome.holds or not before:
+            return outcome
+        probe = logs.milestones_probe(self.site.mesos.master.log_dir, SLAVE, {"destroyed": DESTROYED})
+        destroyed = DESTROYED.findall(self.hosts.only(host.name).run_checked(probe)[host.name])
+        registrations = Registrations.ask(self.site)
+        if registrations.state is None or host.name not in registrations.entries:
+            return registrations.registered([host.name])
+        ended = ended_tasks(before, registrations.state, destroyed)
+        if not ended:
+            return replace(outcome, text=f"{outcome.text}; none of its {plural(len(before), 'task')} was lost")
+        text = f"the restart of its slave ended {plural(len(ended), 'task')}: {'; '.join(map(str, ended))}"
+        hint = "read mesos-slave.INFO there; drain the other slaves before their restarts (drain_slaves)"
+        return CheckOutcome(self.destructive, text, hint=hint, final=True)
+
+
+def start_steps(
+    site: Site,
+    host: HostParameters,
+    forecast: Forecast,
+    mode: Mode,
+    *,
+    hosts: Hosts | None = None,
+    observe: guards.Observer | None = None,
+    destructive: bool = False,
+) -> Sequence[Step]:
     """Return the steps that configure and start the slave of a host.
 
-    If the forecast requires a reset, the reset comes first, so that nothing is written if its gate is refused.
+    If the forecast requires a reset, the reset comes first, so that nothing is written if its gate is refused. Without
+    a forecast the slave is not started. `hosts` and `observe` are those of `SlaveGuard`. `destructive`: restarts are
+    known to end tasks (`destroying`).
     """
     reset: tuple[Step, ...] = ()
-    if forecast.needs_reset:
-        reset = (ResetSlaveMetadata(forecast.work_dir, forecast.slave_id, forecast.differences, forecast.tasks),)
+    service = steps.slave_service(site, host, hosts=hosts, observe=observe)
+    if forecast.problem:
+        unknown = CheckOutcome(False, forecast.problem, hint="check the host, then run this again", final=True)
+        claim = Precondition(f"the effect of the settings on {host.name} is known", lambda: unknown)
+        service = replace(service, guard=lambda *_: [claim])
+    elif forecast.needs_reset:
+        registered = forecast.work_dir, forecast.slave_id
+        reset = (ResetSlaveMetadata(*registered, forecast.differences, forecast.tasks, (guards.led(site),)),)
+    elif destructive and forecast.tasks != ():
+        tasks = "; ".join(forecast.tasks or ["tasks that cannot be listed"])
+        consequence = f"the restart of a slave has ended tasks on this cluster, and may end: {tasks}"
+        service = replace(service, gate=INTERRUPT, consequence=consequence)
     return (
         *(steps.install(site) if mode is Mode.PLAN else ()),  # a plan includes a package that is not installed yet
         *reset,
@@ -53,8 +137,8 @@ def start_steps(site: Site, host: HostParameters, forecast: Forecast, mode: Mode
         *steps.drift(site, SLAVE),
         steps.flag_directory(SLAVE),
         AllowUnitStart(SLAVE),
-        steps.slave_service(site, host),
-        *steps.without_master(host),
+        service,
+        *steps.without_master(host, site),
     )
 
 
@@ -63,12 +147,8 @@ def registration(hosts: Hosts) -> CheckOutcome:
     outcome = Registrations.ask(hosts.site).registered([host.name for host in hosts])
     if not outcome.holds:
         return outcome
-    probe = logs.milestones_probe(hosts.site.mesos.master.log_dir, SLAVE, REGISTRATION)
-    unconfirmed = [
-        host
-        for host, output in hosts.run(probe).items()
-        if "is registered" not in logs.find_milestones(output.stdout.splitlines(), REGISTRATION)
-    ]
+    reached = logs.reached_milestones(hosts, hosts.site.mesos.master.log_dir, SLAVE, REGISTRATION)
+    unconfirmed = [host for host, log in reached.items() if "is registered" not in log.details]
     if unconfirmed:
         text = f"{outcome.text}; the log of {', '.join(unconfirmed)} does not confirm it"
         return CheckOutcome(False, text, outcome.table, "read mesos-slave.INFO there")
@@ -81,27 +161,44 @@ def offered(site: Site, hosts: Hosts) -> CheckOutcome:
     if registrations.state is None:
         assert registrations.problem is not None
         return CheckOutcome.of_error(registrations.problem)
-    desired, states = site.mesos.slave.ports, slave_states(site, tuple(hosts))
-    rows = []
-    for host in hosts:
-        entry, state = registrations.entries.get(host.name), states.get(host.name)
-        if entry is None:
-            rows.append((host.name, "", "", "✗ not registered"))
-            continue
-        ports = PortRanges.of_mesos(entry["resources"].get("ports"))
-        findings = [] if ports == desired else [f"✗ it offers {ports}, expected {desired}"]
-        flags = state["flags"] if state is not None else {}
-        if flags:
-            differences = flag_differences(running_slave_flags(site, host), flags)
-            findings += [f"✗ {difference}" for difference in differences]
-            findings += [f"⚠ {warning}" for warning in _warnings(site, flags, ports)]
-        else:
-            findings.append(f"⚠ its port {site.mesos.slave.port} does not answer this machine")
-        rows.append((host.name, str(ports), flags.get("containerizers", ""), "\n".join(findings) or "✓"))
-    table = pd.DataFrame(rows, columns=["host", "ports", "containerizers", "findings"])
-    wrong = [host for host, _, _, findings in rows if "✗" in findings]
-    text = f"{', '.join(wrong)}: see the table" if wrong else f"{len(rows)} slaves offer {desired}"
+    states = slave_states(site, tuple(hosts))
+    offers = [_Offer.of(site, host, registrations.entries.get(host.name), states.get(host.name)) for host in hosts]
+    table = pd.DataFrame([offer.row for offer in offers], columns=["host", "ports", "containerizers", "findings"])
+    wrong = [offer.host for offer in offers if offer.problems]
+    text = f"{', '.join(wrong)}: see the table" if wrong else f"{len(offers)} slaves offer {site.mesos.slave.ports}"
     return CheckOutcome(not wrong, text, table, "run section 3.2 again: it writes the files and restarts the slave")
+
+
+@dataclass(frozen=True)
+class _Offer:
+    """What one slave offers, and how it differs from the parameters."""
+
+    host: str
+    problems: Sequence[str]
+    warnings: Sequence[str] = ()
+    ports: str = ""
+    containerizers: str = ""
+
+    @classmethod
+    def of(cls, site: Site, host: HostParameters, entry: State | None, state: State | None) -> _Offer:
+        """Compare the entry of a slave in the leader's state, and its own state, with the parameters."""
+        if entry is None:
+            return cls(host.name, ["not registered"])
+        ports, desired = PortRanges.of_mesos(entry["resources"].get("ports")), site.mesos.slave.ports
+        problems = [] if ports == desired else [f"it offers {ports}, expected {desired}"]
+        flags = state["flags"] if state is not None else {}
+        if not flags:
+            warning = f"its port {site.mesos.slave.port} does not answer this machine"
+            return cls(host.name, problems, [warning], str(ports))
+        problems += flag_differences(running_slave_flags(site, host), flags)
+        return cls(
+            host.name, problems, list(_warnings(site, flags, ports)), str(ports), flags.get("containerizers", "")
+        )
+
+    @property
+    def row(self) -> tuple[str, ...]:
+        findings = [*(f"✗ {problem}" for problem in self.problems), *(f"⚠ {warning}" for warning in self.warnings)]
+        return self.host, self.ports, self.containerizers, "\n".join(findings) or "✓"
 
 
 def _warnings(site: Site, flags: Mapping[str, str], ports: PortRanges) -> Iterator[str]:

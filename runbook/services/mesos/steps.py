@@ -18,18 +18,23 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
 
 from runbook.errors import StepFailed
+from runbook.remote.hosts import Hosts
 from runbook.remote.shell import facts, quote
 from runbook.remote.step import Change, Step
 from runbook.services.common.addresses import connection_file, ip_of
 from runbook.services.common.daemon import AllowUnitStart, BlockUnitStart, ConfiguredDaemon
 from runbook.services.common.flag_directory import FlagDirectory
-from runbook.services.common.flags import ForeignFlags
+from runbook.services.common.flags import Flags, ForeignFlags
 from runbook.services.mesos.flags import LISTS, MASTER, SLAVE, ListFlag, flag_source, slave_flags
+from runbook.services.mesos.guards import MasterGuard, Observer, SlaveGuard, before_stop_of_master
+from runbook.services.mesos.reset import StopSlave
 from runbook.site import HostParameters, MesosMasterParameters, MesosSlaveParameters, Site
 from runbook.steps import Absent, File, Lines, Package, Service
 from runbook.steps.files import shell_variables
+from runbook.steps.services import Guard
 from runbook.steps.units import PackagedUnit, SafePaths
 
 ROLES = {MASTER: "mesos_master", SLAVE: "mesos_slave"}
@@ -80,17 +85,23 @@ def flag_directory(program: str) -> FlagDirectory:
     return FlagDirectory(flag_source(program), written=frozenset({"ip"}))
 
 
+def _files(steps: Sequence[Step]) -> list[File | Lines | Absent | ListFlag]:
+    return [step for step in steps if isinstance(step, File | Lines | Absent | ListFlag)]
+
+
 def _service(
-    site: Site, program: str, files: Sequence[Step], gate: str | None = None, consequence: str = ""
+    site: Site, program: str, files: Sequence[Step], guard: Guard, gate: str | None = None, consequence: str = ""
 ) -> ConfiguredDaemon:
     # The directory is watched too: its modification time shows that a flag was removed.
-    paths = [step.path for step in files if isinstance(step, File | Lines | Absent | ListFlag)]
+    paths = [step.path for step in _files(files)]
     parameters = _parameters(site, program)
-    return ConfiguredDaemon(
+    kind = partial(MasterService, quorum=site.quorum) if program == MASTER else ConfiguredDaemon
+    return kind(
         program,
         restart_if_newer=(f"/etc/{program}", *paths),
         gate=gate,
         consequence=consequence,
+        guard=guard,
         package=site.mesos.package,
         own_drop_ins=(AllowUnitStart(program).path,),
         allowed_drop_ins=parameters.allowed_drop_ins,
@@ -104,13 +115,15 @@ def _defaults(name: str, **variables: str) -> Lines:
     return shell_variables(f"/etc/default/{name}", variables)
 
 
-def off(program: str, consequence: str) -> tuple[Step, ...]:
+def off(program: str, consequence: str, site: Site | None = None) -> tuple[Step, ...]:
     """Return the steps that stop and disable a program on a host without its role.
 
-    Stopping a running program needs the gate `stop-PROGRAM`, which shows `consequence`.
+    Stopping a running program needs the gate `stop-PROGRAM`, which shows `consequence`, and for a slave its tasks. A
+    master is stopped only if the other masters of `site` keep their quorum.
     """
-    return AllowUnitStart(program), Service(
-        program, running=False, enabled=False, gate=f"stop-{program}", consequence=consequence
+    kind, guard = (StopSlave, None) if program == SLAVE else (Service, partial(before_stop_of_master, site))
+    return AllowUnitStart(program), kind(
+        program, running=False, enabled=False, gate=f"stop-{program}", consequence=consequence, guard=guard
     )
 
 
@@ -119,12 +132,12 @@ def without_slave(host: HostParameters) -> tuple[Step, ...]:
     return () if ROLES[SLAVE] in host.roles else off(SLAVE, "its tasks are lost when the master removes it, after 75 s")
 
 
-def without_master(host: HostParameters) -> tuple[Step, ...]:
+def without_master(host: HostParameters, site: Site | None = None) -> tuple[Step, ...]:
     """Return the steps that stop and disable mesos-master on a host without the role; none if the host has the role.
 
     An extra master can corrupt the replicated log.
     """
-    return () if ROLES[MASTER] in host.roles else off(MASTER, "one replica of the registry's log stops with it")
+    return () if ROLES[MASTER] in host.roles else off(MASTER, "one replica of the registry's log stops with it", site)
 
 
 # 2.2.3 to 2.2.5: a master
@@ -197,6 +210,19 @@ class Quorum(File):
 
 
 @dataclass(frozen=True)
+class MasterService(ConfiguredDaemon):
+    """The daemon of a master. A restart that changes its quorum to `quorum` needs the gate `change-quorum`."""
+
+    quorum: int = field(kw_only=True)
+
+    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+        running, step = (Flags.read(self.flags, state).running or {}).get("quorum", ""), self
+        if self.running and self.gate is None and running.isdecimal() and int(running) != self.quorum:
+            step = replace(self, gate=QUORUM, consequence=quorum_consequence(int(running), self.quorum))
+        return super(MasterService, step).plan(state, pending)
+
+
+@dataclass(frozen=True)
 class WorkDir(File):
     """The file that sets a master's work_dir, the directory that holds its log replica.
 
@@ -247,13 +273,22 @@ def master_settings(site: Site) -> tuple[Step, ...]:
     )
 
 
-def master_service(site: Site, gate: str | None = None, consequence: str = "") -> ConfiguredDaemon:
+def master_service(
+    site: Site, gate: str | None = None, consequence: str = "", *, hosts: Hosts | None = None, leaderless: bool = False
+) -> ConfiguredDaemon:
     """Return the step that keeps mesos-master running with its current configuration.
 
-    `gate`: the gate that a restart needs, if any. `consequence`: the text that the gate shows.
+    The step refuses to start a master without its settings, and to start or restart one if that could cost the quorum
+    or corrupt the log (`MasterGuard`). `gate`: the gate that a restart needs, if any. `consequence`: the text that the
+    gate shows. `hosts`: open connections to the masters, for these checks. `leaderless`: no master led before this
+    change, so a missing leader does not prevent a restart.
     """
-    files = (quorum(site), *identity(site, site.having("mesos_master")[0]), *master_settings(site))
-    return _service(site, MASTER, files, gate, consequence)
+
+    def files(host: HostParameters) -> Sequence[Step]:
+        return _files((quorum(site), *identity(site, host), *master_settings(site)))
+
+    guard = MasterGuard(site, files, hosts, leaderless)
+    return _service(site, MASTER, files(site.having("mesos_master")[0]), guard, gate, consequence)
 
 
 # 3.2 and 3.3: a slave
@@ -274,9 +309,16 @@ def slave_settings(site: Site, host: HostParameters, *, docker: bool) -> tuple[S
     )
 
 
-def slave_service(site: Site, host: HostParameters) -> ConfiguredDaemon:
+def slave_service(
+    site: Site, host: HostParameters, *, hosts: Hosts | None = None, observe: Observer | None = None
+) -> ConfiguredDaemon:
     """Return the step that keeps mesos-slave running with its current configuration.
 
-    A restart needs no gate: with KillMode=process the executors continue to run, and the slave reconnects to them.
+    With KillMode=process the executors continue to run during a restart, and the slave reconnects to them; `roll_out`
+    checks that they did. The step refuses to start a slave without its settings, without a leader, or with settings
+    that need a reset. `hosts` and `observe` are those of `SlaveGuard`.
     """
-    return _service(site, SLAVE, slave_settings(site, host, docker=True))
+    files = slave_settings(site, host, docker=True)
+    # Its containerizers depend on whether Docker is installed.
+    required = [step for step in _files(files) if step.path != f"/etc/{SLAVE}/containerizers"]
+    return _service(site, SLAVE, files, SlaveGuard(site, required, hosts, observe))

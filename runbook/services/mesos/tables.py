@@ -109,7 +109,7 @@ def slaves_table(state: State) -> pd.DataFrame:
     Resources are used if tasks or executors hold them. Those that are only offered to a framework count as free.
     """
     slaves = state["slaves"]
-    live = Counter(task["slave_id"] for _, task in _tasks(state) if task["state"] not in TERMINAL)
+    live = Counter(task["slave_id"] for _, task in listed_tasks(state) if task["state"] not in TERMINAL)
     total = [slave["resources"] for slave in slaves]
     used = [slave.get("used_resources", {}) for slave in slaves]
     ports = [PortRanges.of_mesos(resources.get("ports")) for resources in total]
@@ -138,7 +138,7 @@ def slaves_table(state: State) -> pd.DataFrame:
 
 def tasks_table(state: State) -> pd.DataFrame:
     """Return all tasks in the state of the master, including those that have ended."""
-    rows = list(_tasks(state))
+    rows = list(listed_tasks(state))
     columns: dict[str, list[Any]] = {
         name: [task[name] for _, task in rows] for name in ("id", "framework_id", "slave_id", "state")
     }
@@ -161,7 +161,7 @@ def frameworks_table(state: State) -> pd.DataFrame:
         for framework_id in state.get("unregistered_frameworks", ())
         if framework_id not in known
     ]
-    live = Counter(task["framework_id"] for _, task in _tasks(state) if task["state"] not in TERMINAL)
+    live = Counter(task["framework_id"] for _, task in listed_tasks(state) if task["state"] not in TERMINAL)
     return typed_table(
         FRAMEWORKS,
         {
@@ -219,7 +219,7 @@ def _less(total: Sequence[float], used: Sequence[float]) -> list[float]:
     return [round(whole - part, 3) for whole, part in zip(total, used, strict=True)]
 
 
-def _tasks(state: State) -> Iterator[tuple[str | None, Mapping[str, Any]]]:
+def listed_tasks(state: State) -> Iterator[tuple[str | None, Mapping[str, Any]]]:
     """Yield the name of the framework and the task, for every task. The name is None for orphan tasks."""
     for framework in (*state["frameworks"], *state.get("completed_frameworks", ())):
         # from 1.2 on the tasks of a lost slave are listed separately

@@ -11,7 +11,7 @@ from runbook.remote.checks import CheckOutcome, CheckResult
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import ApplyResult
-from runbook.remote.shell import facts, quote
+from runbook.remote.shell import quote
 from runbook.remote.step import Step
 from runbook.services.common.addresses import CONNECTION_ROLES, connection_file
 from runbook.services.common.typed_table import whole_numbers
@@ -19,8 +19,9 @@ from runbook.services.zookeeper import report
 from runbook.services.zookeeper.checks import Ensemble, read_alike, written_and_read
 from runbook.services.zookeeper.config import foreign_properties, foreign_settings, server_lines, zoo_cfg_path
 from runbook.services.zookeeper.diagnose import diagnose
-from runbook.services.zookeeper.marathon import before_restart, canary
-from runbook.services.zookeeper.steps import RunningMember, identity, refuse_split, service, settings
+from runbook.services.zookeeper.marathon import WORKS, before_restart, canary, without_restart
+from runbook.services.zookeeper.running import RunningMember, ensemble_of, refuse_split, running_members
+from runbook.services.zookeeper.steps import identity, service, settings
 from runbook.site import HostParameters
 from runbook.views.tables import Table
 
@@ -90,8 +91,7 @@ class ZooKeeper(Chapter):
 
     def _running_members(self) -> dict[str, RunningMember]:
         """Return the process and the zoo.cfg of each host that answers."""
-        outputs = self._members.run(RunningMember.probe(self.site))
-        return {host: RunningMember.parse(output.stdout) for host, output in outputs.items() if output.ok}
+        return running_members(self.site, self._members)
 
     @section("1.2", "Start, one host at a time")
     def start(self) -> ApplyResult:
@@ -101,32 +101,35 @@ class ZooKeeper(Chapter):
         Raises ApplyFailed and CheckFailed with the findings of the diagnosis (1.3).
         """
         running = self._running_members()
-        grouped = next((member.config for member in running.values() if member.config.groups), None)
+        unused = dict(running)
 
         def steps(host: HostParameters) -> list[Step]:
             # a plan also shows the restarts that its changes to myid and zoo.cfg will need
             planned = (*identity(self.site, host), *settings(self.site, host)) if self.mode is Mode.PLAN else ()
-            differences = running[host.name].settings(self.site, host) if host.name in running else None
-            return [*planned, service(self.site, differences)]
+            member = unused.pop(host.name, None)
+            if member is None and host.name in running:  # its turn has come
+                member = running_members(self.site, self._members.only(host.name)).get(host.name)
+            differences = member.settings(self.site, host) if member else None
+            return [*planned, service(self.site, differences, hosts=self._members)]
 
         if self.mode is Mode.APPLY:
             self._store("marathon", lambda: _summary(before_restart(self.site)))
+        earlier, self._restarted = self._restarted, True  # a call that fails may have restarted members
         result = self._members.rolling(
             steps,
-            before=lambda host: Ensemble.ask(self.site, grouped).can_spare(host.name),
             until=self._is_back,
-            order=lambda hosts: Ensemble.ask(self.site).order(hosts),
+            order=lambda hosts: ensemble_of(self.site, running).order(hosts),
             name="zkServer.sh",
         )
-        self._restarted = bool(result.having(Status.CHANGED))
+        self._restarted = earlier or bool(result.having(Status.CHANGED))
         return result
 
     def _is_back(self, host: HostParameters) -> CheckOutcome:
-        output = self._members.only(host.name).run(service(self.site).probe())[host.name]
-        if output.ok and not facts(output.stdout)["pid"]:
+        ensemble = ensemble_of(self.site, self._running_members())
+        if ensemble[host.name].has_process is False and not ensemble[host.name].runs:
             text = f"ZooKeeper on {host.name} exited after it was started"
             return CheckOutcome(False, text, hint="run the diagnosis (section 1.3)", final=True)
-        return Ensemble.ask(self.site).is_back(host.name)
+        return ensemble.is_back(host.name)
 
     @section("1.2 state", "State of the members")
     def state(self) -> Table:
@@ -160,17 +163,17 @@ class ZooKeeper(Chapter):
         """Check that Marathon's framework is active in Mesos, that a deployment ends, and that offers arrive.
 
         After a restart of ZooKeeper the leader of Marathon 1.1 may receive no offers (d2iq-archive/marathon#4227). In
-        apply mode the check runs only if this chapter restarted a member and Marathon worked before the restart: other
-        causes belong to chapters 2 to 4. The deployment and the offers are an active check. Raises CheckFailed, and
-        GateRefused if the leader would have to abdicate.
+        apply mode this is tried only if this chapter restarted a member and Marathon worked before the restart: other
+        causes belong to chapters 2 to 4. Without a restart, only the framework is checked. The deployment and the
+        offers are an active check. Raises CheckFailed, and GateRefused if the leader would have to abdicate.
         """
-        before, name = self._stored("marathon") or {}, "Marathon works with this ensemble"
+        before = self._stored("marathon") or {}
         restarted = self._restarted or self._scope.attempt > 1  # an earlier attempt may have restarted members
         if self.mode is Mode.APPLY and not restarted:
-            return self._check(name, lambda: CheckOutcome(True, "no member was restarted"))
+            return without_restart(self.site)
         if self.mode is Mode.APPLY and before.get("problem"):
             text = f"it did not work before the restart either: {before['problem']}"
-            return self._check(name, lambda: CheckOutcome(True, text))
+            return self._check(WORKS, lambda: CheckOutcome.not_evaluated(text))
         return canary(self.site, self.mode, self.hosts().approval, active=self.may_act, ran=before.get("ran", False))
 
     @section("1.2 logs", "Last lines of each log")

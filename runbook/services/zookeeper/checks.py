@@ -20,6 +20,8 @@ from kazoo.protocol.states import ZnodeStat
 from runbook.concurrency import run_concurrently
 from runbook.errors import NotReady, ServiceError, UnexpectedAnswer
 from runbook.remote.checks import CheckOutcome
+from runbook.remote.presence import Presence, presence_of
+from runbook.services.common.typed_table import shared_frame
 from runbook.services.common.zookeeper_session import session
 from runbook.services.zookeeper.client import ServerStats, four_letter_word, parse_mntr, parse_srvr
 from runbook.services.zookeeper.config import VotingRule, ZooCfg
@@ -30,6 +32,10 @@ EMPTY = 5
 """Maximum number of znodes on a member that holds no client data: ZooKeeper 3.4.6 creates 4, and 3.8.0 creates 5."""
 
 _DIAGNOSE = "run the diagnosis (section 1.3)"
+_UNKNOWN = (
+    "check the firewall, the load of the host, and maxClientCnxns; if the member hangs or listens at another port, "
+    "stop it by hand (zkServer.sh stop), then run this again"
+)
 
 
 @dataclass(frozen=True)
@@ -39,6 +45,10 @@ class EnsembleMember:
     `runs`: the member answers, perhaps without a quorum. `followers` is the number of followers, and `synced` the
     number of those that have every committed change; only the leader reports them. `votes` is False for an observer.
     `myid` is the member's number in zoo.cfg.
+
+    `silent`: it does not answer, although its port did not refuse the connection. `has_process`: whether a probe over
+    SSH found its process; None without such a probe. `listed`: the number of voters in the list with which that
+    process runs; 0 if it is unknown.
     """
 
     host: str
@@ -49,6 +59,22 @@ class EnsembleMember:
     problem: str = ""
     votes: bool = True
     myid: int = 0
+    silent: bool = False
+    has_process: bool | None = None
+    listed: int = 0
+
+    @property
+    def presence(self) -> Presence:
+        """Whether it runs, by its own answer and its process. `Ensemble.presence` adds what the others report."""
+        if self.runs:
+            return Presence.PRESENT
+        doubtful = self.silent if self.has_process is None else self.has_process
+        return Presence.UNKNOWN if doubtful else Presence.ABSENT
+
+    @property
+    def has_data(self) -> bool:
+        """Whether it serves znodes that clients wrote."""
+        return self.stats is not None and self.stats.znodes > EMPTY
 
     @property
     def mode(self) -> str:
@@ -68,7 +94,8 @@ class EnsembleMember:
             monitored = parse_mntr(four_letter_word(host.address, port, "mntr"))
         except ServiceError as error:
             runs = member.stats is not None or isinstance(error, NotReady | UnexpectedAnswer)
-            return replace(member, runs=runs, problem=error.message)
+            silent = not runs and presence_of(error) is not Presence.ABSENT
+            return replace(member, runs=runs, silent=silent, problem=error.message)
         # If it lost its leadership between the two answers, it has no followers.
         followers, synced = int(monitored.get("followers", 0)), int(monitored.get("synced_followers", 0))
         return replace(member, followers=followers, synced=synced)
@@ -112,6 +139,32 @@ class Ensemble:
     def __getitem__(self, host: str) -> EnsembleMember:
         return next(member for member in self.members if member.host == host)
 
+    def presence(self, host: str) -> Presence:
+        """Return whether the member on `host` runs.
+
+        A firewall refuses connections as a closed port does. So without a probe of its process, a member counts as
+        stopped only if the answers of the others leave no room for it.
+        """
+        member = self[host]
+        if member.presence is Presence.ABSENT and member.has_process is None and self._has_unseen_member:
+            return Presence.UNKNOWN
+        return member.presence
+
+    @property
+    def _has_unseen_member(self) -> bool:
+        """Whether the members that serve may depend on one that does not answer this machine."""
+        leaders = self.leaders
+        if not leaders:
+            return any(member.mode in ("follower", "observer") for member in self.members)
+        if leaders[0].synced is None:
+            return len(leaders) + len(self.followers) < self.majority
+        return leaders[0].synced > len(self.followers)
+
+    @property
+    def unknown(self) -> list[EnsembleMember]:
+        """The members that neither answer nor are known to be stopped."""
+        return [member for member in self.members if not member.runs and self.presence(member.host) is Presence.UNKNOWN]
+
     def led(self) -> CheckOutcome:
         """Check that exactly one member leads, and that all its followers are in sync."""
         if len(self.leaders) != 1:
@@ -131,25 +184,49 @@ class Ensemble:
         return self._outcome(not missing, "; ".join(missing) or f"all {len(self.members)} serve", _DIAGNOSE)
 
     def can_spare(self, host: str) -> CheckOutcome:
-        """Check that the member on `host` can be stopped without losing the quorum."""
-        member = self[host]
-        if not member.runs:
-            return self._outcome(True, f"{host} does not run: it can be started at any time")
-        if len(self.members) == 1:
+        """Check that the member on `host` can be stopped, or started, without losing the quorum or data."""
+        member, presence = self[host], self.presence(host)
+        if presence is Presence.UNKNOWN:
+            return self._undecided([member])
+        if presence is Presence.ABSENT:
+            return self._can_start(member)
+        if len(self.members) == 1 and member.mode not in ("leader", "follower"):
             return self._outcome(True, f"{host} is the only member: ZooKeeper is down while it restarts")
         if member.mode == "standalone":
             return self._can_join(member)
-        if not self.leaders:
+        leaders = self.leaders
+        if len(leaders) > 1:
+            return self.led()
+        if not leaders:
             if self.followers:
                 return self._outcome(False, "the members are electing a leader", "wait until one leads")
+            if unknown := self.unknown:
+                return self._undecided(unknown)
             return self._outcome(True, "no member serves: there is no quorum to lose")
-        synced = self.leaders[0].synced or 0
+        synced = leaders[0].synced or 0
         hint = "start the members that do not run, and wait until they are in sync"
         if self.config is not None and self.config.groups:
             return self._groups_can_spare(member, self.config, hint)
-        remaining = synced if member in self.leaders else synced + 1 - (member in self.followers)
-        text = f"{remaining} members in sync remain without {host}, quorum needs {self.majority}"
-        return self._outcome(remaining >= self.majority, text, hint)
+        remaining = synced if member is leaders[0] else synced + 1 - (member.mode == "follower")
+        needed = self._needed_without(member)
+        text = f"{remaining} members in sync remain without {host}, quorum needs {needed}"
+        return self._outcome(remaining >= needed, text, hint)
+
+    def can_spare_former(self, host: str) -> CheckOutcome:
+        """Check that `host`, which is no longer among the members, can be stopped: they have a quorum of their own."""
+        led = self.led()
+        if not led.holds:
+            return led
+        serving, needed = 1 + len(self.followers), max(self.majority, self.leaders[0].listed // 2 + 1)
+        text = f"{serving} members serve without {host}, quorum needs {needed}"
+        return self._outcome(serving >= needed, text, "start the members that do not run")
+
+    def _needed_without(self, member: EnsembleMember) -> int:
+        """Return the majority of the longest list in force while `member` is away: the leader's, or its successor's."""
+        leader = self.leaders[0]
+        deciding = self.followers if member is leader else [leader]
+        listed = max((other.listed for other in deciding), default=0)
+        return max(self.majority, (listed or (leader.synced or 0) + 1) // 2 + 1)
 
     def _groups_can_spare(self, member: EnsembleMember, config: ZooCfg, hint: str) -> CheckOutcome:
         """Apply `can_spare` to a quorum with groups: it matters which members remain, not only how many."""
@@ -163,11 +240,27 @@ class Ensemble:
         text = f"{names} remain without {member.host}: {'a' if holds else 'no'} quorum of the groups in zoo.cfg"
         return self._outcome(holds, text, hint)
 
+    def _can_start(self, member: EnsembleMember) -> CheckOutcome:
+        """Check that a stopped member does not help to form an ensemble without the data of a standalone one."""
+        if not self.leaders and (waiting := self._standalone_with_data(member)):
+            text = f"{', '.join(waiting)}: standalone, with data that an ensemble of the others would replace"
+            return self._outcome(False, text, f"restart {waiting[0]} as a member first")
+        return self._outcome(True, f"{member.host} does not run: it can be started at any time")
+
+    def _standalone_with_data(self, besides: EnsembleMember) -> list[str]:
+        others = (member for member in self.members if member is not besides)
+        return [member.host for member in others if member.mode == "standalone" and member.has_data]
+
     def _can_join(self, member: EnsembleMember) -> CheckOutcome:
-        """Check that a standalone member can join without loss of data: no other member may have data."""
-        with_data = [other.host for other in self.members if other.stats and other.stats.znodes > EMPTY]
-        if not with_data or with_data == [member.host]:
-            return self._outcome(True, f"{member.host} is standalone, and no other member has data")
+        """Check that a standalone member can join without loss of data, its own or that of another member."""
+        if unknown := self.unknown:
+            return self._undecided(unknown)
+        rivals = self._standalone_with_data(member)
+        if member.has_data:  # an ensemble that serves has a later epoch, so its data win even if it is empty
+            rivals += [other.host for other in (*self.leaders, *self.followers)]
+        if not rivals:
+            return self._outcome(True, f"{member.host} is standalone, and no data are lost when it joins")
+        with_data = sorted([*rivals, member.host] if member.has_data else rivals)
         return CheckOutcome(
             False,
             f"{member.host} is standalone, and {', '.join(with_data)} have data: only one member's data would survive",
@@ -176,30 +269,46 @@ class Ensemble:
             final=True,
         )
 
+    def _undecided(self, unknown: Sequence[EnsembleMember]) -> CheckOutcome:
+        reasons = "; ".join(f"cannot tell whether {member.host} votes: {self._doubt(member)}" for member in unknown)
+        return self._outcome(False, reasons, _UNKNOWN)
+
+    @staticmethod
+    def _doubt(member: EnsembleMember) -> str:
+        if member.has_process:
+            return f"its process runs, but {member.problem}"
+        return member.problem if member.silent else f"{member.problem}, but the others report a further member"
+
     def is_back(self, host: str) -> CheckOutcome:
-        """Check that the member on `host`, which was just started, is ready, so that the next one may be restarted.
+        """Check that the member on `host` is well, so that the next one may be restarted.
 
         Until a majority of the members runs, none can serve: then it is enough that this member runs.
         """
-        member, running = self[host], [voter for voter in self.voters if voter.runs]
-        if member.runs and len(running) < self.majority:
+        member = self[host]
+        if member.mode == "standalone" and len(self.members) > 1:
+            return self._outcome(False, f"{host} runs standalone, not as a member", _DIAGNOSE)
+        if member.stats is not None:
+            return self.led()
+        running = [voter for voter in self.voters if voter.runs and voter.mode != "standalone"]
+        served = self.leaders or self.followers or len(self.unknown) >= self.majority
+        if member.runs and len(running) < self.majority and not served:
             text = f"{host} runs and waits for a quorum: {len(running)} running, quorum needs {self.majority}"
             return self._outcome(True, text)
-        if member.stats is None:
-            return self._outcome(False, member.problem, _DIAGNOSE)
-        return self.led()
+        return self._outcome(False, member.problem, _DIAGNOSE)
 
     def order(self, hosts: Sequence[HostParameters]) -> list[HostParameters]:
         """Return the order in which to restart members, so that there is only one election.
 
-        First a standalone member with data, then stopped members, followers, and the leader.
+        First a standalone member with data, then stopped members, followers, and the leader. A member whose state is
+        unknown comes last, because it may lead.
         """
-        ranks = {"standalone": 0, "no answer": 1, "not serving": 2, "observer": 3, "follower": 3, "leader": 4}
+        ranks = {"standalone": 1, "no answer": 1, "not serving": 2, "observer": 3, "follower": 3, "leader": 4}
 
         def rank(host: HostParameters) -> int:
             member = self[host.name]
-            empty = member.stats is None or member.stats.znodes <= EMPTY
-            return 1 if member.mode == "standalone" and empty else ranks.get(member.mode, 3)
+            if self.presence(host.name) is Presence.UNKNOWN:
+                return 5
+            return 0 if member.mode == "standalone" and member.has_data else ranks.get(member.mode, 3)
 
         return sorted(hosts, key=rank)
 
@@ -224,7 +333,12 @@ class Ensemble:
         return Table(frame, f"ZooKeeper: {len(self.members)} members", states=("mode",))
 
     def _outcome(self, holds: bool, text: str, hint: str | None = None) -> CheckOutcome:
-        return CheckOutcome(holds, text, self.table().frame[["host", "mode", "epoch", "followers", "synced"]], hint)
+        rows = []
+        for member in self.members:
+            numbers = (member.stats.epoch if member.stats else None, member.followers, member.synced)
+            rows.append((member.host, member.mode, *("" if number is None else number for number in numbers)))
+        evidence = shared_frame(("host", "mode", "epoch", "followers", "synced"), tuple(rows))
+        return CheckOutcome(holds, text, evidence, hint)
 
 
 _COLUMNS = [
@@ -259,12 +373,10 @@ def written_and_read(site: Site) -> CheckOutcome:
                 clients[writer].delete(path)
             except NoAuthError:
                 return _forbidden(clients[writer], directory)
-            state = "✓ the same" if content == token else "✗ something else"
-            rows.append((writer.name, reader.name, state, round(1000 * (time.monotonic() - began), 1)))
+            rows.append((writer.name, reader.name, content == token, round(1000 * (time.monotonic() - began), 1)))
     table = pd.DataFrame(rows, columns=["written through", "read through", "read", "milliseconds"])
-    return CheckOutcome(
-        bool(table["read"].str.startswith("✓").all()), f"{len(rows)} znodes written and read", table, _DIAGNOSE
-    )
+    shown = table.assign(read=table["read"].map({True: "✓ the same", False: "✗ something else"}))
+    return CheckOutcome(bool(table["read"].all()), f"{len(rows)} znodes written and read", shown, _DIAGNOSE)
 
 
 def _parents(path: str) -> list[str]:

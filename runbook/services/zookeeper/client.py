@@ -12,6 +12,7 @@ import time
 from dataclasses import dataclass
 
 from runbook.errors import ConnectionCut, EndpointTimeout, EndpointUnreachable, NotReady, UnexpectedAnswer
+from runbook.secrets import mask
 from runbook.services.common.zookeeper_session import ANSWER_TIMEOUT
 
 
@@ -99,7 +100,7 @@ def parse_srvr(text: str) -> ServerStats:
         )
     except (KeyError, ValueError) as error:
         raise UnexpectedAnswer(
-            f"not an answer of ZooKeeper to `srvr`: {text[:200]!r}",
+            f"not an answer of ZooKeeper to `srvr`: {mask(text)[:200]!r}",
             "check that no other program listens at zookeeper.client_port",
         ) from error
 

@@ -70,6 +70,11 @@ def pid_file(site: Site) -> str:
     return f"{site.zookeeper.pid_dir}/zookeeper_server.pid"
 
 
+def myid_path(site: Site) -> str:
+    """Return the path of the file with the id of a member."""
+    return f"{site.zookeeper.data_dir}/myid"
+
+
 def server_lines(site: Site) -> dict[str, str]:
     """Return the lines `server.N` of zoo.cfg (2.2.2): the address, quorum port and election port of each member."""
     zookeeper = site.zookeeper
@@ -249,20 +254,23 @@ def member_differences(
     return differences
 
 
-def could_split(config: ZooCfg, site: Site, new_hosts: Collection[str]) -> bool:
+def could_split(config: ZooCfg, site: Site, new_hosts: Collection[str], gone: str = "") -> bool:
     """Return whether the voters of a zoo.cfg and those of the site can form two majorities without a common member.
 
     During a rolling restart both lists are in use, so each majority could elect a leader. Voters are compared by id,
     because a line may use a different name for the same host. The exception is `new_hosts`, whose zoo.cfg lists no
-    members: if such a host reuses a voter's id but has a different address, it counts as a separate machine.
+    members: if such a host reuses a voter's id but has a different address, it counts as a separate machine. `gone`
+    is the name `server.N` of a voter that will never run again.
     """
     current, lines = config.voters, server_lines(site)
     desired = {f"server.{host.myid}": host.name for host in site.having("zookeeper") if not host.observer}
-    common = sum(
-        desired[key] not in new_hosts or current[key].means(lines[key], site.zookeeper.client_port)
+    common = {
+        key
         for key in current.keys() & desired.keys()
-    )
-    return (len(current) // 2 + 1) + (len(desired) // 2 + 1) <= len(current) + len(desired) - common
+        if desired[key] not in new_hosts or current[key].means(lines[key], site.zookeeper.client_port)
+    }
+    machines = len(desired) + len(current.keys() - common - {gone})
+    return (len(current) // 2 + 1) + (len(desired) // 2 + 1) <= machines
 
 
 @dataclass(frozen=True)

@@ -18,6 +18,7 @@ from collections.abc import Iterator, Mapping
 from runbook.findings import Finding, Findings
 from runbook.remote.hosts import Output
 from runbook.remote.probes import ahead, loopback_names, shortened, values
+from runbook.secrets import mask
 from runbook.services.zookeeper.config import BOM, PROCESS, member_differences, pid_file, server_lines, zoo_cfg_path
 from runbook.services.zookeeper.known_failures import (
     DAMAGED_DATA,
@@ -264,7 +265,7 @@ def _not_starting(report: MemberReport) -> Iterator[Finding]:
     }
     for failure in NOT_STARTING:
         if line := next((line for line in report.complaints if failure.pattern.search(line)), None):
-            yield report.finding(failure.cause, f"log: {line}", failure.hint.format_map(directories))
+            yield report.finding(failure.cause, f"log: {mask(line)}", failure.hint.format_map(directories))
     if report.facts["data_at"] == report.facts["txns_at"]:
         return
     # ZooKeeper detects these only from 3.4.13 on
@@ -288,7 +289,7 @@ def _waiting(report: MemberReport, reports: Reports) -> Iterator[Finding]:
         yield report.finding("too few members run", evidence, "start the others (section 1.2)")
     for failure in NOT_SERVING:
         if line := next((line for line in report.complaints if failure.pattern.search(line)), None):
-            yield report.finding(failure.cause, f"log: {line}", failure.hint)
+            yield report.finding(failure.cause, f"log: {mask(line)}", failure.hint)
     names = {str(other.host.myid): name for name, other in reports.items()}
     channels = (re.search(r"Cannot open channel to (\d+) at", line) for line in report.complaints)
     ids = sorted({match[1] for match in channels if match})

@@ -29,6 +29,11 @@ CANARY = "/runbook-canary"
 PATIENCE = 90.0
 """Seconds within which Marathon must work."""
 
+WORKS = "Marathon works with this ensemble"
+"""The claim of the active check."""
+REGISTERED = "Marathon's framework is active"
+"""The claim of a check that only reads: it does not show that offers arrive."""
+
 
 def canary(site: Site, mode: Mode, approval: Approval, *, active: bool, ran: bool = True) -> CheckResult:
     """Check that Marathon's framework is active; with `active`, also that a deployment ends and that offers arrive.
@@ -36,7 +41,7 @@ def canary(site: Site, mode: Mode, approval: Approval, *, active: bool, ran: boo
     If it does not work in apply mode, the gate `abdicate-marathon` offers to replace its leader. `ran` is as in
     `MarathonProbe`. Raises CheckFailed and GateRefused.
     """
-    name = "Marathon works with this ensemble"
+    name = WORKS if active else REGISTERED
     probe = MarathonProbe(site, deploy=active, launch=active, ran=ran)
     try:
         if mode is Mode.APPLY:
@@ -48,6 +53,17 @@ def canary(site: Site, mode: Mode, approval: Approval, *, active: bool, ran: boo
         return check(name, probe.check, mode=mode, deadline=PATIENCE)
     finally:
         probe.clean_up()
+
+
+def without_restart(site: Site) -> CheckResult:
+    """Check that Marathon's framework is active after a run that restarted no member. Raises no error.
+
+    If it is not, nothing shows whether ZooKeeper is the cause, and chapters 2 to 4 must get their turn to repair it.
+    """
+    outcome = before_restart(site)
+    if outcome.holds:
+        return check(REGISTERED, lambda: outcome)
+    return check(WORKS, lambda: CheckOutcome.not_evaluated(f"this run restarted no member; {outcome.text}"))
 
 
 @dataclass(frozen=True)
@@ -121,7 +137,7 @@ class MarathonProbe:
             except EndpointUnreachable:
                 if self.ran:
                     raise
-                return CheckOutcome(True, "Marathon does not run yet: chapter 4 starts it")
+                return CheckOutcome.not_evaluated("Marathon does not run yet: chapter 4 starts it")
             registered = MarathonFramework.ask(self.site).registered()
             text = f"{address} leads; {registered.text}"
             hint = (
@@ -149,7 +165,7 @@ class MarathonProbe:
             # The unique comment forces a new task: one left over from a killed run would prove nothing.
             app = {"id": CANARY, "cmd": f"sleep 3600 # {uuid.uuid4()}", "cpus": 0.01, "mem": 32, "instances": 1}
             if not fit_table(app, slaves_of(self.site))["fits"].any():
-                return CheckOutcome(True, f"{text}; offers were not tested, because no slave has room for a task")
+                return CheckOutcome.not_evaluated(f"{text}; offers were not tested: no slave has room for a task")
             self._canary = marathon.put(app, force=True)
         if any(task["version"] >= self._canary.version for task in marathon.tasks(CANARY)):
             return CheckOutcome(True, f"{text}; the temporary app {CANARY} received an offer")

@@ -5,15 +5,13 @@ from __future__ import annotations
 import base64
 import posixpath
 import re
-from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
-from runbook.errors import ServiceError, StepFailed
+from runbook.errors import StepFailed
 from runbook.remote.diff import before_after
-from runbook.remote.probes import COMMAND_OF
+from runbook.remote.hosts import Hosts
 from runbook.remote.shell import Facts, facts, quote
 from runbook.remote.step import Change, Step
-from runbook.services.zookeeper.client import four_letter_word
 from runbook.services.zookeeper.config import (
     BOM,
     PROCESS,
@@ -21,24 +19,23 @@ from runbook.services.zookeeper.config import (
     ServerLine,
     Setting,
     ZooCfg,
-    could_split,
     member_differences,
     natural_lines,
     parse_settings,
     pid_file,
-    running_differences,
     same_path,
     server_lines,
     zoo_cfg_path,
 )
+from runbook.services.zookeeper.config import myid_path as myid_path
+from runbook.services.zookeeper.guard import MemberGuard
+from runbook.services.zookeeper.running import PRINT_DYNAMIC, of_dynamic_file
+from runbook.services.zookeeper.running import RunningMember as RunningMember
+from runbook.services.zookeeper.running import RunningSettings as RunningSettings
+from runbook.services.zookeeper.running import refuse_split as refuse_split
 from runbook.site import HostParameters, Site
 from runbook.steps import CommandService, EditedFile, File
 from runbook.steps.units import SafePaths
-
-
-def myid_path(site: Site) -> str:
-    """Return the path of the file with the id of a member."""
-    return f"{site.zookeeper.data_dir}/myid"
 
 
 def identity(site: Site, host: HostParameters) -> tuple[Step, ...]:
@@ -47,20 +44,6 @@ def identity(site: Site, host: HostParameters) -> tuple[Step, ...]:
     The document writes it to a directory that ZooKeeper does not read.
     """
     return (File(myid_path(site), f"{host.myid}\n"),)
-
-
-def _of_dynamic_file(zoo_cfg: str, command: str) -> str:
-    """Return the sh text that runs `command` with `$f` set to zoo.cfg's dynamic file, if that file is readable."""
-    return f"""\
-f=$(setting dynamicConfigFile {zoo_cfg})
-if [ -n "$f" ]; then
-  f=$(absolute "$f")
-  if [ -r "$f" ]; then {command}; fi
-fi
-"""
-
-
-_PRINT_DYNAMIC = 'echo "dynamic=$(base64 < "$f" | tr -d \'\\n\')"'
 
 
 @dataclass(frozen=True)
@@ -100,7 +83,7 @@ if [ -n "$d" ]; then
   printf 'data=%s\\ndata_at=%s\\ndesired_at=%s\\n' "$d" "$(resolve "$d")" "$(resolve {quote(self.data_dir)})"
 fi
 """
-        dynamic = _of_dynamic_file('"$p"', _PRINT_DYNAMIC)
+        dynamic = of_dynamic_file('"$p"', PRINT_DYNAMIC)
         script = f"pids={quote(self.pid_file)}\n{SETTING}{directories}{dynamic}"
         return f'{super().probe()}if [ -f "$p" ]; then\n{script}fi\n'
 
@@ -264,14 +247,6 @@ def settings(site: Site, host: HostParameters | None = None, former: HostParamet
 
 
 @dataclass(frozen=True)
-class RunningSettings:
-    """The settings of a running process that differ from its files: running and configured value by name."""
-
-    pid: str
-    differences: Mapping[str, tuple[str, str]]
-
-
-@dataclass(frozen=True)
 class MemberService(CommandService):
     """The ZooKeeper daemon of one host, restarted if it is older than its files or runs with other settings.
 
@@ -284,7 +259,7 @@ class MemberService(CommandService):
 
     def probe(self) -> str:
         path = quote(self.zoo_cfg)
-        changed = _of_dynamic_file(path, 'echo "dynamic_changed=$(stat -L -c %.Y "$f")"')
+        changed = of_dynamic_file(path, 'echo "dynamic_changed=$(stat -L -c %.Y "$f")"')
         return f"{super().probe()}pids={quote(self.pid_file)}\n{SETTING}if [ -f {path} ]; then\n{changed}fi\n"
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
@@ -304,11 +279,21 @@ WRITTEN_TOGETHER = 2.0
 """Maximum number of seconds between ZooKeeper's writes of the dynamic file and of zoo.cfg."""
 
 
-def service(site: Site, running_settings: RunningSettings | None = None) -> MemberService:
+def service(
+    site: Site,
+    running_settings: RunningSettings | None = None,
+    *,
+    hosts: Hosts | None = None,
+    former: HostParameters | None = None,
+) -> MemberService:
     """Return the step for the ZooKeeper daemon, which zkServer.sh starts and stops, as in 1.2 and 1.3.
 
     `zkServer.sh stop` is itself `kill -9` in 3.4.6. ZooKeeper tolerates that, because acknowledged writes are on disk;
     the step makes sure that the process is ZooKeeper (`CommandService`).
+
+    The step refuses to start a member without its id and the member list, and to start or stop one if that could cost
+    the quorum or data (`MemberGuard`). `hosts`: open connections to the members, for these checks. `former`: a member
+    that was just removed from `site` and will never run again.
     """
     script = f"{site.zookeeper.home}/bin/zkServer.sh"
     return MemberService(
@@ -322,82 +307,5 @@ def service(site: Site, running_settings: RunningSettings | None = None) -> Memb
         directory=site.zookeeper.log_dir,  # it logs there if zkEnv.sh sets no ZOO_LOG_DIR
         zoo_cfg=zoo_cfg_path(site),
         running_settings=running_settings,
-    )
-
-
-@dataclass(frozen=True)
-class RunningMember:
-    """The ZooKeeper process on a host, with its command line ('' if none runs), and its zoo.cfg with all members.
-
-    `has_served`: the member was once part of a quorum. Its data directory then has an epoch above 0 (QuorumPeer.java).
-    """
-
-    pid: str
-    command: str
-    config: ZooCfg
-    has_served: bool = False
-
-    @staticmethod
-    def probe(site: Site) -> str:
-        """Return the sh text that prints what `parse` reads."""
-        path, epoch = quote(zoo_cfg_path(site)), quote(f"{site.zookeeper.data_dir}/version-2/currentEpoch")
-        return (
-            f'{COMMAND_OF}{service(site).probe()}if [ -n "$pid" ]; then echo "command=$(command_of "$pid")"; fi\n'
-            f"if grep -qs '[1-9]' {epoch}; then echo served=yes; fi\n"
-            f"if [ -r {path} ]; then\necho \"cfg=$(base64 < {path} | tr -d '\\n')\"\n"
-            f"{_of_dynamic_file(path, _PRINT_DYNAMIC)}fi\n"
-        )
-
-    @classmethod
-    def parse(cls, output: str) -> RunningMember:
-        """Parse the output of `probe`."""
-        values = facts(output)
-        config = ZooCfg.parse(base64.b64decode(values.get("cfg", "")))
-        dynamic = ZooCfg.parse(base64.b64decode(values["dynamic"])) if "dynamic" in values else None
-        return cls(values.get("pid", ""), values.get("command", ""), config.joined(dynamic), "served" in values)
-
-    def settings(self, site: Site, host: HostParameters) -> RunningSettings | None:
-        """Return the settings in which the process differs from its files.
-
-        None if ZooKeeper does not run, or does not answer `conf`. From 3.5 on `conf` must be allowed
-        (4lw.commands.whitelist).
-        """
-        if not self.pid or not self.config.values:
-            return None
-        try:
-            conf = four_letter_word(host.address, site.zookeeper.client_port, "conf")
-        except ServiceError:  # the step still compares the start of the process with the times of its files
-            return None
-        return RunningSettings(self.pid, running_differences(conf, self.config, host.myid or 0))
-
-
-def refuse_split(site: Site, members: Mapping[str, RunningMember]) -> None:
-    """Raise StepFailed if starting an existing ensemble with the site's members could split it (`could_split`).
-
-    `members` is keyed by host name. The member lists of the running members are compared with the site's. If none
-    runs, the members that have served before are used instead, because members removed from the parameters may still
-    be running. If at most half of the compared members have a conflicting list, that is drift and may be repaired.
-    """
-    new_hosts = [host for host, member in members.items() if not member.config.servers]
-    joined = {host: member for host, member in members.items() if len(member.config.voters) > 1}
-    running = [host for host, member in joined.items() if member.pid]
-    compared = running or [host for host, member in joined.items() if member.has_served]
-    differing = [host for host in compared if could_split(joined[host].config, site, new_hosts)]
-    if 2 * len(differing) <= len(compared):
-        return
-    current = ", ".join(f"{key}={value}" for key, value in joined[differing[0]].config.servers.items())
-    desired = ", ".join(f"{key}={value}" for key, value in server_lines(site).items())
-    hint = (
-        f"correct the parameters, or change one member at a time: runbook operate change_members {site.file} "
-        "-p previous=EARLIER_PARAMETER_FILE"
-    )
-    if not running:
-        hint += (
-            ", after chapter 1 has started the members with that file. If a majority of them is lost for good, correct "
-            f"the lines server.N in {zoo_cfg_path(site)} by hand"
-        )
-    raise StepFailed(
-        "the parameters change the members of an existing ZooKeeper ensemble, which could then elect two leaders; "
-        f"nothing was changed.\nmembers on {differing[0]}: {current}\nmembers in the parameters: {desired}",
-        hint,
+        guard=MemberGuard(site, hosts, former),
     )

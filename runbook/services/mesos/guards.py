@@ -1,0 +1,117 @@
+"""The preconditions of every start, restart and stop of a master or a slave."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import TYPE_CHECKING
+
+from runbook.remote.checks import CheckOutcome, Precondition
+from runbook.remote.hosts import Hosts
+from runbook.remote.step import Change, Step
+from runbook.services.common.configured import connected, in_place
+from runbook.services.mesos.checks import MasterEnsemble
+from runbook.services.mesos.flags import MASTER, SLAVE
+from runbook.services.mesos.reset import latest_path
+from runbook.site import HostParameters, Site
+from runbook.steps.services import pending_paths, starts
+
+if TYPE_CHECKING:
+    from runbook.services.mesos.forecast import Forecast
+
+Observer = Callable[["Forecast"], None]
+
+
+def _configured(
+    site: Site, hosts: Hosts | None, host: str, settings: Sequence[Step], change: Change, sections: str
+) -> CheckOutcome:
+    """Check the `settings` of a daemon, except those that are written before `change` is made."""
+    others = [step for step in settings if not step.touches <= pending_paths(change)]
+    with connected(site, hosts) as reachable:
+        return in_place(reachable, host, others, f"apply {sections} first")
+
+
+@dataclass(frozen=True)
+class MasterGuard:
+    """What must hold before a master is started or stopped. `settings` returns the steps for the files of a host."""
+
+    site: Site
+    settings: Callable[[HostParameters], Sequence[Step]]
+    hosts: Hosts | None = None
+    leaderless: bool = False
+
+    def __call__(self, host: str, change: Change) -> Sequence[Precondition]:
+        if "stop" in change.actions:
+            return before_stop_of_master(self.site, host, change)
+        configured = Precondition(f"{MASTER} on {host} has its settings", partial(self._has_settings, host, change))
+        if not starts(change):
+            return (configured,)
+        return configured, Precondition(f"the cluster can do without {host}", partial(self._can_spare, host))
+
+    def _has_settings(self, host: str, change: Change) -> CheckOutcome:
+        member = next((member for member in self.site.having("mesos_master") if member.name == host), None)
+        if member is None:
+            return CheckOutcome(False, f"{host} does not have the role mesos_master", final=True)
+        return _configured(self.site, self.hosts, host, self.settings(member), change, "sections 2.2.3 to 2.2.5")
+
+    def _can_spare(self, host: str) -> CheckOutcome:
+        with connected(self.site, self.hosts) as hosts:
+            return MasterEnsemble.ask(self.site, hosts).can_spare(host, leaderless=self.leaderless)
+
+
+def before_stop_of_master(site: Site | None, host: str, change: Change) -> Sequence[Precondition]:
+    """Return what must hold before the master on `host` is stopped for good, whatever the roles of the host."""
+
+    def can_stop() -> CheckOutcome:
+        if site is None:
+            return CheckOutcome(False, "the other masters are unknown", hint="pass the site to the step", final=True)
+        return MasterEnsemble.ask(site, also=[other for other in site.hosts if other.name == host]).can_stop(host)
+
+    claim = f"the other masters keep their quorum without {host}"
+    return [Precondition(claim, can_stop)] if "stop" in change.actions else []
+
+
+def led(site: Site) -> Precondition:
+    """Return the precondition of whatever interrupts a slave: it can register again only with a working leader."""
+    return Precondition("a master leads", lambda: MasterEnsemble.ask(site).led())
+
+
+@dataclass(frozen=True)
+class SlaveGuard:
+    """What must hold before a slave is started. `observe` gets the forecast that is made just before the start."""
+
+    site: Site
+    settings: Sequence[Step]
+    hosts: Hosts | None = None
+    observe: Observer | None = None
+
+    def __call__(self, host: str, change: Change) -> Sequence[Precondition]:
+        if not starts(change):
+            return ()
+        has_settings = partial(_configured, self.site, self.hosts, host, self.settings, change, "section 3.2")
+        return (
+            Precondition(f"{SLAVE} on {host} has its settings", has_settings),
+            led(self.site),
+            Precondition(f"Mesos accepts the settings of {host}", partial(self._is_accepted, host, change)),
+        )
+
+    def _is_accepted(self, host: str, change: Change) -> CheckOutcome:
+        """Check that no known difference keeps the slave from starting, which would cost its tasks without a gate."""
+        from runbook.services.mesos.forecast import forecasts  # a forecast plans the step that this guard protects
+
+        with connected(self.site, self.hosts) as hosts:
+            forecast = forecasts(self.site, hosts.only(host))[host]
+        if forecast.problem:
+            return CheckOutcome(False, f"could not determine its registration: {forecast.problem}")
+        if forecast.slave_id and forecast.differences:
+            if latest_path(forecast.work_dir) in pending_paths(change):
+                return CheckOutcome(True, "its registration is removed first")
+            text = f"Mesos refuses {'; '.join(map(str, forecast.differences))}"
+            hint = (
+                f"touch /etc/{SLAVE}/hostname there, and apply section 3.2, which then asks whether to reset the slave"
+            )
+            return CheckOutcome(False, text, hint=hint, final=True)
+        if self.observe is not None:
+            self.observe(forecast)
+        return CheckOutcome(True, "no known setting differs from its registration")

@@ -1,0 +1,70 @@
+"""The preconditions of every start, restart and stop of a member."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+
+from runbook.errors import StepFailed
+from runbook.remote.checks import CheckOutcome, Precondition
+from runbook.remote.hosts import Hosts
+from runbook.remote.step import Change
+from runbook.services.common.configured import connected
+from runbook.services.zookeeper.config import member_differences, myid_path, server_lines, zoo_cfg_path
+from runbook.services.zookeeper.running import RunningMember, ensemble_of, refuse_split, running_members
+from runbook.site import HostParameters, Site
+from runbook.steps.services import pending_paths
+
+
+@dataclass(frozen=True)
+class MemberGuard:
+    """What must hold before a member of `site` is started or stopped. The arguments are those of `steps.service`."""
+
+    site: Site
+    hosts: Hosts | None = None
+    former: HostParameters | None = None
+
+    def __call__(self, host: str, change: Change) -> Sequence[Precondition]:
+        spared = Precondition(f"the cluster can do without {host}", lambda: self.can_spare(host))
+        if "start" not in change.actions:
+            return (spared,)
+        return Precondition(f"{host} may run as a member", lambda: self.may_run(host, pending_paths(change))), spared
+
+    def may_run(self, host: str, pending: frozenset[str]) -> CheckOutcome:
+        """Check that `host` will start with its id and the site's members, and that these cannot split the ensemble.
+
+        `pending` holds the files that are written before the start.
+        """
+        site, running = self.site, self._running()
+        member = self._members.get(host)
+        if member is None:
+            return CheckOutcome(False, f"{host} does not have the role zookeeper", final=True)
+        if host not in running:
+            return CheckOutcome(False, f"{host}: could not read myid and zoo.cfg", hint="check that SSH reaches it")
+        shown, missing = running[host], []
+        if myid_path(site) not in pending and shown.myid != str(member.myid):
+            missing.append(f"{myid_path(site)} is {shown.myid or 'missing'}, expected {member.myid}")
+        differences = member_differences(shown.config.servers, server_lines(site), site.zookeeper.client_port)
+        if zoo_cfg_path(site) not in pending and differences:
+            missing.append(f"{zoo_cfg_path(site)} differs from the parameters in {', '.join(differences)}")
+        if missing:
+            return CheckOutcome(False, "; ".join(missing), hint="apply sections 2.2.1 and 2.2.2 first", final=True)
+        try:
+            refuse_split(site, running, self.former)
+        except StepFailed as error:
+            return CheckOutcome(False, error.message, hint=error.hint, final=True)
+        return CheckOutcome(True, f"it is server.{member.myid}, and its list cannot split the ensemble")
+
+    def can_spare(self, host: str) -> CheckOutcome:
+        """Check that the others keep their quorum and their data, by what the members and their hosts report."""
+        ensemble = ensemble_of(self.site, self._running())
+        return ensemble.can_spare(host) if host in self._members else ensemble.can_spare_former(host)
+
+    @property
+    def _members(self) -> Mapping[str, HostParameters]:
+        return {host.name: host for host in self.site.having("zookeeper")}
+
+    def _running(self) -> dict[str, RunningMember]:
+        with connected(self.site, self.hosts) as hosts:
+            running = running_members(self.site, hosts)
+        return {host: member.as_reported(self.site, self._members[host]) for host, member in running.items()}
