@@ -64,7 +64,7 @@ from runbook.services.docker import tables as docker_tables
 from runbook.services.marathon import steps as marathon_steps
 from runbook.services.marathon.chapter import MarathonChapter
 from runbook.services.marathon.recovery import CrashDrill
-from runbook.services.mesos import forecast
+from runbook.services.mesos import forecast, workload
 from runbook.services.mesos import steps as mesos_steps
 from runbook.services.mesos.chapter import MesosMasters
 from runbook.services.mesos.checks import MASTER_PROCESS
@@ -396,6 +396,7 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
         "services.mesos.slaves._Rollout.is_back": lambda: logs.milestones_probe("/var/log", "x", {"x": DESTROYED}),
         "services.mysql.chapter.MySql._in_container": lambda: mysql_client.exec_script(ID, 3306, account, ("x",)),
         "services.mysql.chapter.MySql._kill": lambda: f"docker kill {ID}",
+        "services.mesos.workload.Workload.ask": lambda: workload.PROBE,
         "services.mysql.checks.runs": lambda: mysql_checks.options_question(ID),
         "services.mysql.diagnose.ended_containers": lambda: mysql_diagnose.log_script(ID),
         "services.mysql.diagnose.exposed_passwords": ask(mysql_diagnose.exposed_passwords),

@@ -62,3 +62,23 @@ def test_tasks_of_other_frameworks_stop() -> None:
     registrations = Registrations.of(ADDRESSES, payload("nine-chapters/leader_state.json"))
     model = DrainForecast(registrations, (), ())
     assert [move.effect for host in ADDRESSES for move in model.drain(host)] == [STOPS] * 8
+
+
+@pytest.mark.parametrize(
+    ("volume", "fields", "fate"),
+    [
+        ({"hostPath": "/data"}, {}, "/data: it restarts on another host WITHOUT this data"),
+        ({"hostPath": "/data"}, {"mem": 1000}, "/data: it may restart on another host WITHOUT this data"),
+        ({"hostPath": "/data"}, {"constraints": [["hostname", "CLUSTER", "198.51.100.13"]]}, "/data"),
+        ({"containerPath": "db", "persistent": {"size": 1}}, {}, "persistent volume db"),
+        ({"containerPath": "/db", "external": {"name": "db"}}, {}, "external volume db"),
+    ],
+)
+def test_task_with_data_is_interrupted_even_as_a_surplus(volume: Any, fields: dict[str, Any], fate: str) -> None:
+    model = placement("13", container={"volumes": [volume | {"mode": "RW"}]}, **fields)
+    (move,) = model.drain("node3", {"/hello": 1})
+    assert (move.effect is MOVES, move.fate_of_data) == (False, fate)
+
+
+def test_tasks_of_a_lost_slave_end_before_they_are_replaced() -> None:
+    assert [move.effect for move in placement("133").lose("node3")] == [RESTARTS, RESTARTS]

@@ -2,86 +2,120 @@
 
 from __future__ import annotations
 
-import json
 import shlex
 import shutil
-import subprocess
-import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping
 from copy import deepcopy
 from functools import partial
-
-import pandas as pd
+from itertools import takewhile
 
 from runbook.chapter import section
-from runbook.errors import StepFailed
+from runbook.errors import CheckFailed, StepFailed
+from runbook.events import emit
 from runbook.operations.arguments import Validation
-from runbook.operations.drain.placement import DrainForecast, Effect, TaskMove, moves_table
-from runbook.operations.drain.steps import MovedTasks
-from runbook.operations.operation import Operation, completeness
-from runbook.remote.checks import CheckOutcome
+from runbook.operations.drain.command import LABEL, run_command
+from runbook.operations.drain.placement import DrainForecast, Effect, moves_table
+from runbook.operations.drain.plan import DRAIN, INTERRUPT, DrainPlan, scaling_back
+from runbook.operations.drain.quorums import can_do_without, takes_part
+from runbook.operations.drain.steps import MovedTasks, ScaledBack
+from runbook.operations.drain.surplus import SIZES, OriginalSizes, Scaling, Surplus
+from runbook.operations.operation import Operation
+from runbook.remote.checks import CheckOutcome, Precondition
+from runbook.remote.gate_request import GateRequest
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import StepResult
-from runbook.remote.step import state_path
+from runbook.secrets import mask
+from runbook.services.marathon.apps import App
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.deployments import CHANGE, DEADLINE, ScaledApp
+from runbook.services.marathon.deployments import DEADLINE
 from runbook.services.marathon.diagnose import fit_table
 from runbook.services.marathon.tables import task_state
 from runbook.services.mesos.checks import Registrations, masters_of
+from runbook.services.mesos.client import Masters
 from runbook.services.mesos.flags import SLAVE
 from runbook.services.mesos.maintenance import MachineState, MaintenanceMode, is_idle
 from runbook.services.mesos.tables import slaves_table
 from runbook.site import HostParameters, Site
-from runbook.steps import Absent, File, Service
+from runbook.steps import Service
 from runbook.views.tables import Table
 from runbook.wording import plural
 
-DRAIN = "drain-slave"
-"""The gate before the tasks of a slave are moved."""
-INTERRUPT = "interrupt-tasks"
-"""The gate before ending tasks that have no running replacement."""
-SIZES = state_path("draining.json")
-"""The file on a slave that holds each app's original instance count while the apps are scaled up. After a failure,
-the next run (from any machine) uses it to tell surplus instances from desired ones."""
+__all__ = ["DRAIN", "INTERRUPT", "SIZES", "DrainSlaves", "ReturnSlaves", "SlaveOperation"]
 
 
 class SlaveOperation(Operation):
     """An operation that drains or returns slaves."""
 
     _deadline = DEADLINE  # seconds for each deployment
+    _planned: tuple[str, ...] = ()  # outside apply mode: the hosts that an apply would have drained by now
 
     def _drain(self, site: Site, host: HostParameters) -> None:
-        """Move the tasks off a slave of `site`, and bring it down. Both gates are asked before the first change."""
+        """Move the tasks off a slave of `site`, and bring it down. All gates are asked before the first change."""
+        hosts = self._on([host])
         with masters_of(site) as masters:
-            machine = MachineState.ask(masters.leader(), host)
-            sizes = {} if machine.mode == "down" else self._sizes(host)
-            moves = DrainForecast.ask(site).drain(host.name, sizes)
-            interrupted = [move for move in moves if move.effect is not Effect.MOVES]
-            if machine.mode != "down":
-                evidence = moves_table(moves) if moves else pd.DataFrame({"host": [host.name]})
-                self._ask(DRAIN, f"drain {host.name}, which runs {plural(len(moves), 'task')}", evidence)
-                if interrupted:
-                    question = f"end {plural(len(interrupted), 'task')} on {host.name} without a running replacement"
-                    self._ask(INTERRUPT, question, moves_table(interrupted))
+            plan = self._agree(lambda: self._plan(site, masters, host), DrainPlan.requests)
             self._api(MaintenanceMode(host, "draining"), masters)
-            if machine.slave is not None and machine.mode != "down":
-                self._move(host, machine.slave["id"], moves, sizes)
-                self._await(
-                    f"the tasks have left {host.name}", lambda: _runs_only_approved(site, host, interrupted), 30.0
-                )
-            self._api(MaintenanceMode(host, "down", [move.task for move in interrupted]), masters)
-            self._await(f"{host.name} runs no task", lambda: is_idle(site, masters, host), self._deadline)
+            if not plan.is_down:
+                self._move(site, host, plan)
+            self._api(MaintenanceMode(host, "down", [move.task for move in plan.interrupted], hosts=hosts), masters)
+            self._await(f"{host.name} runs no task", lambda: is_idle(site, masters, host, hosts), self._deadline)
+        if self.mode is not Mode.APPLY:
+            self._planned = (*self._before(host), host.name)
 
-    def _move(self, host: HostParameters, slave_id: str, moves: Sequence[TaskMove], sizes: Mapping[str, int]) -> None:
-        staying = frozenset(move.task for move in moves if move.effect is not Effect.MOVES)
-        apps = sorted({move.app for move in moves if move.effect is Effect.MOVES})
-        if apps:
-            with Marathon.of(self.site) as marathon:
-                sizes = {**{app: marathon.app(app)["instances"] for app in apps}, **sizes}
-            self._on([host]).apply([File(SIZES, f"{json.dumps(sizes)}\n")])
-        for app in apps:
-            MovedTasks(self.site, app, sizes[app], host.name, slave_id, staying, deadline=self._deadline).run(self.mode)
-        self._scale_back(host, {app: size for app, size in sizes.items() if app not in apps})
+    def _plan(self, site: Site, masters: Masters, host: HostParameters) -> DrainPlan:
+        """Return what a drain would do now. Raises CheckFailed if the host's tasks are beyond the leader's reach."""
+        machine = MachineState.ask(masters.leader(), host)
+        if machine.mode == "down":
+            return DrainPlan(host.name, is_down=True)
+        if not machine.is_active:  # after a failover of the masters it registers again within seconds
+            self._require(Precondition(f"{host.name} can be drained", lambda: self._is_drainable(masters, host)))
+        forecast = DrainForecast.ask(site)
+        surpluses = _surpluses(self._sizes(host), forecast, host)
+        for earlier in self._before(host):
+            forecast.drain(earlier)
+        moves = forecast.drain(host.name, {app: surplus.before for app, surplus in surpluses.items()})
+        return DrainPlan(host.name, forecast.slave_id(host.name), moves, forecast.apps, surpluses)
+
+    def _before(self, host: HostParameters) -> tuple[str, ...]:
+        return tuple(takewhile(lambda name: name != host.name, self._planned))
+
+    def _is_drainable(self, masters: Masters, host: HostParameters) -> CheckOutcome:
+        machine = MachineState.ask(masters.leader(), host)
+        outcome = machine.accounts_for_tasks(self._on([host]), host.name)
+        if outcome.holds and machine.slave is None and machine.scheduled is None:
+            hint = "start the slave (chapter 3), or skip this host: it receives no tasks while it is not registered"
+            return CheckOutcome(False, "its slave is not registered, so its hostname in Mesos is unknown", hint=hint)
+        return outcome
+
+    def _require(self, precondition: Precondition) -> None:
+        """Raise CheckFailed unless a claim holds, in a plan too, which must not show what an apply would refuse."""
+        if self.mode is not Mode.VERIFY:
+            result = self._check(precondition.claim, precondition.probe, precondition.patience)
+            if not result.holds:
+                raise CheckFailed(f"{result.name}: does not hold: {result.outcome.text}", result.outcome.hint)
+
+    def _move(self, site: Site, host: HostParameters, plan: DrainPlan) -> None:
+        """Move the tasks that can be moved, and remove every surplus that is left."""
+        sizes, moving = self._sizes(host), sorted({move.app for move in plan.moving})
+        self._note_outdated(sizes, plan.apps, plan.surpluses)
+        if apps := sorted({*moving, *plan.surpluses}):
+            sizes.begin({app: (plan.size_of(app), Scaling.of(plan.apps[app])) for app in apps})
+        for app in moving:
+            assert plan.slave_id is not None
+            step = MovedTasks(
+                self.site,
+                app,
+                plan.size_of(app),
+                host.name,
+                plan.slave_id,
+                staying=frozenset(move.task for move in plan.interrupted),
+                named=frozenset(move.task for move in plan.moving),
+                surplus=plan.apps[app]["instances"] - plan.size_of(app),
+                remember=partial(sizes.update, app),
+                deadline=self._deadline,
+            )
+            step.run(self.mode, self.hosts().approval)
+        self._scale_back(site, host, sizes, approved=plan.surpluses.values())
 
     def _return(self, host: HostParameters) -> None:
         """Undo `_drain`, wherever it stopped."""
@@ -90,40 +124,49 @@ class SlaveOperation(Operation):
             self._api(MaintenanceMode(host, "up"), masters)
         self._on([host]).apply([Service(SLAVE)])
         self._await(f"{host.name} is registered", lambda: Registrations.ask(self.site).registered([host.name]))
-        self._scale_back(host, self._sizes(host))
+        if (sizes := self._sizes(host)).sizes:
+            forecast = DrainForecast.ask(self.site)
+            self._note_outdated(sizes, forecast.apps, _surpluses(sizes, forecast, host))
+        self._scale_back(self.site, host, sizes)
         self._await(f"{host.name} accepts tasks", lambda: _accepts_tasks(self.site, host), self._deadline)
 
-    def _scale_back(self, host: HostParameters, sizes: Mapping[str, int]) -> None:
-        """Remove the surplus that an interrupted drain left in these apps, and then the file `SIZES`."""
-        for name, size in sizes.items():
-            with Marathon.of(self.site) as marathon:
-                app = marathon.find(name)
-            if app is not None and app["instances"] > size:
-                evidence = pd.DataFrame([{"host": host.name, "app": name, "now": app["instances"], "before": size}])
-                self._ask(CHANGE, f"scale {name} back to {size}, and cancel its deployment if one runs", evidence)
-                ScaledApp(self.site, name, size, force=True, deadline=self._deadline).run(self.mode)
-        self._on([host]).apply([Absent(SIZES)])
+    def _scale_back(
+        self, site: Site, host: HostParameters, sizes: OriginalSizes, approved: Collection[Surplus] = ()
+    ) -> None:
+        """Remove the surplus that a drain left in apps, and then the file. `approved` needs no further gate."""
 
-    def _sizes(self, host: HostParameters) -> dict[str, int]:
-        """Return the content of the file `SIZES`. Raises HostUnreachable and StepFailed."""
-        try:
-            return dict(json.loads(self._on([host]).read(SIZES)[host.name] or "{}"))
-        except (ValueError, TypeError) as error:
-            hint = "check the number of instances of each app, then remove the file"
-            raise StepFailed(f"{host.name}: {SIZES} is damaged: {error}", hint) from error
+        def requests(surpluses: Mapping[str, Surplus]) -> list[GateRequest]:
+            most = {surplus.app: surplus.now for surplus in approved}
+            return [scaling_back(host.name, left) for app, left in surpluses.items() if left.now > most.get(app, 0)]
+
+        if sizes.sizes:
+            for surplus in self._agree(lambda: _surpluses(sizes, DrainForecast.ask(site), host), requests).values():
+                step = ScaledBack(
+                    self.site, surplus.app, surplus.before, surplus.now, force=True, deadline=self._deadline
+                )
+                step.run(self.mode, self.hosts().approval)
+        sizes.remove()
+
+    @staticmethod
+    def _note_outdated(sizes: OriginalSizes, apps: Mapping[str, App], surpluses: Collection[str]) -> None:
+        for name, size in sizes.sizes.items():
+            if name in apps and name not in surpluses and (now := apps[name]["instances"]) > size:
+                text = f"{name} keeps its {now} instances: it had {size} before an earlier drain, but was changed since"
+                emit(event="note", text=text)
+
+    def _sizes(self, host: HostParameters) -> OriginalSizes:
+        return OriginalSizes.read(self._on([host]))
 
     def _answers(self, host: HostParameters) -> CheckOutcome:
         self._sizes(host)
         return CheckOutcome(True, "it runs commands over SSH")
 
 
-def _runs_only_approved(site: Site, host: HostParameters, approved: Sequence[TaskMove]) -> CheckOutcome:
-    """Check that a slave runs only tasks whose interruption was approved."""
-    ids = {move.task for move in approved}
-    if others := [move for move in DrainForecast.ask(site).drain(host.name) if move.task not in ids]:
-        text = f"{plural(len(others), 'task')} started there meanwhile"
-        return CheckOutcome(False, text, moves_table(others), "drain it again")
-    return CheckOutcome(True, f"{plural(len(ids), 'task')} left that cannot move" if ids else "none is left")
+def _surpluses(sizes: OriginalSizes, forecast: DrainForecast, host: HostParameters) -> dict[str, Surplus]:
+    """Return what a drain of the host has added to apps, by their ids."""
+    apps = [forecast.apps[name] for name in sorted(sizes.sizes) if name in forecast.apps]
+    surpluses = (sizes.surplus(app, forecast.count(app["id"], host.name)) for app in apps)
+    return {surplus.app: surplus for surplus in surpluses if surplus}
 
 
 def _accepts_tasks(site: Site, host: HostParameters) -> CheckOutcome:
@@ -177,7 +220,10 @@ class DrainSlaves(SlaveOperation):
         for host in self._slaves:  # with a command, each host is back before the next one is drained
             moves += (deepcopy(placement) if self._command else placement).drain(host.name)
         interrupted = sum(move.effect is not Effect.MOVES for move in moves)
-        return Table(moves_table(moves), f"{plural(len(moves), 'task')}, {interrupted} interrupted", states=("effect",))
+        caption = f"{plural(len(moves), 'task')}, {interrupted} interrupted"
+        if unlisted := [host.name for host in self._slaves if placement.slave_id(host.name) is None]:
+            caption += f"; not included, because the leader does not list them: {', '.join(unlisted)}"
+        return Table(moves_table(moves), caption, states=("effect",))
 
     @section("2", "Drain, one slave at a time")
     def drain(self) -> Table:
@@ -185,35 +231,37 @@ class DrainSlaves(SlaveOperation):
 
         Raises GateRefused, ApplyFailed, CheckFailed, StepFailed and ServiceError; later hosts are then not changed.
         """
+        # A resumed run does not repeat a command that succeeded.
+        pending = [host for host in self._slaves if not self._stored(host.name)]
         for host in self._slaves:
-            if not self._stored(host.name):  # a resumed run does not repeat a command that succeeded
+            if host in pending:
+                if self._command:
+                    self._planned = ()  # the earlier hosts are back
+                    for later in pending if host is pending[0] else [host]:
+                        self._require(self._dispensable(later))
                 self._drain(self.site, host)
                 if self._command:
                     self._maintain(host)
             if self._command and self.mode is Mode.APPLY:
                 self._return(host)
-                self._await(f"{host.name} is back", partial(self._quorums_complete, host), self._deadline)
+                self._await(f"{host.name} is back", partial(takes_part, self.site, host), self._deadline)
         return self._changes()
 
-    def _quorums_complete(self, host: HostParameters) -> CheckOutcome:
-        """Check that the host's other services are complete across the cluster: the command may reboot the host."""
-        return completeness(self.site, [role for role in host.roles if role != "mesos_slave"])
+    def _dispensable(self, host: HostParameters) -> Precondition:
+        probe = partial(can_do_without, self.site, host)
+        return Precondition(f"the cluster can do without {host.name}", probe, self._deadline)
 
     def _maintain(self, host: HostParameters) -> None:
-        """Run the operator's command for a host. Raises StepFailed if it fails."""
-        words, began = [*self._command, host.name, host.address], time.monotonic()
+        """Run the operator's command for a host. Raises CheckFailed if it must not run, StepFailed if it fails."""
+        words = [*self._command, host.name, host.address]
         if self.mode is not Mode.APPLY:
-            StepResult(host.name, "command", Status.WOULD_CHANGE, f"{shlex.join(words)}, then return it").record()
+            StepResult(host.name, LABEL, Status.WOULD_CHANGE, f"{mask(shlex.join(words))}, then return it").record()
             return
-        self._await(f"the cluster can do without {host.name}", partial(self._quorums_complete, host), self._deadline)
-        process = subprocess.run(
-            words, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, errors="replace"
-        )
-        status = Status.FAILED if process.returncode else Status.CHANGED
-        summary = f"{shlex.join(words)} exited with status {process.returncode}"
-        output = "".join(f" {line}\n" for line in process.stdout.splitlines()[-200:])
-        result = StepResult(host.name, "command", status, summary, output, time.monotonic() - began).record()
-        if process.returncode:
+        with masters_of(self.site) as masters:
+            idle = partial(is_idle, self.site, masters, host, self._on([host]))
+            preconditions = [Precondition(f"{host.name} is still drained", idle), self._dispensable(host)]
+            result = run_command(host.name, words, preconditions)
+        if result.status is Status.FAILED:
             hint = f"{host.name} stays drained: repair it and run this again, or run the operation return_slaves"
             raise StepFailed(f"{result.summary}\n{result.diff}".rstrip(), hint)
         self._store(host.name, lambda: "maintained")

@@ -6,28 +6,45 @@ scaled up until enough tasks run elsewhere; then those on the slave are killed w
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from functools import partial
 
 from runbook.errors import StepFailed
+from runbook.events import emit
+from runbook.operations.drain.surplus import Scaling
+from runbook.remote.changing import begin_change
+from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.step import Change
+from runbook.services.common.host_data import host_data
 from runbook.services.marathon.apps import App
 from runbook.services.marathon.client import AppChange, Marathon
-from runbook.services.marathon.deployments import NamedAppStep
+from runbook.services.marathon.deployments import NamedAppStep, ScaledApp
 from runbook.services.marathon.tables import is_instance
-from runbook.wording import plural
+from runbook.wording import first, plural
 
 ROUNDS = 8
 """Maximum number of scale-up rounds per app. Each task that Marathon places on the draining slave needs one more."""
+AGAIN = "run this again, which plans with the current state; or undo the drain with the operation return_slaves"
 
 
 @dataclass(frozen=True)
 class MovedTasks(NamedAppStep[App]):
-    """An app with `instances` tasks, of which only those in `staying` (task ids) run on the slave `slave_id`."""
+    """An app with `instances` tasks, of which only those in `staying` (task ids) run on the slave `slave_id`.
+
+    The step refuses an app that keeps data outside its sandbox, or whose size is not `instances` plus `surplus`, the
+    number of instances that an earlier drain has added. It ends only the tasks in `named` (default: those that it
+    finds), and those that Marathon starts on the slave in place of them. `remember` is called before and after each
+    change of the size.
+    """
 
     instances: int
     host: str
     slave_id: str
     staying: frozenset[str] = frozenset()
+    named: frozenset[str] | None = field(default=None, kw_only=True)
+    surplus: int = field(default=0, kw_only=True)
+    remember: Callable[[Scaling], None] = field(default=lambda scaling: None, kw_only=True, compare=False)
 
     @property
     def label(self) -> str:
@@ -42,19 +59,76 @@ class MovedTasks(NamedAppStep[App]):
         summary = f"scale up, wait for health, then kill {plural(len(tasks), 'task')} and scale to {self.instances}"
         return Change(summary, "".join(f"-{task}\n" for task in tasks))
 
+    def preconditions(self, client: Marathon, change: Change) -> Sequence[Precondition]:
+        planned = Precondition(f"{self.app} is as planned", lambda: self._is_as_planned(self.read(client)))
+        return [planned, *super().preconditions(client, change)]
+
     def request(self, client: Marathon) -> AppChange:
-        self.verify(client, None, None)
+        self.verify(client, None, None)  # a deployment that was in progress may have changed the app
+        app = self.read(client)
+        if not (outcome := self._is_as_planned(app)).holds:
+            raise StepFailed(f"{self.app}: {outcome.text}; no task was killed", outcome.hint)
+        found = self._leaving(app)
         for _ in range(ROUNDS):
+            if not (leaving := self._leaving(app)):
+                return AppChange.unchanged(app)
+            needed = self.instances + len(leaving)
+            if app["instances"] >= needed:
+                if added := [task for task in leaving if task not in found]:
+                    emit(event="note", text=f"{self.label}: also ending {', '.join(added)}, started there meanwhile")
+                kill = partial(client.kill_and_scale, self.app, leaving)
+                return self._resize(client, app, app["instances"] - len(leaving), kill)[0]
+            scaled, scaling = self._resize(client, app, needed, partial(client.scale, self.app, needed))
+            self.verify(client, None, scaled)
             app = self.read(client)
-            leaving = self._leaving(app)
-            if app["instances"] == self.instances + len(leaving):
-                return client.kill_and_scale(self.app, leaving) if leaving else AppChange.unchanged(app)
-            self.verify(client, None, client.scale(self.app, self.instances + len(leaving)))
+            if not scaling.explains(app) or host_data(app):
+                raise StepFailed(f"someone else changed {self.app} during the drain; no task was killed", AGAIN)
         raise StepFailed(
             f"Marathon placed new tasks of {self.app} on {self.host} in {ROUNDS} rounds; no task was killed",
             "make room on the other slaves and drain again, or undo it with the operation return_slaves",
         )
 
+    def _resize(
+        self, client: Marathon, app: App, size: int, send: Callable[[], AppChange]
+    ) -> tuple[AppChange, Scaling]:
+        """Send a request that gives the app this size. Return its result, and what the drain has made of the app."""
+        self.remember(scaling := Scaling.of(app, requested=size))
+        if Scaling.of(self.read(client)) != Scaling.of(app):
+            self.remember(Scaling.of(app))
+            raise StepFailed(f"someone else changed {self.app} during the drain; no task was killed", AGAIN)
+        begin_change(self.service, self.label)
+        change = send()
+        if (app := self.read(client))["instances"] == size:
+            self.remember(scaling := Scaling.of(app))
+        return change, scaling
+
+    def _is_as_planned(self, app: App) -> CheckOutcome:
+        leaving, size = self._leaving(app), self.instances + self.surplus
+        if data := host_data(app):
+            problem = f"it writes to {', '.join(data)}, so it must not get an additional task"
+        elif app["instances"] != size:
+            problem = f"it has {plural(app['instances'], 'instance')}, the plan expected {size}"
+        elif unnamed := [task for task in leaving if self.named is not None and task not in self.named]:
+            problem = f"{first(unnamed, 3)} started on {self.host} after the plan was made"
+        else:
+            return CheckOutcome(True, f"{plural(size, 'instance')}, {len(leaving)} to move, no data on a host")
+        return CheckOutcome(False, problem, hint=AGAIN, final=True)
+
     def _leaving(self, app: App) -> list[str]:
         tasks = {task["id"] for task in app["tasks"] if is_instance(task) and task["slaveId"] == self.slave_id}
         return sorted(tasks - self.staying)
+
+
+@dataclass(frozen=True)
+class ScaledBack(ScaledApp):
+    """An app without the surplus of a drain. The step refuses an app that no longer has the size `now`."""
+
+    now: int
+
+    def preconditions(self, client: Marathon, change: Change) -> Sequence[Precondition]:
+        def is_unchanged() -> CheckOutcome:
+            size = client.app(self.name)["instances"]
+            return CheckOutcome(size == self.now, f"it has {plural(size, 'instance')}", hint=AGAIN, final=True)
+
+        claim = f"{self.name} has the size that the drain gave it"
+        return [*super().preconditions(client, change), Precondition(claim, is_unchanged)]

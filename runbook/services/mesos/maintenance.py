@@ -16,16 +16,20 @@ from __future__ import annotations
 
 import time
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from contextlib import nullcontext
+from dataclasses import dataclass, field, replace
 from typing import Any, Literal
 
-from runbook.errors import EndpointUnreachable, StepFailed
-from runbook.remote.checks import CheckOutcome
+from runbook.errors import StepFailed
+from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.diff import before_after
+from runbook.remote.hosts import Hosts
 from runbook.remote.step import Change
 from runbook.services.common.addresses import ip_of
 from runbook.services.mesos.checks import Registrations
-from runbook.services.mesos.client import Masters, MesosMaster, MesosSlave, slave_url
+from runbook.services.mesos.client import Masters, MesosMaster
+from runbook.services.mesos.tables import tasks_table
+from runbook.services.mesos.workload import Workload
 from runbook.site import HostParameters, Site
 from runbook.steps.api import ApiStep
 from runbook.wording import first, plural
@@ -36,24 +40,37 @@ Json = Mapping[str, Any]
 SCHEDULE = "/master/maintenance/schedule"
 
 
+def is_connected(slave: Json) -> bool:
+    """Whether an entry in the leader's state can be that of a slave that answers.
+
+    From 1.9 on, DEACTIVATE_AGENT also clears `active` (`Master::deactivate`), so that flag alone does not tell.
+    """
+    return bool(slave["active"] or slave.get("deactivated"))
+
+
 @dataclass(frozen=True)
 class MachineState:
     """The maintenance state of one host, as the leader reports it.
 
     `slave`: its entry in the leader's state; None if it is not registered. `windows`: the whole schedule. `scheduled`:
-    its id in the schedule, or None. `down`: the ids of all machines that are down.
+    its id in the schedule, or None. `down`: the ids of all machines that are down. `tasks`: the ids of the tasks
+    that the leader lists on the host, under any registration.
     """
 
     slave: Json | None
     windows: Sequence[Json]
     scheduled: Json | None
     down: Sequence[Json]
+    tasks: Sequence[str] = ()
 
     @classmethod
     def ask(cls, leader: MesosMaster, host: HostParameters) -> MachineState:
         """Ask the leader. Raises ServiceError."""
-        ip = ip_of(host)
-        slave = Registrations.of({host.name: f"{ip}:"}, leader.state()).entries.get(host.name)
+        ip, state = ip_of(host), leader.state()
+        slave = Registrations.of({host.name: f"{ip}:"}, state).entries.get(host.name)
+        registrations = [entry["id"] for entry in state["slaves"] if f"@{ip}:" in entry["pid"]]
+        tasks = tasks_table(state)
+        live = sorted(tasks["id"][tasks["live"] & tasks["slave_id"].isin(registrations)])
         windows = leader.endpoint.get(SCHEDULE).json().get("windows", [])
         down = leader.endpoint.get("/master/maintenance/status").json().get("down_machines", [])
         # Mesos accepts any id, but it has an effect only if both hostname and IP are those that the slave announces.
@@ -64,7 +81,25 @@ class MachineState:
             if machine.get("ip") == ip and "hostname" in machine
             if slave is None or machine["hostname"].lower() == slave["hostname"].lower()
         ]
-        return cls(slave, windows, max(ids, key=lambda machine: machine in down, default=None), down)
+        return cls(slave, windows, max(ids, key=lambda machine: machine in down, default=None), down, live)
+
+    @property
+    def is_active(self) -> bool:
+        """Whether the slave is connected to the leader, so that the leader knows its tasks and can end them."""
+        return self.slave is not None and is_connected(self.slave)
+
+    def accounts_for_tasks(self, hosts: Hosts | None, host: str) -> CheckOutcome:
+        """Check that no task runs beyond the reach of the leader: the slave is active, or the host runs nothing.
+
+        Without `hosts`, the second cannot be proved. Raises HostUnreachable and StepFailed.
+        """
+        if self.is_active:
+            return CheckOutcome(True, f"its slave is active, with {plural(len(self.tasks), 'task')}")
+        text = f"its slave is not {'registered' if self.slave is None else 'active'}"
+        if hosts is None:
+            return CheckOutcome(False, f"{text}, and its tasks are unknown", hint="start the slave, then drain it")
+        outcome = Workload.ask(hosts, host).empty()
+        return replace(outcome, text=f"{text}, and {outcome.text}")
 
     @property
     def mode(self) -> MachineMode:
@@ -86,7 +121,8 @@ class MaintenanceMode(ApiStep[Masters, MachineState]):
     """The maintenance mode of a host's slave. The maintenance windows of other hosts are kept.
 
     A slave must be `draining` before it is set `down`; a slave that is `down` also counts as `draining`.
-    `ending`: the ids of the tasks that the change ends, shown in its summary and diff.
+    `down` is refused while the slave has a task that is not in `ending`, the ids of those that may be ended. It is also
+    refused for a slave that is not active, unless `hosts`, the connections, show that the host runs nothing.
     """
 
     service = "mesos"
@@ -94,6 +130,7 @@ class MaintenanceMode(ApiStep[Masters, MachineState]):
     host: HostParameters
     desired: MachineMode
     ending: Sequence[str] = ()
+    hosts: Hosts | None = field(default=None, kw_only=True, compare=False, repr=False)
 
     @property
     def label(self) -> str:
@@ -107,9 +144,24 @@ class MaintenanceMode(ApiStep[Masters, MachineState]):
             return None
         path, body = self._request(state)
         summary = body["type"] if state.has_agent_calls else f"POST {path}"
-        summary += f", which ends {first(self.ending, 3)}" if self.ending else ""
-        ended = "".join(f"-task {task}\n" for task in self.ending)
+        ending = [task for task in self.ending if task in state.tasks]
+        summary += f", which ends {first(ending, 3)}" if ending else ""
+        ended = "".join(f"-task {task}\n" for task in ending)
         return Change(summary, before_after({"mode": (state.mode, self.desired)}) + ended)
+
+    def preconditions(self, client: Masters, change: Change) -> Sequence[Precondition]:
+        if self.desired != "down":
+            return ()
+        return [Precondition(f"the tasks have left {self.host.name}", lambda: self._may_end(self.read(client)), 30.0)]
+
+    def _may_end(self, state: MachineState) -> CheckOutcome:
+        if not (outcome := state.accounts_for_tasks(self.hosts, self.host.name)).holds:
+            return outcome
+        if others := [task for task in state.tasks if task not in self.ending]:
+            text = f"the end of {first(others, 3)} was not approved"
+            return CheckOutcome(False, text, hint="drain it again, which plans with the tasks that run there now")
+        left = len(state.tasks)
+        return CheckOutcome(True, f"{plural(left, 'task')} left that cannot move" if left else "none is left")
 
     def apply(self, client: Masters, change: Change) -> None:
         path, body = self._request(self.read(client))
@@ -140,16 +192,17 @@ class MaintenanceMode(ApiStep[Masters, MachineState]):
         return SCHEDULE, {"windows": [*state.windows, window]}
 
 
-def is_idle(site: Site, masters: Masters, host: HostParameters) -> CheckOutcome:
-    """Check that a slave that was brought down has ended its tasks. Raises ServiceError."""
-    hint = f"read mesos-slave.INFO on {host.name}"
-    if (entry := MachineState.ask(masters.leader(), host).slave) is not None:
-        state = entry.get("drain_info", {}).get("state", "still registered")
-        return CheckOutcome(state == "DRAINED", f"{entry['id']} is {state}", hint=hint)
-    # The leader removes the slave at once; the slave exits when its executors have ended.
-    with MesosSlave(slave_url(site, host), name=host.name) as slave:
-        try:
-            executors = sum(len(framework["executors"]) for framework in slave.state()["frameworks"])
-        except EndpointUnreachable:
-            return CheckOutcome(True, "the leader has removed the slave, and its port is closed")
-    return CheckOutcome(not executors, f"the slave runs {plural(executors, 'executor')}", hint=hint)
+def is_idle(site: Site, masters: Masters, host: HostParameters, hosts: Hosts | None = None) -> CheckOutcome:
+    """Check that a slave is down, and that its host runs no executor and no task.
+
+    `hosts`: open connections to use. Raises ServiceError, HostUnreachable and StepFailed.
+    """
+    machine, hint = MachineState.ask(masters.leader(), host), f"read mesos-slave.INFO on {host.name}"
+    if machine.mode != "down":
+        return CheckOutcome(False, f"it is {machine.mode}, and may receive tasks", hint="drain it again")
+    if machine.slave is not None:
+        state = machine.slave.get("drain_info", {}).get("state", "still registered")
+        if state != "DRAINED":
+            return CheckOutcome(False, f"{machine.slave['id']} is {state}", hint=hint)
+    with Hosts.of(site) if hosts is None else nullcontext(hosts) as connections:
+        return Workload.ask(connections, host.name).empty()

@@ -1,0 +1,71 @@
+"""What the drain of one slave will do, and the gates that show it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+
+import pandas as pd
+
+from runbook.operations.drain.placement import Effect, TaskMove, consequences_table, data_at_stake
+from runbook.operations.drain.surplus import Surplus
+from runbook.remote.gate_request import GateRequest
+from runbook.services.marathon.apps import App
+from runbook.services.marathon.deployments import CHANGE
+from runbook.wording import plural
+
+DRAIN = "drain-slave"
+"""The gate before the tasks of a slave are moved."""
+INTERRUPT = "interrupt-tasks"
+"""The gate before ending tasks that have no running replacement."""
+
+
+@dataclass(frozen=True)
+class DrainPlan:
+    """The drain of the slave on `host`.
+
+    `slave_id` is None if the leader does not list it. `apps`: all apps by id, as they were when the plan was made.
+    `surpluses`: what an earlier drain has added to apps, by id. `is_down`: nothing is left to do.
+    """
+
+    host: str
+    slave_id: str | None = None
+    moves: Sequence[TaskMove] = ()
+    apps: Mapping[str, App] = field(default_factory=dict)
+    surpluses: Mapping[str, Surplus] = field(default_factory=dict)
+    is_down: bool = False
+
+    @property
+    def moving(self) -> list[TaskMove]:
+        """The tasks that end after their replacement is healthy."""
+        return [move for move in self.moves if move.effect is Effect.MOVES]
+
+    @property
+    def interrupted(self) -> list[TaskMove]:
+        """The tasks that end without a running replacement."""
+        return [move for move in self.moves if move.effect is not Effect.MOVES]
+
+    def size_of(self, app: str) -> int:
+        """Return the number of instances that an app has after the drain."""
+        return self.surpluses[app].before if app in self.surpluses else int(self.apps[app]["instances"])
+
+    def requests(self) -> Iterator[GateRequest]:
+        """Yield the gates of the drain."""
+        if self.is_down:
+            return
+        question = f"drain {self.host}, which runs {plural(len(self.moves), 'task')}"
+        if self.moving:
+            question += "; a replacement that Marathon starts there is moved as well"
+        evidence = consequences_table(self.moves) if self.moves else pd.DataFrame({"host": [self.host]})
+        yield GateRequest(DRAIN, question, evidence)
+        if tasks := self.interrupted:
+            question = f"end {plural(len(tasks), 'task')} on {self.host} without a running replacement"
+            yield GateRequest(INTERRUPT, "; ".join([question, *data_at_stake(tasks)]), consequences_table(tasks))
+        yield from (scaling_back(self.host, surplus) for surplus in self.surpluses.values())
+
+
+def scaling_back(host: str, surplus: Surplus) -> GateRequest:
+    """Return the gate before the surplus that a drain of `host` has left in an app is removed."""
+    question = f"scale {surplus.app} back to {surplus.before}, and cancel its deployment if one runs"
+    evidence = pd.DataFrame([{"host": host, "app": surplus.app, "now": surplus.now, "before": surplus.before}])
+    return GateRequest(CHANGE, question, evidence)

@@ -1,0 +1,289 @@
+"""A drain ends only the tasks that its gates named, whatever happened before it or happens meanwhile."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+from typing import Any
+
+import pytest
+from fake_slaves import SITE, FakeSlaves
+
+from runbook import events
+from runbook.errors import ApplyFailed, CheckFailed, GateRefused, HostUnreachable, StepFailed
+from runbook.operations.drain import DrainSlaves, chapter
+from runbook.operations.drain.steps import MovedTasks, ScaledBack
+from runbook.remote.checks import CheckOutcome
+from runbook.remote.gate_request import GateAnswer, GateRequest
+from runbook.remote.gates import Approval
+from runbook.remote.hosts import Hosts
+from runbook.remote.modes import Mode
+from runbook.services.mesos.checks import masters_of
+from runbook.services.mesos.maintenance import MaintenanceMode, is_idle
+from runbook.steps import api
+
+NODE3 = SITE.hosts[2]
+DATA = {"container": {"docker": {"parameters": [{"key": "volume", "value": "/srv/db:/db"}]}}}
+Journal = list[dict[str, Any]]
+
+
+@pytest.fixture(autouse=True)
+def cluster(monkeypatch: pytest.MonkeyPatch) -> FakeSlaves:
+    """`/web` runs on node1 and node3. Checks are evaluated once."""
+    monkeypatch.setattr("runbook.remote.checks.poll", lambda ask, **options: ask())
+    cluster = FakeSlaves(monkeypatch)
+    cluster.deploy("/web", "node1", "node3")
+    return cluster
+
+
+@pytest.fixture
+def journal() -> Iterator[Journal]:
+    journal: Journal = []
+    unsubscribe = events.subscribe(journal.append)
+    yield journal
+    unsubscribe()
+
+
+def operation(*gates: str, mode: Mode = Mode.APPLY, meanwhile: Callable[[], object] = lambda: None) -> DrainSlaves:
+    """Return the operation with a person who approves these gates, or all. `meanwhile` happens at the first gate."""
+    pending = [meanwhile]
+
+    def answer(request: GateRequest, needs_reason: bool) -> GateAnswer:
+        while pending:
+            pending.pop()()
+        return GateAnswer(not gates or request.name in gates, "terminal")
+
+    drain = DrainSlaves.included(replace(Hosts.of(SITE, mode=mode), approval=Approval(terminal=answer)))
+    drain._changes = lambda: None  # type: ignore[assignment, method-assign, return-value]  # it has no section
+    return drain
+
+
+def drain(*gates: str, **options: Any) -> None:
+    operation(*gates, **options)._drain(SITE, NODE3)
+
+
+def gates(journal: Journal, kind: str = "gate") -> list[tuple[str, str]]:
+    return [(event["name"], event["plan"]) for event in journal if event["event"] == kind]
+
+
+def fail_after_scaling(cluster: FakeSlaves) -> None:
+    """Leave `/web` scaled up, as a drain does that dies before it could note the new version."""
+
+    def die() -> None:
+        raise KeyboardInterrupt
+
+    cluster.after_scaling = die
+    with pytest.raises(KeyboardInterrupt):
+        drain()
+    cluster.after_scaling = lambda: None
+
+
+def test_task_ends_after_its_replacement_runs(cluster: FakeSlaves) -> None:
+    drain("drain-slave")
+    assert cluster.requests == ["schedule", "scale /web 3", "kill web.3", "down"]
+    assert (cluster.hosts_of("/web"), cluster.file) == (["node1", "node1"], "")
+
+
+def test_replacement_on_the_same_slave_is_moved_and_named(cluster: FakeSlaves, journal: Journal) -> None:
+    cluster.placements = ["node3", "node2", "node2"]
+    drain("drain-slave")
+    assert cluster.requests[1:] == ["scale /web 3", "scale /web 4", "kill web.3 web.5", "down"]
+    assert any("also ending web.5" in event["text"] for event in journal if event["event"] == "note")
+
+
+def test_plan_foresees_the_gates_of_the_apply(cluster: FakeSlaves, journal: Journal) -> None:
+    fail_after_scaling(cluster)
+    cluster.deploy("/db", "node3", **DATA)
+    del journal[:], cluster.requests[:]
+    drain(mode=Mode.PLAN)
+    assert cluster.requests == []
+    cluster.running.reverse()
+    drain()
+    assert [name for name, _ in gates(journal)] == ["drain-slave", "interrupt-tasks", "change-app"]
+    assert gates(journal) == gates(journal, "gate_expected")
+
+
+def test_plan_of_several_hosts_knows_that_the_earlier_ones_are_down(journal: Journal) -> None:
+    planned = operation(mode=Mode.PLAN)
+    planned.configure(hosts="node2,node1,node3")
+    planned.drain()
+    assert [name for name, _ in gates(journal, "gate_expected")] == [*["drain-slave"] * 3, "interrupt-tasks"]
+
+
+def test_task_that_starts_during_the_gate_asks_again(cluster: FakeSlaves) -> None:
+    with pytest.raises(GateRefused, match=r"/db keeps data in /srv/db: it restarts on another host WITHOUT this data"):
+        drain("drain-slave", meanwhile=lambda: cluster.deploy("/db", "node3", **DATA))
+    assert cluster.requests == []
+
+
+def test_task_that_starts_after_the_gates_is_not_ended(cluster: FakeSlaves) -> None:
+    cluster.after_scaling = lambda: cluster.deploy("/late", "node3")
+    with pytest.raises(CheckFailed, match=r"the end of late\.\d was not approved"):
+        drain()
+    assert "down" not in cluster.requests
+
+
+def test_app_that_someone_scales_during_the_drain_keeps_its_size(cluster: FakeSlaves) -> None:
+    cluster.after_scaling = lambda: cluster.resize("/web", 10)
+    with pytest.raises(ApplyFailed, match="someone else changed"):
+        drain()
+    cluster.after_scaling = lambda: None
+    drain("drain-slave")
+    assert len(cluster.tasks("/web")) == 10
+
+
+# the file of an earlier drain
+
+
+def test_second_drain_removes_the_surplus_behind_its_gate(cluster: FakeSlaves) -> None:
+    fail_after_scaling(cluster)
+    assert json.loads(cluster.file)["/web"] == 2
+    with pytest.raises(GateRefused, match="'change-app'"):
+        drain("drain-slave")
+    assert len(cluster.tasks("/web")) == 3
+    drain("drain-slave", "change-app")
+    assert cluster.hosts_of("/web") == ["node1", "node1"]
+
+
+@pytest.mark.parametrize("undo", ["_drain", "_return"])
+@pytest.mark.parametrize(
+    ("file", "size"),
+    [
+        ({"/web": 2}, 10),
+        ({"/web": 2, "raised": {"/web": {"instances": 3, "version": "earlier"}}}, 10),
+        ({"/web": 2, "raised": {"/web": {"instances": 3, "version": "earlier"}}}, 3),
+        ({"/web": 2, "raised": {"/web": {"instances": 2, "version": "earlier", "requested": 3}}}, 10),
+        ({"/web": 5}, 2),
+    ],
+)
+def test_outdated_file_changes_no_size(cluster: FakeSlaves, file: Any, size: int, undo: str) -> None:
+    cluster.file = json.dumps(file)
+    cluster.resize("/web", size)
+    getattr(operation("drain-slave"), undo)(*([SITE] if undo == "_drain" else []), NODE3)
+    assert (len(cluster.tasks("/web")), cluster.file) == (size, "")
+
+
+def test_file_of_an_earlier_release_scales_back_behind_the_gate(cluster: FakeSlaves) -> None:
+    cluster.file = '{"/web": 2}\n'
+    cluster.resize("/web", 3)
+    with pytest.raises(GateRefused, match="'change-app'"):
+        operation("drain-slave")._return(NODE3)
+    operation("change-app")._return(NODE3)
+    assert cluster.hosts_of("/web") == ["node1", "node3"]
+
+
+@pytest.mark.parametrize("text", ["{", "[1]", '{"/web": "2"}', '{"/web": -1}', '{"raised": {"/web": 1}}'])
+def test_damaged_file_is_refused(cluster: FakeSlaves, text: str) -> None:
+    cluster.file = text
+    with pytest.raises(StepFailed, match="is damaged"):
+        drain()
+    assert cluster.requests == []
+
+
+# slaves beyond the reach of the leader
+
+
+@pytest.mark.parametrize("mode", [Mode.PLAN, Mode.APPLY])
+@pytest.mark.parametrize("is_listed", [True, False])
+def test_slave_that_is_not_active_is_refused_while_its_tasks_run(
+    cluster: FakeSlaves, journal: Journal, mode: Mode, is_listed: bool
+) -> None:
+    fail_after_scaling(cluster)
+    del journal[:], cluster.requests[:]
+    cluster.slaves["node3"]["active"] = False
+    if not is_listed:
+        del cluster.slaves["node3"]
+    with pytest.raises(CheckFailed, match=r"still runs container mesos-web\.3"):
+        drain(mode=mode)
+    assert cluster.requests == gates(journal) == gates(journal, "gate_expected") == []
+
+
+def test_slave_that_is_not_active_is_drained_if_it_runs_nothing(cluster: FakeSlaves) -> None:
+    cluster.resize("/web", 1)
+    cluster.slaves["node3"]["active"] = False
+    drain("drain-slave")
+    assert cluster.requests == ["schedule", "down"]
+
+
+@pytest.mark.parametrize("fault", ["a task", "not listed", "not listed, no SSH", "not listed, no connections"])
+def test_step_refuses_to_bring_a_slave_down_by_itself(cluster: FakeSlaves, fault: str) -> None:
+    hosts = None if "connections" in fault else Hosts.of(SITE)
+    with masters_of(SITE) as masters:
+        api.run(MaintenanceMode(NODE3, "draining"), masters, Mode.APPLY, Approval())
+        if "not listed" in fault:
+            del cluster.slaves["node3"]
+        if "," in fault:
+            cluster.resize("/web", 1)
+            cluster.unreachable = {"node3"}
+        with pytest.raises(CheckFailed):
+            api.run(MaintenanceMode(NODE3, "down", hosts=hosts), masters, Mode.APPLY, Approval(yes=True))
+    assert cluster.requests == ["schedule"]
+
+
+def test_host_shows_whether_a_drained_slave_runs_a_task(cluster: FakeSlaves) -> None:
+    drain()
+    with masters_of(SITE) as masters:
+        assert is_idle(SITE, masters, NODE3).holds
+        cluster.start("/web", "node3")
+        assert not is_idle(SITE, masters, NODE3).holds
+        cluster.unreachable = {"node3"}
+        with pytest.raises(HostUnreachable):
+            is_idle(SITE, masters, NODE3)
+
+
+# the steps, called directly
+
+
+@pytest.mark.parametrize(
+    ("instances", "fields", "named", "reason"),
+    [
+        (1, {}, None, "it has 2 instances, the plan expected 1"),
+        (2, DATA, None, "it writes to /srv/db"),
+        (2, {}, frozenset(), "web.3 started on node3 after the plan"),
+    ],
+)
+def test_tasks_are_moved_only_as_planned(
+    cluster: FakeSlaves, instances: int, fields: Any, named: frozenset[str] | None, reason: str
+) -> None:
+    cluster.definitions["/web"] |= fields
+    with pytest.raises(CheckFailed, match=reason):
+        MovedTasks(SITE, "/web", instances, "node3", "S-node3", named=named).run(Mode.APPLY, Approval(yes=True))
+    assert cluster.requests == []
+
+
+def test_app_is_scaled_back_only_from_the_approved_size(cluster: FakeSlaves) -> None:
+    cluster.resize("/web", 10)
+    with pytest.raises(CheckFailed, match="it has 10 instances"):
+        ScaledBack(SITE, "/web", 2, 3).run(Mode.APPLY)
+    assert cluster.requests == []
+
+
+# the operator's command
+
+
+def test_no_host_is_drained_if_the_cluster_cannot_do_without_a_later_one(
+    cluster: FakeSlaves, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(chapter, "can_do_without", lambda site, host: CheckOutcome(host != NODE3, "its quorum"))
+    maintenance = operation()
+    maintenance.configure(hosts="node2,node3", command="true")
+    with pytest.raises(CheckFailed, match="can do without node3"):
+        maintenance.drain()
+    assert cluster.requests == []
+
+
+@pytest.mark.parametrize("fault", ["quorum", "task"])
+def test_command_has_its_own_preconditions(
+    cluster: FakeSlaves, journal: Journal, monkeypatch: pytest.MonkeyPatch, fault: str
+) -> None:
+    monkeypatch.setattr(chapter, "can_do_without", lambda site, host: CheckOutcome(fault != "quorum", "its quorum"))
+    drain()
+    if fault == "task":
+        cluster.start("/web", "node3")
+    maintenance = operation()
+    maintenance.configure(hosts="node3", command="true")
+    journal.clear()
+    with pytest.raises(CheckFailed):
+        maintenance._maintain(NODE3)
+    assert {event["event"] for event in journal} == {"check"}

@@ -1,0 +1,113 @@
+"""The operator's command: when the quorums allow it, and what the record shows of it."""
+
+from __future__ import annotations
+
+import os
+import signal
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+from mesos_site import site
+
+from runbook import events
+from runbook.errors import LockHeld
+from runbook.operations.drain import command, quorums
+from runbook.operations.drain.command import run_command
+from runbook.remote.checks import CheckOutcome
+from runbook.remote.modes import Status
+from runbook.services.mesos.checks import MasterEnsemble
+from runbook.services.zookeeper.checks import Ensemble
+
+Event = dict[str, Any]
+Observe = Callable[[Callable[[Event], object]], list[Event]]
+
+
+@pytest.fixture
+def observe(monkeypatch: pytest.MonkeyPatch) -> Iterator[Observe]:
+    """Calls a function with each event, and returns the list of the events."""
+    monkeypatch.setattr(command, "HEARTBEAT", 0.02)
+    journal: list[Event] = []
+    observers: list[Callable[[Event], object]] = [journal.append]
+
+    def notify(event: Event) -> None:
+        for observer in observers:
+            observer(event)
+
+    def observe(observer: Callable[[Event], object]) -> list[Event]:
+        observers.append(observer)
+        return journal
+
+    unsubscribe = events.subscribe(notify)
+    yield observe
+    unsubscribe()
+
+
+def test_silent_command_reports_its_start_and_its_progress(observe: Observe, tmp_path: Path) -> None:
+    done = tmp_path / "done"
+    journal = observe(lambda event: event["event"] == "progress" and done.touch())
+    result = run_command("node1", ["sh", "-c", f"until [ -e {done} ]; do sleep 0.01; done"])
+    assert result.status is Status.CHANGED
+    assert list(dict.fromkeys(event["event"] for event in journal)) == ["change_started", "progress", "step"]
+
+
+def test_command_does_not_run_without_the_lock(observe: Observe, tmp_path: Path) -> None:
+    def refuse(event: Event) -> None:
+        raise LockHeld("someone else has the lock")
+
+    observe(refuse)
+    with pytest.raises(LockHeld):
+        run_command("node1", ["touch", str(tmp_path / "ran")])
+    assert not (tmp_path / "ran").exists()
+
+
+def test_end_of_the_output_is_recorded_and_masked() -> None:
+    result = run_command("node1", ["sh", "-c", "seq 300000; printf 'DB_PASS%s\\n' WORD=hunter22 >&2; exit 3"])
+    assert (result.status, result.summary[-20:]) == (Status.FAILED, "exited with status 3")
+    assert result.diff.splitlines()[-2:] == [" 300000", " DB_PASSWORD=***"]
+    assert len(result.diff.splitlines()) == command.LINES
+
+
+def test_command_that_cannot_start_fails(tmp_path: Path) -> None:
+    assert "could not be started" in run_command("node1", [str(tmp_path)]).summary
+
+
+def test_interruption_is_passed_on_and_recorded(observe: Observe, tmp_path: Path) -> None:
+    ready = tmp_path / "ready"
+    journal = observe(
+        lambda event: event["event"] == "progress" and ready.exists() and os.kill(os.getpid(), signal.SIGINT)
+    )
+    script = f"trap 'echo cleaned up; exit 7' INT; touch {ready}; while :; do sleep 0.01; done"
+    handler = signal.signal(signal.SIGINT, signal.default_int_handler)  # a job in the background ignores SIGINT
+    try:
+        with pytest.raises(KeyboardInterrupt):
+            run_command("node1", ["sh", "-c", script])
+    finally:
+        signal.signal(signal.SIGINT, handler)
+    assert journal[-1]["summary"].endswith("was interrupted, and exited with status 7")
+    assert (journal[-1]["status"], journal[-1]["diff"]) == ("failed", " cleaned up\n")
+
+
+@pytest.mark.parametrize(
+    ("members", "refusing", "holds", "text"),
+    [
+        (1, None, False, "ZooKeeper has no quorum without node1: only node1 can vote"),
+        (2, None, False, "only node1 and node2 can vote"),
+        (3, Ensemble, False, "ZooKeeper: too few remain"),
+        (3, MasterEnsemble, False, "Mesos master: too few remain"),
+        (3, None, True, "ZooKeeper: enough remain; Mesos master: enough remain"),
+    ],
+)
+def test_each_quorum_of_the_host_must_hold_without_it(
+    monkeypatch: pytest.MonkeyPatch, members: int, refusing: type | None, holds: bool, text: str
+) -> None:
+    for kind in (Ensemble, MasterEnsemble):
+        spared = CheckOutcome(kind is not refusing, f"{'too few' if kind is refusing else 'enough'} remain")
+        ensemble = SimpleNamespace(complete=lambda: CheckOutcome(True, ""), can_spare=lambda host, it=spared: it)
+        monkeypatch.setattr(kind, "ask", lambda site, it=ensemble: it)
+    cluster = site(members, more="mesos: {master: {allow_even: true}}")
+    outcome = quorums.can_do_without(cluster, cluster.hosts[0])
+    assert (outcome.holds, outcome.final) == (holds, members < 3)
+    assert text in outcome.text
