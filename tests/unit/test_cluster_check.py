@@ -20,7 +20,7 @@ from mesos_site import site as mesos_site
 
 from runbook.errors import NoLeader, NotReady, ParameterError
 from runbook.findings import Finding, Severity
-from runbook.operations.cluster_check import baseline, hosts, scheduling, zookeeper
+from runbook.operations.cluster_check import baseline, hosts, scheduling, stranded, zookeeper
 from runbook.operations.cluster_check.baseline import DAY, Baseline
 from runbook.operations.cluster_check.scheduling import SchedulerNumbers
 from runbook.operations.cluster_check.thresholds import Thresholds
@@ -274,6 +274,33 @@ def test_missing_slaves_and_stuck_deployments_are_reported(state: dict[str, Any]
     assert (early["the slave is missing"].subject, "a deployment does not end" in early) == ("node1", False)
     late = causes(scheduling.judge(numbers, LIMITS, began + 7200))["a deployment does not end"]
     assert late.evidence == "/a, /b: d1, for 2 h 0 min"
+
+
+def test_tasks_on_a_slave_that_the_leader_lacks_are_reported(state: dict[str, Any]) -> None:
+    """The leader of the recording was elected at 20:20:47 UTC, and waits 10 min for slaves."""
+    site, elected = mesos_site(), state["elected_time"]
+    tasks = [
+        {"appId": app, "host": slave["hostname"], "slaveId": slave["id"], "version": "2026-11-30T20:00:00.000Z"}
+        for slave in state["slaves"]
+        for app in ("/a", "/b")
+    ]
+
+    def finding(time: float) -> Finding | None:
+        numbers = scheduler(site, state, tasks=tasks, names=site.names)
+        return causes(scheduling.judge(numbers, LIMITS, time)).get(stranded.CAUSE)
+
+    assert finding(elected) is None
+    state["slaves"][0]["active"] = False
+    assert "does not answer the leader" in str(finding(elected))
+    del state["slaves"][0]
+    assert str(finding(elected + 60)).startswith(
+        f"node1: {stranded.CAUSE}: Marathon lists 2 tasks (/a, /b) on a slave that the leader does not list; "
+        "Mesos gives up on it at 20:30 UTC"
+    )
+    assert "Mesos has given up on it" in str(finding(elected + 601))
+    for task in tasks[:2]:
+        task["state"] = "TASK_LOST"
+    assert finding(elected + 601) is None
 
 
 def test_services_that_do_not_answer_are_reported() -> None:

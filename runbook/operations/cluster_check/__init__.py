@@ -5,6 +5,7 @@ thresholds   the limits, each a parameter of the notebook
 hosts        disks, clocks, logs, reboots and certificates, read over SSH
 zookeeper    members, znodes and connections
 scheduling   masters, slaves, Marathon: capacity without the largest slave, failing tasks, deployments, versions
+stranded     tasks that Marathon counts on a slave that the leading master has no contact with
 baseline     the numbers of the last check, for forecasts
 """
 

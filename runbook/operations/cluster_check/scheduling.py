@@ -4,15 +4,17 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any
 
 from runbook.errors import RunbookError, ServiceError
 from runbook.findings import Finding, Severity
+from runbook.operations.cluster_check.stranded import stranded_tasks
 from runbook.operations.cluster_check.thresholds import Thresholds, share_of
 from runbook.services.common.versions import version_numbers
 from runbook.services.marathon.client import InstanceView, Marathon
+from runbook.services.marathon.tables import Task
 from runbook.services.mesos.checks import Registrations, masters_of
 from runbook.services.mesos.client import State
 from runbook.services.mesos.election import MasterView
@@ -28,12 +30,14 @@ UNITS = {"cpus": "CPUs", "mem": "MB of memory", "disk": "MB of disk"}
 
 @dataclass(frozen=True)
 class SchedulerNumbers:
-    """What masters and Marathon answered."""
+    """What masters and Marathon answered. `names` maps the addresses of the site's hosts to their names."""
 
     masters: Mapping[str, MasterView | RunbookError]
     slaves: Registrations | None
     marathons: Sequence[InstanceView] = ()
     deployments: Sequence[Mapping[str, Any]] | RunbookError = ()
+    tasks: Sequence[Task] = ()
+    names: Mapping[str, str] = field(default_factory=dict)
 
     @classmethod
     def ask(cls, site: Site) -> SchedulerNumbers:
@@ -47,7 +51,7 @@ class SchedulerNumbers:
             return cls(views, slaves)
         with Marathon.of(site) as marathon:
             try:
-                return cls(views, slaves, marathon.views(), marathon.deployments())
+                return cls(views, slaves, marathon.views(), marathon.deployments(), marathon.tasks(), site.names)
             except ServiceError as error:
                 return cls(views, slaves, marathon.views(), error)
 
@@ -59,6 +63,8 @@ def judge(numbers: SchedulerNumbers, limits: Thresholds, time: float) -> Iterato
             yield Finding(name, "the master does not answer", view.message, view.hint or "read its log (section 2.2.7)")
     if numbers.slaves is not None:
         yield from _slaves(numbers.slaves, limits, time)
+        if numbers.slaves.state is not None:
+            yield from stranded_tasks(numbers.slaves.state, numbers.tasks, numbers.names, time)
     for instance in numbers.marathons:
         if instance.problem is not None:
             yield Finding(
@@ -67,7 +73,9 @@ def judge(numbers: SchedulerNumbers, limits: Thresholds, time: float) -> Iterato
     if isinstance(numbers.deployments, RunbookError):
         if any(instance.problem is None for instance in numbers.marathons):
             error = numbers.deployments
-            yield Finding("", "Marathon does not list its deployments", error.message, error.hint or "read its log")
+            yield Finding(
+                "", "Marathon does not list its deployments or tasks", error.message, error.hint or "read its log"
+            )
     else:
         yield from _deployments(numbers.deployments, limits, time)
 

@@ -1,0 +1,51 @@
+"""Tasks that Marathon counts as running, on a slave that the leading master has no contact with.
+
+A newly elected master lists a slave only once it has registered again. Until `slave_reregister_timeout` has passed it
+neither reports the tasks of a missing slave as lost nor answers Marathon's questions about them, so they are not
+replaced.
+
+Source: recorded from Mesos 0.28.0 ("Dropping reconciliation of task … because there are transitional slaves").
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from datetime import UTC, datetime
+
+from runbook.findings import Finding
+from runbook.services.marathon.tables import Task, is_instance
+from runbook.services.mesos.client import State
+from runbook.services.mesos.diagnose import duration
+from runbook.wording import first, plural
+
+CAUSE = "Marathon counts tasks that may be dead"
+
+
+def stranded_tasks(state: State, tasks: Iterable[Task], names: Mapping[str, str], time: float) -> Iterator[Finding]:
+    """Yield a finding for each slave with tasks of Marathon that is not active in the leader's `state`.
+
+    `names` maps addresses to host names. `time` is the present, in seconds since 1970.
+    """
+    active = {slave["id"]: slave["active"] for slave in state["slaves"]}
+    apps: dict[tuple[str, bool], list[str]] = {}
+    for task in filter(is_instance, tasks):
+        if (slave := task.get("slaveId")) and not active.get(slave):
+            apps.setdefault((names.get(task["host"], task["host"]), slave in active), []).append(task["appId"])
+    for (host, listed), own in sorted(apps.items()):
+        subject = f"Marathon lists {plural(len(own), 'task')} ({first(sorted(set(own)), 3)}) on a slave that"
+        if listed:
+            evidence = f"{subject} does not answer the leader; Mesos gives up on it after its ping timeout"
+        else:
+            evidence = f"{subject} the leader does not list; {_outlook(state, time)}"
+        hint = "start that slave if its host runs; otherwise these apps lack instances until the tasks are replaced"
+        yield Finding(host, CAUSE, evidence, hint)
+
+
+def _outlook(state: State, time: float) -> str:
+    """Return when the leader removes the slaves that have not registered with it. Each election restarts that time."""
+    flags = state.get("flags", {})
+    timeout = flags.get("agent_reregister_timeout") or flags.get("slave_reregister_timeout") or "10mins"
+    end = datetime.fromtimestamp(state.get("elected_time", time), UTC) + duration(timeout)
+    if end.timestamp() > time:
+        return f"Mesos gives up on it at {end:%H:%M} UTC"
+    return "Mesos has given up on it, and Marathon replaces them at its next reconciliation"
