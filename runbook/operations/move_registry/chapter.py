@@ -2,19 +2,35 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 import pandas as pd
 
 from runbook.chapter import section
 from runbook.errors import StepFailed
 from runbook.operations.arguments import Validation, previous_site, with_former_hosts
-from runbook.operations.move_registry.steps import AppImage, CopiedTags, retired_container, tags_of
+from runbook.operations.lost import CLAIM, PATIENCE, LostHosts, images_from
+from runbook.operations.move_registry.steps import (
+    AppImage,
+    Conflicts,
+    CopiedImage,
+    CopiedTags,
+    ImageName,
+    Tags,
+    conflicts,
+    has_image,
+    overwriting,
+    retired_container,
+    tags_of,
+)
 from runbook.operations.operation import Operation
+from runbook.remote.checks import NOT_ANSWERING, CheckOutcome, Precondition
+from runbook.remote.gate_request import GateRequest
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import StepResult
 from runbook.remote.step import state_path
 from runbook.services.marathon.apps import image_of
-from runbook.services.marathon.client import Marathon
 from runbook.services.registry import checks, steps
 from runbook.services.registry.chapter import RegistryChapter
 from runbook.services.registry.client import Registry
@@ -30,6 +46,8 @@ MOVE = "move-registry"
 MOVED = state_path("registry-moved-to")
 """The file on the former host that holds the new address once all tags are copied. After that nothing is copied again:
 that would undo the pushes and deletions in the new registry."""
+ABANDONED = state_path("registry-abandoned")
+"""The file on the new host that holds the address of a lost registry, once the loss of its images is approved."""
 
 
 class MoveRegistry(Operation):
@@ -42,17 +60,22 @@ class MoveRegistry(Operation):
     title = "Move the registry"
     needs = ("registry",)
 
-    def configure(self, previous: object = "", retire: object = False) -> None:
-        """Set the earlier parameter file, and whether to stop the former registry. Raises ParameterError."""
+    def configure(self, previous: object = "", retire: object = False, lost: object = "") -> None:
+        """Set the earlier parameter file, whether to stop the former registry, and the hosts that are gone for good.
+
+        Raises ParameterError.
+        """
         self._previous, self._retire = previous_site(self.site, previous), retire
         self._reachable = with_former_hosts(self.site, self._previous)
         self._prefix = f"{self._previous.registry_address}/"
         old, new = ([host.name for host in site.having("registry")] for site in (self._previous, self.site))
         with Validation() as validation:
+            self._lost = LostHosts.named(validation, self._previous, self.site, lost)
             if old in (new, []):
                 hint = "in the site's file, give the role registry to the new host"
                 validation.refuse("previous", f"{previous} has no registry on another host", hint)
-            if not set(new) <= {host.name for host in self._previous.having("docker")}:
+            # After a loss, change_members has run with the same two files.
+            if not (self._lost.names or set(new) <= {host.name for host in self._previous.having("docker")}):
                 hint = "give it the role docker first, with the operation change_members"
                 validation.refuse("previous", f"{new[0]} does not run Docker yet", hint)
             if not isinstance(retire, bool):
@@ -76,20 +99,15 @@ class MoveRegistry(Operation):
 
     @section("2", "Copy the images")
     def copy(self) -> Table:
-        """Make the former registry read-only, copy all its tags, and compare their digests."""
-        if self._is_copied():
-            return self._changes()
-        with Registry.of(self._previous) as source, Registry.of(self.site) as target:
-            if not self._is_read_only():
-                require_desired_container(self._former)
-                question = f"refuse pushes to {source.endpoint.address} from now on, and copy its tags"
-                row = {"host": self._former.members[0].name, "content": plural(len(tags_of(source)), "tag")}
-                self._ask(MOVE, f"{question} to {target.endpoint.address}", pd.DataFrame([row]))
-                self._former.apply([Absent(MOVED)])
-            self._former.apply([steps.container(self._previous, read_only=True, gate=None, note="read-only")])
-            self._await("the former registry answers", lambda: checks.answers(self._previous, None))
-            self._api(CopiedTags(source, tags_of(source)), target)
-        self._former.apply([File(MOVED, f"{self.site.registry_address}\n")])
+        """Make the former registry read-only, copy all its tags, and compare their digests.
+
+        If its host is lost, ask for approval to go on without its images.
+        """
+        if not self._is_copied():
+            if self._lost.had_registry:
+                self._abandon_images()
+            else:
+                self._copy_tags()
         return self._changes()
 
     @section("3", "Move the clients")
@@ -104,8 +122,7 @@ class MoveRegistry(Operation):
             web.image()
             web.run()
             web.answers()
-        for app, image in self._apps().items():
-            AppImage(self.site, app, image).run(self.mode, self.hosts().approval)
+        self._move_apps()
         return self._changes()
 
     @section("4", "Retire the former registry")
@@ -113,16 +130,110 @@ class MoveRegistry(Operation):
         """With `retire`, stop the former registry, and the web UI on hosts that lost that role. The data is kept."""
         if not self._retire:
             summary = "left as it is; to stop it, run this again with retire=true"
+            summary = "its host is lost" if self._lost.had_registry else summary
             StepResult(self._former.members[0].name, "former registry", Status.SKIPPED, summary).record()
             return self._changes()
         self._require_copy()
-        if self.mode is Mode.APPLY and (apps := self._apps()):
-            raise StepFailed(f"{', '.join(apps)}: the image is still in the former registry", "run section 3 first")
-        self._former.apply([retired_container(self._previous.registry.container)])
-        staying = {host.name for host in self.site.having("registry_web")}
-        former = self._on(host for host in self._previous.having("registry_web") if host.name not in staying)
+        if not self._lost.had_registry:
+            unused = Precondition("the former registry is no longer needed", self._is_unused, patience=0.0)
+            self._await(unused.claim, unused.probe, unused.patience)  # also before the gate, to spare the question
+            self._former.apply([retired_container(self._previous.registry.container, (unused,))])
+        spared = {host.name for host in self.site.having("registry_web")} | self._lost.names
+        former = self._on(host for host in self._previous.having("registry_web") if host.name not in spared)
         former.apply([retired_container(self._previous.registry_web.container)])
         return self._changes()
+
+    def _copy_tags(self) -> None:
+        """Copy the tags. Both gates are asked while the former registry still accepts pushes."""
+        with Registry.of(self._previous) as source, Registry.of(self.site) as target:
+
+            def plan() -> tuple[bool, Conflicts]:
+                if writable := not self._is_read_only():
+                    require_desired_container(self._former)
+                return writable, conflicts(tags_of(source), self._new_tags(target))
+
+            def requests(planned: tuple[bool, Conflicts]) -> Iterator[GateRequest]:
+                writable, overwritten = planned
+                if writable:
+                    yield self._freezing()
+                if overwritten:
+                    yield overwriting(overwritten, source)
+
+            writable, overwritten = self._agree(plan, requests)
+            if writable:
+                self._former.apply([Absent(MOVED), Absent(ABANDONED)])
+            self._former.apply([steps.container(self._previous, read_only=True, gate=None, note="read-only")])
+            self._await("the former registry answers", lambda: checks.answers(self._previous, None))
+            self._api(CopiedTags(source, tags_of(source), overwritten), target)
+        self._former.apply([File(MOVED, f"{self.site.registry_address}\n")])
+
+    def _freezing(self) -> GateRequest:
+        old, new = self._previous.registry_address, self.site.registry_address
+        row = {"host": self._former.members[0].name, "consequence": "the registry restarts, and stays read-only"}
+        return GateRequest(MOVE, f"refuse pushes to {old} from now on, and copy its tags to {new}", pd.DataFrame([row]))
+
+    def _new_tags(self, target: Registry) -> Tags:
+        """Return the tags of the new registry; none if it does not run yet, as in a plan."""
+        try:
+            return tags_of(target)
+        except NOT_ANSWERING:
+            if self.mode is Mode.APPLY:
+                raise
+            return {}
+
+    def _abandon_images(self) -> None:
+        def plan() -> GateRequest:
+            self._check(CLAIM, self._lost.do_not_run, PATIENCE)
+            return self._lost.abandonment()
+
+        self._agree(plan, lambda request: [request])
+        self._new.apply([File(ABANDONED, f"{self._previous.registry_address}\n")])
+
+    def _move_apps(self) -> None:
+        """Give the new address to each app whose image the new registry has. Raises StepFailed for the others."""
+        missing = {}
+        for app, former in images_from(self.site, self._previous).items():
+            image = f"{self.site.registry_address}/{former.removeprefix(self._prefix)}"
+            if self._provide(image):
+                AppImage(self.site, app, image, former).run(self.mode, self.hosts().approval)
+            else:
+                missing[app] = ImageName.parse(image)
+        if missing:
+            raise StepFailed(
+                f"{self.site.registry_address} lacks the image of {plural(len(missing), 'app')}, left unchanged: "
+                + ", ".join(f"{app} ({name})" for app, name in missing.items()),
+                "push these images there, or give the apps other images; then run this again",
+            )
+
+    def _provide(self, image: str) -> bool:
+        """Return whether the new registry has an image, or in a plan will have it. Copy it if it is pinned."""
+        try:
+            if has_image(self.site, image).holds:
+                return True
+        except NOT_ANSWERING:
+            if self.mode is Mode.APPLY:
+                raise
+        if self._lost.had_registry:
+            return False
+        name = ImageName.parse(image)
+        with Registry.of(self._previous) as source, Registry.of(self.site) as target:
+            if source.find_digest(*name) is None:
+                return False
+            if name.is_pinned:
+                self._api(CopiedImage(source, name), target)
+        return name.is_pinned or (self.mode is not Mode.APPLY and not self._is_copied())
+
+    def _is_unused(self) -> CheckOutcome:
+        if not self._is_copied():
+            return CheckOutcome(False, "it accepts pushes again", hint="run section 2 first")
+        if apps := images_from(self.site, self._previous):
+            text = f"{', '.join(apps)}: the image is still in the former registry"
+            return CheckOutcome(False, text, hint="run section 3 first")
+        return CheckOutcome(True, "its tags are copied, and no app uses its address")
+
+    @property
+    def _new(self) -> Hosts:
+        return self._on(self.site.having("registry"))
 
     @property
     def _former(self) -> Hosts:
@@ -135,20 +246,13 @@ class MoveRegistry(Operation):
         return steps.READ_ONLY in report.environment
 
     def _is_copied(self) -> bool:
+        """Return whether the new registry has all that it can get from the former one."""
+        if self._lost.had_registry:
+            (address,) = self._new.read(ABANDONED).values()
+            return address.strip() == self._previous.registry_address
         (address,) = self._former.read(MOVED).values()
         return address.strip() == self.site.registry_address and self._is_read_only()
 
     def _require_copy(self) -> None:
         if self.mode is Mode.APPLY and not self._is_copied():
             raise StepFailed("the images have not been copied yet", "run section 2 first")
-
-    def _apps(self) -> dict[str, str]:
-        """Return the new image name for each app that still uses an image from the former registry."""
-        if not self.site.having("marathon"):
-            return {}
-        with Marathon.of(self.site) as marathon:
-            return {
-                app["id"]: f"{self.site.registry_address}/{image_of(app).removeprefix(self._prefix)}"
-                for app in marathon.apps()
-                if image_of(app).startswith(self._prefix)
-            }

@@ -2,25 +2,60 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from dataclasses import dataclass
+import json
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import NamedTuple
 
+import pandas as pd
+
+from runbook.errors import StepFailed
 from runbook.events import emit
+from runbook.remote.checks import CheckOutcome, Precondition
+from runbook.remote.gate_request import GateRequest
 from runbook.remote.shell import quote
 from runbook.remote.step import Change, Step
 from runbook.services.marathon.apps import App, image_of
 from runbook.services.marathon.client import AppChange, Marathon
 from runbook.services.marathon.deployments import CHANGE, NamedAppStep
 from runbook.services.registry.client import Registry
+from runbook.services.registry.names import image_reference, is_digest
+from runbook.site import Site
 from runbook.steps import Command
 from runbook.steps.api import ApiStep
 from runbook.wording import plural
 
 RETIRE = "retire-registry"
 """The gate before the containers of the former registry and its web UI are stopped."""
+OVERWRITE = "overwrite-tags"
+"""The gate before tags of the new registry get the images that they have in the former one."""
 
 Tags = Mapping[str, str]
 """The digest of each tag, by `repository:tag`."""
+Conflicts = Mapping[str, tuple[str, str]]
+"""The tags that name different images in two registries: the digest in the target, and the one in the source."""
+
+
+class ImageName(NamedTuple):
+    """An image in a registry. `reference` is a tag or a digest."""
+
+    repository: str
+    reference: str
+
+    @classmethod
+    def parse(cls, image: str) -> ImageName:
+        """Parse `registry/repository[:tag][@digest]`. Like Docker, prefer the digest, and default to `latest`."""
+        name, _, digest = image.partition("/")[2].partition("@")
+        repository, _, tag = name.partition(":")
+        return cls(repository, digest or tag or "latest")
+
+    @property
+    def is_pinned(self) -> bool:
+        """Whether the name is a digest, which may have no tag."""
+        return is_digest(self.reference)
+
+    def __str__(self) -> str:
+        return image_reference(*self)
 
 
 def tags_of(registry: Registry) -> Tags:
@@ -33,14 +68,33 @@ def tags_of(registry: Registry) -> Tags:
     return {tag: digest for tags in repositories for tag, digest in tags.items()}
 
 
+def conflicts(source: Tags, target: Tags) -> Conflicts:
+    """Return the tags that a copy from `source` would overwrite in `target`."""
+    return {tag: (target[tag], source[tag]) for tag in sorted(source.keys() & target) if source[tag] != target[tag]}
+
+
+def overwriting(tags: Conflicts, source: Registry) -> GateRequest:
+    """Return the question at the gate `overwrite-tags`."""
+    question = (
+        f"overwrite {plural(len(tags), 'tag')} of the new registry with the images of {source.endpoint.address}, "
+        "which may be older"
+    )
+    rows = [(tag, *digests) for tag, digests in tags.items()]
+    return GateRequest(OVERWRITE, question, pd.DataFrame(rows, columns=["tag", "now", "afterwards"]))
+
+
 @dataclass(frozen=True)
 class CopiedTags(ApiStep[Registry, Tags]):
-    """A registry in which each of `tags` has the digest that it has in `source`. Other tags are kept."""
+    """A registry in which each of `tags` has the digest that it has in `source`. Other tags are kept.
+
+    Overwriting a tag needs the gate `overwrite-tags`, unless that gate has `approved` it with the same two digests.
+    """
 
     service = "registry"
 
     source: Registry
     tags: Tags
+    approved: Conflicts = field(default_factory=dict)
 
     @property
     def label(self) -> str:
@@ -54,24 +108,79 @@ class CopiedTags(ApiStep[Registry, Tags]):
         diff = "".join(
             (f"-{tag} {state[tag]}\n" if tag in state else "") + f"+{tag} {self.tags[tag]}\n" for tag in missing
         )
-        return Change(f"copy {plural(len(missing), 'tag')}", diff, actions=missing) if missing else None
+        if not missing:
+            return None
+        overwritten = conflicts(self.tags, state)
+        observed = json.dumps({tag: state[tag] for tag in overwritten})
+        change = Change(f"copy {plural(len(missing), 'tag')}", diff, observed, actions=missing)
+        if overwritten.items() <= self.approved.items():
+            return change
+        request = overwriting(overwritten, self.source)
+        return replace(change, gate=request.name, consequence=request.question, evidence=request.evidence)
 
     def foreseen(self) -> Change:
         return self.plan({}) or Change("copy no tag")
 
     def apply(self, client: Registry, change: Change) -> None:
         copied: dict[str, str] = {}
+        observed = json.loads(change.observed or "{}")
         for done, name in enumerate(change.actions):
             emit(event="progress", host=self.service, step=f"copy {name}", done=done, total=len(change.actions))
             repository, _, tag = name.rpartition(":")
-            client.copy(self.source, self.source.manifest(repository, self.tags[name]), tag, copied)
+            manifest = self.source.manifest(repository, self.tags[name])
+            client.copy(self.source, manifest, manifest.digest, copied)  # the long part; it touches no tag
+            if client.find_digest(repository, tag) not in (None, observed.get(name), manifest.digest):
+                raise StepFailed(
+                    f"{name} was pushed to the new registry during the copy, and is kept", "run this again"
+                )
+            client.copy(self.source, manifest, tag, copied)
+
+
+@dataclass(frozen=True)
+class CopiedImage(ApiStep[Registry, bool]):
+    """A registry that has an image of `source` by its digest. No tag is changed."""
+
+    service = "registry"
+
+    source: Registry
+    image: ImageName
+
+    @property
+    def label(self) -> str:
+        return f"image {self.image}"
+
+    def read(self, client: Registry) -> bool:
+        return client.find_digest(*self.image) is not None
+
+    def plan(self, state: bool) -> Change | None:
+        return None if state else self.foreseen()
+
+    def foreseen(self) -> Change:
+        return Change("copy", f"+{self.image}\n")
+
+    def apply(self, client: Registry, change: Change) -> None:
+        client.copy(self.source, self.source.manifest(*self.image), self.image.reference, {})
+
+
+def has_image(site: Site, image: str) -> CheckOutcome:
+    """Check that the registry of a site has an image. Raises ServiceError."""
+    name = ImageName.parse(image)
+    with Registry.of(site) as registry:
+        digest = registry.find_digest(*name)
+    text = f"{name} is {digest}" if digest else f"{site.registry_address} has no {name}"
+    return CheckOutcome(digest is not None, text, hint="push the image there, and run this again", final=True)
 
 
 @dataclass(frozen=True)
 class AppImage(NamedAppStep[App]):
-    """An existing app with this image. Marathon replaces its tasks, behind the gate `change-app`."""
+    """An existing app with this image. Marathon replaces its tasks, behind the gate `change-app`.
+
+    If the app keeps data on its host, the gate names the data (`AppStep.guarded`).
+    The site's registry must have the image. If `former` is given, the step refuses to replace any other image.
+    """
 
     image: str
+    former: str = ""
 
     def read(self, client: Marathon) -> App:
         return client.app(self.app)
@@ -79,20 +188,39 @@ class AppImage(NamedAppStep[App]):
     def plan(self, state: App) -> Change | None:
         if image_of(state) == self.image:
             return None
+        if self.former and image_of(state) != self.former:
+            message = f"{self.app} has got the image {image_of(state)} meanwhile, instead of {self.former}"
+            raise StepFailed(message, "run this again")
         consequence = f"replace the tasks of {self.app} with tasks of {self.image}"
-        return Change("change image", f"-{image_of(state)}\n+{self.image}\n", gate=CHANGE, consequence=consequence)
+        change = Change("change image", f"-{image_of(state)}\n+{self.image}\n", gate=CHANGE, consequence=consequence)
+        return self.guarded(change, state)
+
+    def preconditions(self, client: Marathon, change: Change) -> Sequence[Precondition]:
+        pullable = Precondition(f"the registry has the image of {self.app}", lambda: has_image(self.site, self.image))
+        return (*super().preconditions(client, change), pullable)
 
     def request(self, client: Marathon) -> AppChange:
         return client.set_image(self.app, self.image)
 
 
-def retired_container(name: str) -> Step:
-    """Return the step that stops a container for good. The container and its directories are kept."""
+@dataclass(frozen=True)
+class _Retirement(Command):
+    """A command that runs only while the claims in `requires` hold."""
+
+    requires: Sequence[Precondition] = ()
+
+    def preconditions(self, host: str, change: Change) -> Sequence[Precondition]:
+        return self.requires
+
+
+def retired_container(name: str, requires: Sequence[Precondition] = ()) -> Step:
+    """Return the step that stops a container for good, if `requires` holds. It and its directories are kept."""
     state = "docker inspect --type container -f '{{.State.Running}} {{.HostConfig.RestartPolicy.Name}}'"
-    return Command(
+    return _Retirement(
         f"stop container {name}",
         f"docker version >/dev/null && ! {state} {quote(name)} 2>/dev/null | grep -vx 'false no'",
         f"docker update --restart=no {quote(name)} && docker stop {quote(name)}",
         gate=RETIRE,
         consequence="clients that still use its address fail; its data is kept",
+        requires=requires,
     )

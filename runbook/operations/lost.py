@@ -1,0 +1,211 @@
+"""Hosts that the operator declares lost: the evidence that they do not run, and the images that are lost with them.
+
+A host that is switched off answers nothing, and neither does a running one behind a firewall. So silence alone is not
+enough: the leaders of ZooKeeper, Mesos and Marathon must answer, and none of them may count on the host.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import closing
+from dataclasses import dataclass
+
+import pandas as pd
+import paramiko
+
+from runbook.concurrency import run_concurrently
+from runbook.errors import HostUnreachable, NoLeader, ServiceError
+from runbook.operations.arguments import Validation
+from runbook.remote.checks import CheckOutcome
+from runbook.remote.connection import Gateway
+from runbook.remote.gate_request import GateRequest
+from runbook.remote.login import Login
+from runbook.remote.presence import Presence, listening
+from runbook.services.common.addresses import ip_of
+from runbook.services.marathon.apps import image_of
+from runbook.services.marathon.client import Marathon
+from runbook.services.mesos.checks import MasterEnsemble, Registrations
+from runbook.services.zookeeper.checks import Ensemble
+from runbook.site import HostParameters, Site
+from runbook.wording import plural
+
+ABANDON = "abandon-registry"
+"""The gate before a cluster gives up the registry of a lost host, with all its images."""
+CLAIM = "the lost hosts do not run"
+PATIENCE = 120.0
+"""Seconds until the leaders have noticed a loss. Mesos needs the longest: it removes a silent slave after 75 s."""
+TIMEOUT = 5.0
+"""Seconds to wait for a connection to a lost host."""
+
+
+@dataclass(frozen=True)
+class LostHosts:
+    """The hosts with these `names`, which `previous` has and `site` has not."""
+
+    previous: Site
+    site: Site
+    names: frozenset[str]
+
+    @classmethod
+    def named(cls, validation: Validation, previous: Site, site: Site, value: object) -> LostHosts:
+        """Return the hosts that the parameter `lost` names. Only a host that leaves the site can be lost."""
+        former = [host for host in previous.hosts if host.address not in site.names]
+        names = frozenset(host.name for host in validation.hosts("lost", value, former, "former host"))
+        return cls(previous, site, names)
+
+    @property
+    def hosts(self) -> list[HostParameters]:
+        """The lost hosts, with the roles that they had."""
+        return [host for host in self.previous.hosts if host.name in self.names]
+
+    @property
+    def had_registry(self) -> bool:
+        """Whether the registry ran on one of them."""
+        return any("registry" in host.roles for host in self.hosts)
+
+    @property
+    def survivors(self) -> Site:
+        """The site with every daemon that may run on the other hosts, before, during or after the change."""
+        hosts = {host.name: host for host in self.previous.hosts if host.name not in self.names}
+        for host in self.site.hosts:
+            former = hosts.get(host.name, host).roles
+            hosts[host.name] = host.model_copy(update={"roles": tuple(dict.fromkeys((*host.roles, *former)))})
+        return self.site.model_copy(update={"hosts": tuple(hosts.values())})
+
+    def do_not_run(self) -> CheckOutcome:
+        """Check that no lost host accepts a connection, and that no leader counts on one.
+
+        Raises ServiceError if a leader cannot be asked, and HostUnreachable if a gateway cannot.
+        """
+        for host in self.hosts:
+            if ports := _open_ports(host, self._ports(host)):
+                text = f"{host.name} is declared lost, but answers at port {', '.join(map(str, ports))}"
+                hint = "repair the login and remove it from `lost`, so that its daemons are stopped; or switch it off"
+                return CheckOutcome(False, text, hint=hint, final=True)
+        if signs := list(self._signs_of_life()):
+            hint = "if it runs behind a firewall, switch it off; if it failed just now, run this again in two minutes"
+            return CheckOutcome(False, "; ".join(signs), hint=hint)
+        return CheckOutcome(True, f"{', '.join(sorted(self.names))}: no port is open, and no leader counts on it")
+
+    def _ports(self, host: HostParameters) -> set[int]:
+        """Return the ports of a host's roles, and those of its tasks, which keep running without their slave."""
+        ports = set(self.previous.listening(host).values())
+        if "mesos_slave" in host.roles and self.survivors.having("marathon"):
+            with Marathon.of(self.survivors) as marathon:
+                answering = any(view.leader for view in marathon.views())
+                tasks = marathon.tasks() if answering else ()
+            ports.update(port for task in tasks if task["host"] == host.address for port in task.get("ports") or ())
+        return ports
+
+    def _signs_of_life(self) -> Iterator[str]:
+        site = self.survivors
+        witnesses = {
+            "zookeeper": _in_ensemble,
+            "mesos_master": _among_masters,
+            "mesos_slave": _among_slaves,
+            "marathon": _leading_marathon,
+        }
+        for role, witness in witnesses.items():
+            if names := {ip_of(host): host.name for host in self.hosts if role in host.roles}:
+                yield from witness(site, names)
+
+    def abandonment(self) -> GateRequest:
+        """Return the question at the gate `abandon-registry`, with the apps that need an image of that registry."""
+        (host,) = self.previous.having("registry")
+        address = self.previous.registry_address
+        rows = [(host.name, "the registry", "all its images are gone; none is copied")]
+        try:
+            images = images_from(self.survivors, self.previous)
+        except ServiceError:  # the only instance may be lost too
+            rows.append((host.name, "the apps", "unknown, because Marathon does not answer"))
+        else:
+            rows += [(host.name, app, f"needs {image} to start on another host") for app, image in images.items()]
+        question = f"give up the registry at {address}: its images are gone, and must be pushed again"
+        return GateRequest(ABANDON, question, pd.DataFrame(rows, columns=["host", "subject", "consequence"]))
+
+
+def images_from(site: Site, registry: Site) -> dict[str, str]:
+    """Return the image of each app of `site` that is pulled from the registry of `registry`. Raises ServiceError."""
+    if not site.having("marathon"):
+        return {}
+    with Marathon.of(site) as marathon:
+        images = {app["id"]: image_of(app) for app in marathon.apps()}
+    return {app: image for app, image in sorted(images.items()) if image.startswith(f"{registry.registry_address}/")}
+
+
+# what this machine sees
+
+
+def _open_ports(host: HostParameters, others: set[int]) -> list[int]:
+    """Return which of the SSH port and the `others` accept a connection. A login can fail on a host that runs."""
+    login = Login.of(host)
+
+    def accepts(port: int) -> bool:
+        if port == login.port and login.gateway is not None:
+            return _accepts_behind(login.gateway, host.address, port)
+        return listening(host.address, port, TIMEOUT) is Presence.PRESENT
+
+    ports = sorted({login.port, *others})
+    return [port for port, accepted in zip(ports, run_concurrently(accepts, ports), strict=True) if accepted]
+
+
+def _accepts_behind(login: Login, address: str, port: int) -> bool:
+    """Return whether a gateway can connect to a port (RFC 4254, 7.2). Raises HostUnreachable if it did not try."""
+    with closing(Gateway(login)) as gateway:
+        transport = gateway.connection(3 * TIMEOUT).transport
+        try:
+            transport.open_channel("direct-tcpip", (address, port), ("", 0), timeout=TIMEOUT).close()
+        except (paramiko.SSHException, EOFError, OSError) as error:
+            prohibited = isinstance(error, paramiko.ChannelException) and error.code != _CONNECT_FAILED
+            if prohibited or not transport.is_active():
+                hint = "check AllowTcpForwarding and PermitOpen in its sshd_config"
+                raise HostUnreachable(f"gateway {login} did not try to reach {address}: {error}", hint) from error
+            return False
+    return True
+
+
+_CONNECT_FAILED = paramiko.common.OPEN_FAILED_CONNECT_FAILED
+
+
+# what the leaders see; `lost` maps the IP addresses of the lost hosts that had the role to their names
+
+
+def _in_ensemble(site: Site, lost: Mapping[str, str]) -> Iterator[str]:
+    """The leader reports only how many follow it: each of them must be a member that answers this machine."""
+    ensemble = Ensemble.ask(site)
+    if len(ensemble.leaders) != 1 or (followers := ensemble.leaders[0].followers) is None:
+        outcome = ensemble.led()
+        raise NoLeader(f"ZooKeeper cannot confirm the loss: {outcome.text}", outcome.hint)
+    known = sum(member.mode in ("follower", "observer") for member in ensemble.members)
+    if followers > known:
+        names = " or ".join(lost.values())
+        yield f"ZooKeeper's leader has {plural(followers, 'follower')}, of which {known} answer: {names} may be another"
+
+
+def _among_masters(site: Site, lost: Mapping[str, str]) -> Iterator[str]:
+    election = MasterEnsemble.ask(site).election
+    for name in _named([*election.replicas, *(master.address for master in election.masters)], lost):
+        yield f"the master on {name} has a session in ZooKeeper"
+
+
+def _among_slaves(site: Site, lost: Mapping[str, str]) -> Iterator[str]:
+    registrations = Registrations.ask(site)
+    if registrations.problem is not None:
+        raise registrations.problem
+    assert registrations.state is not None
+    for name in _named([slave["pid"] for slave in registrations.state["slaves"] if slave["active"]], lost):
+        yield f"the leading master lists the slave on {name} as active"
+
+
+def _leading_marathon(site: Site, lost: Mapping[str, str]) -> Iterator[str]:
+    """A standby holds nothing that a successor could take from it, so only the leader matters."""
+    if site.having("marathon"):
+        with Marathon.of(site) as marathon:
+            for name in _named([view.leader for view in marathon.views() if view.leader], lost):
+                yield f"Marathon's leader is on {name}"
+
+
+def _named(addresses: Sequence[str], lost: Mapping[str, str]) -> list[str]:
+    """Return the names of the lost hosts among addresses of the form `[name@]ip:port`."""
+    ips = {address.rpartition("@")[2].rpartition(":")[0] for address in addresses}
+    return [name for ip, name in lost.items() if ip in ips]
