@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import itertools
+import time
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -14,9 +16,11 @@ from chapters import Operate, changed, is_settled, sampled
 
 import rehearsal as labs
 from rehearsal import Lab
-from runbook.errors import CheckFailed, GateRefused, StepFailed
+from rehearsal.waiting import until
+from runbook.errors import CheckFailed, DriftFound, GateRefused, StepFailed
+from runbook.operations.cluster_check.stranded import stranded_tasks
 from runbook.services.marathon.client import Marathon
-from runbook.services.mesos.checks import MasterEnsemble
+from runbook.services.mesos.checks import MasterEnsemble, masters_of
 from runbook.services.zookeeper.checks import Ensemble
 from runbook.site import Site
 
@@ -49,11 +53,24 @@ def variant(operate: Operate, larger: Lab, site_file: Path, tmp_path: Path) -> V
     return write
 
 
-def change(operate: Operate, before: Path, after: Path, chapters: Sequence[int] = (1, 2, 3, 4), **more: str) -> None:
+def change(operate: Operate, before: Path, after: Path, chapters: Sequence[int] = (1, 2, 3, 4)) -> None:
     """Change the members. Afterwards neither a second run nor the chapters find a difference."""
-    assert operate("change_members", after, previous=str(before), **more).outcome == "changed"
-    assert operate("change_members", after, previous=str(before), **more).outcome == "ok"
+    assert operate("change_members", after, previous=str(before)).outcome == "changed"
+    assert operate("change_members", after, previous=str(before)).outcome == "ok"
     assert {operate(chapter, after, "verify").outcome for chapter in chapters} == {"ok"}
+
+
+def replace_lost(operate: Operate, before: Path, after: Path, lost: str) -> None:
+    """Replace a lost host. If it led, its tasks are reported until Mesos gives up on its slave, 10 min later."""
+    with suppress(DriftFound):
+        operate("change_members", after, previous=str(before), lost=lost)
+    site = Site.load(after)
+    with masters_of(site) as masters, Marathon.of(site) as marathon:
+        until(
+            lambda: not list(stranded_tasks(masters.state(), marathon.tasks(), {}, time.time())), seconds=1500, pause=5
+        )
+    assert operate("change_members", after, previous=str(before), lost=lost).outcome == "ok"
+    assert {operate(chapter, after, "verify").outcome for chapter in (1, 2, 3)} == {"ok"}
 
 
 def task_ids(site: Site) -> set[str]:
@@ -70,6 +87,29 @@ def test_marathon_instance_leaves_and_returns(operate: Operate, site: Site, lab:
     }
     assert ask(lab.nodes[2], "systemctl is-active marathon; systemctl is-enabled marathon; :") == "inactive\ndisabled"
     change(operate, fewer, site.file, chapters=[4])
+
+
+def test_master_leaves_and_returns(operate: Operate, site: Site, lab: Lab, ask: Ask, tmp_path: Path) -> None:
+    """A standby leaves. Three masters and two have the same quorum, so no other master restarts."""
+    leader, tasks = MasterEnsemble.ask(site).leader, task_ids(site)
+    standby = next(host for host in reversed(site.hosts) if host.name != leader)
+    roles = {standby.name: {"roles": [role for role in standby.roles if role != "mesos_master"]}}
+    two = changed(site.file, tmp_path, hosts=roles, mesos={"master": {"allow_even": True}})
+    node, log = lab.node(standby.name), f"{site.mesos.master.work_dir}/replicated_log"
+
+    plan = operate("change_members", two, "plan", previous=str(site.file))
+    left = operate("change_members", two, previous=str(site.file))
+    (gate,) = left.having("gate")
+    assert [event["plan"] for event in plan.having("gate_expected")] == [gate["plan"]]
+    assert "no master leads for 10 to 12 s" in gate["table"][0]["change"]
+    assert len(MasterEnsemble.ask(site).replicas) == 2
+    assert ask(node, f"systemctl is-active mesos-master; ls -d /etc/mesos-master/quorum {log} 2>&-; :") == "inactive"
+
+    returned = operate("change_members", previous=str(two))
+    assert returned.having("check", name=f"1 of {standby.name} vote", holds=True)
+    ask(node, f"rm -r {log}.*")
+    ensemble = MasterEnsemble.ask(site)
+    assert (ensemble.complete().holds, ensemble.leader, task_ids(site)) == (True, leader, tasks)
 
 
 @pytest.mark.operations
@@ -103,10 +143,10 @@ def test_lost_host_is_replaced(operate: Operate, variant: Variant, site: Site, l
     with pytest.raises(CheckFailed, match="node3 is declared lost, but answers"):
         operate("change_members", replaced, previous=str(site.file), lost="node3")
     larger.kill(larger.nodes[2])
-    change(operate, site.file, replaced, chapters=(1, 2, 3), lost="node3")
+    replace_lost(operate, site.file, replaced, "node3")
     larger.kill(larger.nodes[3])
     larger.reset(larger.nodes[2])
-    change(operate, replaced, site.file, chapters=(1, 2, 3), lost="node4")
+    replace_lost(operate, replaced, site.file, "node4")
     larger.reset(larger.nodes[3])
 
 

@@ -6,8 +6,9 @@ from collections.abc import Callable
 
 import pytest
 from mesos_site import site
+from runbook.services.mesos.workload import Workload
 
-from runbook.errors import HostUnreachable, StepFailed
+from runbook.errors import CheckFailed, HostUnreachable, StepFailed
 from runbook.operations.members import ChangeMembers
 from runbook.operations.members.transition import Transition
 from runbook.remote.hosts import Hosts, Output
@@ -26,6 +27,7 @@ def actions(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     monkeypatch.setattr(MachineState, "ask", lambda leader, host: MachineState({"id": "S4"}, (), None, ()))
     monkeypatch.setattr(ChangeMembers, "_drain", lambda *_: actions.append("drain"))
     monkeypatch.setattr(Hosts, "apply", lambda *_: actions.append("stop"))
+    monkeypatch.setattr(Workload, "ask", lambda *_: Workload())
     return actions
 
 
@@ -54,6 +56,15 @@ def test_slave_that_runs_or_restarts_is_drained_first(remove: Remove, actions: l
 def test_stopped_slave_is_not_drained(remove: Remove, actions: list[str], state: str) -> None:
     remove(Output(f"{state}\n", status=0))
     assert actions == ["stop"]
+
+
+def test_stopped_slave_whose_tasks_still_run_is_not_removed(
+    remove: Remove, actions: list[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(Workload, "ask", lambda *_: Workload(processes=("4711 mysqld",)))
+    with pytest.raises(CheckFailed, match="still runs process 4711 mysqld"):
+        remove(Output("failed\n", status=0))
+    assert actions == []
 
 
 @pytest.mark.parametrize(

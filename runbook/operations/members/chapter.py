@@ -2,26 +2,35 @@
 
 from __future__ import annotations
 
+import time
+from collections.abc import Iterator
+
 from runbook.chapter import section
-from runbook.errors import StepFailed
+from runbook.errors import DriftFound, HostUnreachable, StepFailed
+from runbook.findings import Findings
 from runbook.operations.arguments import with_former_hosts
+from runbook.operations.cluster_check.stranded import stranded_tasks
 from runbook.operations.drain.chapter import SlaveOperation
+from runbook.operations.lost import CLAIM, PATIENCE
 from runbook.operations.members import masters, steps
 from runbook.operations.members.ensemble import EnsembleOperation
 from runbook.operations.members.transition import Members, Transition
 from runbook.operations.operation import completeness
-from runbook.remote.checks import CheckOutcome, CheckResult
+from runbook.remote.checks import CheckOutcome, CheckResult, Precondition
+from runbook.remote.gate_request import GateRequest
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.services.common.addresses import ip_of
 from runbook.services.docker.chapter import DockerHosts
 from runbook.services.marathon.chapter import MarathonChapter
 from runbook.services.marathon.checks import Instances
+from runbook.services.marathon.client import Marathon
 from runbook.services.mesos.chapter import MesosMasters, MesosSlaves
 from runbook.services.mesos.checks import MasterEnsemble, masters_of
 from runbook.services.mesos.flags import SLAVE
 from runbook.services.mesos.maintenance import MachineState, MaintenanceMode
 from runbook.services.mesos.steps import QUORUM, quorum_consequence, replicated_log
+from runbook.services.mesos.workload import Workload
 from runbook.services.registry.chapter import RegistryChapter
 from runbook.services.zookeeper.chapter import ZooKeeper
 from runbook.services.zookeeper.marathon import canary
@@ -75,7 +84,7 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
         """Replace, add or remove masters, as the 'Operational Guide' of Mesos prescribes."""
         self._approve()
         change = self._transition
-        joining, leaving = change.joining("mesos_master"), change.leaving("mesos_master")
+        joining, leaving = change.joining("mesos_master"), self._leaving_masters()
         if joining:
             announced = MasterEnsemble.ask(self.site).answering
             unstarted = self._on(host for host in joining if host.name not in announced)
@@ -138,8 +147,14 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
 
     @section("7", "The cluster is complete")
     def complete(self) -> CheckResult:
-        """Check that all daemons of the site take part."""
-        return self._check("all daemons take part", lambda: completeness(self.site), deadline=180.0)
+        """Check that all daemons of the site take part.
+
+        Raises DriftFound if Marathon still counts tasks on a slave that is gone, as after the loss of a leader's host.
+        """
+        result = self._check("all daemons take part", lambda: completeness(self.site), deadline=180.0)
+        if result.holds and self.mode is not Mode.PLAN and (findings := self._stranded_tasks()):
+            raise DriftFound("\n".join(item.summary for item in findings), findings.items[0].hint, result=findings)
+        return result
 
     @section("8", "Marathon starts tasks")
     def marathon_works(self) -> CheckResult:
@@ -148,16 +163,45 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
 
     def _approve(self) -> None:
         """Before the first change, whichever section makes it: check the hosts, and ask for approval."""
-        if self._approved or self.mode is not Mode.APPLY:
+        if self._approved or self.mode is Mode.VERIFY:
             return
+        change = self._transition
+        hosts = self.hosts().only(*(set(change.table()["host"]) - change.lost))
+
+        def plan() -> list[GateRequest]:  # again after the answers: a lost host may have come back meanwhile
+            self._check("the hosts answer, except the lost ones", lambda: _answering(hosts), deadline=0)
+            if change.lost:
+                self._check(CLAIM, change.losses.do_not_run, PATIENCE)
+            return list(self._requests())
+
+        self._agree(plan, lambda requests: requests)
+        self._approved = True
+
+    def _requests(self) -> Iterator[GateRequest]:
         change, table = self._transition, self._transition.table()
-        hosts = self.hosts().only(*table["host"])
-        self._check("the hosts answer, except the lost ones", lambda: _answering(hosts, change.lost), deadline=0)
-        self._ask(MEMBERS, f"change the members of {self.site.name}", table)
+        yield GateRequest(MEMBERS, f"change the members of {self.site.name}", table)
         if change.previous.quorum > self.site.quorum:  # asked by chapter 2 as well, but only after masters have left
             consequence = quorum_consequence(change.previous.quorum, self.site.quorum)
-            self._ask(QUORUM, consequence, table[table["role"] == "mesos_master"])
-        self._approved = True
+            yield GateRequest(QUORUM, consequence, table[table["role"] == "mesos_master"])
+        if change.losses.had_registry:
+            yield change.losses.abandonment()
+
+    def _leaving_masters(self) -> Members:
+        """Return the masters that leave, in order: the lost ones first, the leader last."""
+        change = self._transition
+        leaving = change.leaving("mesos_master")
+        alive = change.alive(leaving)
+        if len(alive) < 2:
+            return leaving
+        ordered = masters.fencing_order(MasterEnsemble.ask(change.overlap("mesos_master")), alive)
+        return (*(host for host in leaving if host not in alive), *ordered)
+
+    def _stranded_tasks(self) -> Findings:
+        if not self.site.having("marathon"):
+            return Findings(self.site.name, ())
+        with masters_of(self.site) as clients, Marathon.of(self.site) as marathon:
+            findings = stranded_tasks(clients.state(), marathon.tasks(), self._reachable.names, time.time())
+        return Findings(self.site.name, tuple(findings))
 
     def _count_voters(self, hosts: Members, needed: int) -> None:
         site, names = self._transition.overlap("mesos_master"), ", ".join(host.name for host in hosts)
@@ -167,7 +211,7 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
         """Stop a master for good, provided that the site's masters and those replaced `later` keep the quorum."""
         change, address = self._transition, f"{ip_of(host)}:{self.site.mesos.master.port}"
         self._count_voters((*self.site.having("mesos_master"), *change.alive(later)), change.previous.quorum)
-        self._on(change.alive([host])).apply(steps.fenced_master(self.site, self.hosts().record))
+        self._on(change.alive([host])).apply(steps.fenced_master(change.overlap("mesos_master"), self.hosts().record))
         self._await(f"the master on {host.name} has left", lambda: masters.has_left(self.site, address))
 
     def _start_masters(self, hosts: Members) -> None:
@@ -186,30 +230,32 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
         if not state:
             hint = f"check `systemctl status {SLAVE}` there, then run this again"
             raise StepFailed(f"{host.name}: could not determine whether {SLAVE} runs", hint)
+        idle = Precondition(f"{host.name} runs no task", lambda: Workload.ask(self.hosts(), host.name).empty())
         with masters_of(site) as clients:
             # A slave that runs may not have registered again yet after the restarts of the masters.
             if state not in STOPPED:
                 self._await(f"the leader lists {host.name}", lambda: _listed(MachineState.ask(clients.leader(), host)))
                 self._drain(site, host)
-            self._on([host]).apply([Service(SLAVE, running=False, enabled=False)])
+            else:  # executors outlive their slave
+                self._check(idle.claim, idle.probe, deadline=0)
+            self._on([host]).apply([Service(SLAVE, running=False, enabled=False, guard=lambda *_: [idle])])
             if MachineState.ask(clients.leader(), host).scheduled is not None:
                 self._api(MaintenanceMode(host, "up"), clients)
 
 
 def _listed(machine: MachineState) -> CheckOutcome:
     if machine.slave is None and machine.mode != "down":
-        hint = "read mesos-slave.INFO there; to remove the slave without a drain, stop it first"
+        hint = "read mesos-slave.INFO there; to remove the slave without a drain, stop it and end its tasks first"
         return CheckOutcome(False, "its slave runs but is not registered", hint=hint)
     return CheckOutcome(True, f"it is {machine.mode}")
 
 
-def _answering(hosts: Hosts, lost: frozenset[str]) -> CheckOutcome:
-    """Check that the lost hosts do not answer, and that all others do."""
+def _answering(hosts: Hosts) -> CheckOutcome:
+    """Check that the hosts run commands over SSH."""
     for name, output in hosts.run(":", deadline=20.0).items():
-        if output.error is None and name in lost:
-            hint = "remove it from `lost`, so that its daemons are stopped"
-            return CheckOutcome(False, f"{name} is declared lost, but answers", hint=hint)
-        if output.error is not None and name not in lost:
-            hint = f"repair it; if it leaves the site and will never run again, add -p lost={name}"
+        if output.error is not None:
+            hint = output.error.hint or "repair it"
+            if type(output.error) is HostUnreachable:  # every subclass follows an answer of the host or its gateway
+                hint += f"; if it leaves the site and is switched off for good, add -p lost={name}"
             return CheckOutcome(False, f"{name}: {output.error.message}", hint=hint)
-    return CheckOutcome(True, f"{len(hosts) - len(lost)} answer, {len(lost)} lost")
+    return CheckOutcome(True, f"{len(hosts)} answer")

@@ -11,24 +11,30 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import partial
 
 from kazoo.exceptions import ConnectionLoss, NoAuthError
 
 from runbook.errors import StepFailed
+from runbook.operations.lost import CLAIM, PATIENCE
 from runbook.operations.members import steps
 from runbook.operations.members.transition import EnsembleStage, Members, Transition
 from runbook.operations.operation import Operation
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.diff import before_after
+from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
+from runbook.remote.presence import Presence
 from runbook.remote.step import Change, Step
 from runbook.services.common.zookeeper_session import session
 from runbook.services.zookeeper.checks import Ensemble
 from runbook.services.zookeeper.config import ZooCfg, member_differences, server_lines, zoo_cfg_path
-from runbook.services.zookeeper.steps import RunningMember, identity, service, settings
+from runbook.services.zookeeper.running import RunningMember, ensemble_of, running_members
+from runbook.services.zookeeper.steps import MemberService, identity, service, settings
 from runbook.site import HostParameters, Site
 from runbook.steps import Lines
 from runbook.steps.api import ApiStep
+from runbook.wording import plural
 
 _CONFIG = "/zookeeper/config"
 _DYNAMIC = ((r"\s*dynamicConfigFile\b", ""), (r"\s*reconfigEnabled\b", "reconfigEnabled=true"))
@@ -43,27 +49,47 @@ class EnsembleOperation(Operation):
         """Run the selected stages, starting with the one in progress according to the members' configuration."""
         if not any(map(selected, self._transition.stages)):
             return
-        joining = self._transition.joining("zookeeper")
-        staying = self._running_members(tuple(host for host in self.site.having("zookeeper") if host not in joining))
+        staying = self._staying_members()
         reached = max(self._position(name, member.config) for name, member in staying.items())
         dynamic = any(member.config.dynamic_file for member in staying.values())
         for version in {member.stats.version for member in Ensemble.ask(self.site).members if member.stats}:
             for stage in self._transition.stages[reached:]:
                 stage.check_id(version)
+        leaving = self._running_members(self._transition.alive(self._transition.leaving("zookeeper")))
+        data = {name: steps.data_directories(self.site, name, member.config) for name, member in leaving.items()}
         for position, stage in enumerate(self._transition.stages, start=1):
             if not selected(stage):
                 continue
             if position >= reached:
-                if stage.joining:
-                    self._join(stage, stage.joining, dynamic)
-                if dynamic:
-                    self._reconfigure(stage)
-                else:
-                    self._restart(stage)
-            if stage.leaving:
-                self._on(self._transition.alive([stage.leaving])).apply(
-                    steps.retired_member(self.site, self.hosts().record)
+                self._await(
+                    "the earlier changes of the ensemble are complete", partial(self._has_reached, position - 1), 10.0
                 )
+                self._run_stage(stage, dynamic)
+            if stage.leaving and stage.leaving.name in data:
+                site, directories = self._with(stage.after), data[stage.leaving.name]
+                retired = steps.retired_member(site, self.hosts().record, directories, self._alive)
+                self._on([stage.leaving]).apply(retired)
+
+    def _run_stage(self, stage: EnsembleStage, dynamic: bool) -> None:
+        if self._lost_member(stage):
+            self._await(CLAIM, self._transition.losses.do_not_run, PATIENCE)
+        if stage.joining:
+            self._join(stage, stage.joining, dynamic)
+        if dynamic:
+            self._reconfigure(stage)
+        else:
+            self._restart(stage)
+
+    def _staying_members(self) -> dict[str, RunningMember]:
+        joining = self._transition.joining("zookeeper")
+        return self._running_members(tuple(host for host in self.site.having("zookeeper") if host not in joining))
+
+    def _has_reached(self, position: int) -> CheckOutcome:
+        """Check that every member that stays has the list of this stage or a later one: none may be left out."""
+        members = self._staying_members()
+        behind = [name for name, member in members.items() if self._position(name, member.config) < position]
+        text = f"{', '.join(behind)}: an earlier list of members" if behind else f"{plural(position, 'change')} made"
+        return CheckOutcome(not behind, text, hint="run the operation from its first section")
 
     def _position(self, host: str, config: ZooCfg) -> int:
         """Return how many stages are complete, according to the members listed in a host's zoo.cfg."""
@@ -87,12 +113,14 @@ class EnsembleOperation(Operation):
         """Start a new member, and wait until it follows the leader of the others."""
         site, member = self._with(stage.after), self._running_members((host,))[host.name]
         if not (member.pid and dynamic and member.config.dynamic_file):  # otherwise ZooKeeper maintains its files
-            if not self._lists(member.config, stage.after):
-                steps.require_empty(self._on([host]), steps.zookeeper_data(site))
             self._await("a member leads", lambda: Ensemble.ask(site).led())
+            # A member that returns still has the list from before it left, but no myid.
+            if not (member.myid == str(host.myid) and self._lists(member.config, stage.after)):
+                for directory in steps.data_directories(site, host.name, member.config):
+                    steps.require_empty(self._on([host]), directory)
             if dynamic:
                 self._on([host]).apply([Lines(zoo_cfg_path(site), _DYNAMIC)])
-            self._on([host]).apply([*identity(site, host), *settings(site, host), service(site)])
+            self._on([host]).apply([*identity(site, host), *settings(site, host), self._service(site, stage)])
         self._await(f"{host.name} serves", lambda: _serves(site, host))
 
     def _restart(self, stage: EnsembleStage) -> None:
@@ -103,26 +131,27 @@ class EnsembleOperation(Operation):
             self._hand_over(longer, stage.leaving)
 
         def member_steps(host: HostParameters) -> list[Step]:
-            return [*settings(site, host, former=stage.leaving), service(site)]
+            return [*settings(site, host, former=stage.leaving), self._service(site, stage)]
 
         self._on(self._transition.alive(stage.staying)).rolling(
             member_steps,
-            before=lambda host: _can_spare(longer, host),
+            before=lambda host: _can_spare(self._ensemble(longer), host),
             until=lambda host: _serves(site, host),
-            order=lambda hosts: Ensemble.ask(longer).order(hosts),
+            order=lambda hosts: self._ensemble(longer).order(hosts),
             patience=120.0,
         )
 
     def _hand_over(self, site: Site, host: HostParameters) -> None:
         """Make a leaving member a follower: a member does not follow a leader that is missing in its list."""
+        self._await("a member leads", lambda: Ensemble.ask(site).led())
         if Ensemble.ask(site)[host.name].mode != "leader":
             return
-        self._await(f"the cluster can do without {host.name}", lambda: _can_spare(site, host))
-        self._on([host]).apply([replace(service(site), running=False)])
+        running = service(site, hosts=self._alive)
+        self._on([host]).apply([replace(running, running=False)])
         try:
             self._await("another member leads", lambda: Ensemble.ask(site).led())
         finally:
-            self._on([host]).apply([service(site)])
+            self._on([host]).apply([running])
         self._await(f"{host.name} serves", lambda: _serves(site, host))
 
     def _reconfigure(self, stage: EnsembleStage) -> None:
@@ -133,6 +162,20 @@ class EnsembleOperation(Operation):
         self._api(Reconfiguration(key, server_lines(site).get(key, ""), site.zookeeper.client_port), site)
         self._await("a member leads", lambda: Ensemble.ask(site).led())
 
+    def _service(self, site: Site, stage: EnsembleStage) -> MemberService:
+        return service(site, hosts=self._alive, former=self._lost_member(stage))
+
+    def _lost_member(self, stage: EnsembleStage) -> HostParameters | None:
+        return stage.leaving if stage.leaving and stage.leaving.name in self._transition.lost else None
+
+    def _ensemble(self, site: Site) -> Ensemble:
+        """Ask the members, and look for the process of each over SSH: one that does not answer may still vote."""
+        return ensemble_of(site, running_members(site, self._alive))
+
+    @property
+    def _alive(self) -> Hosts:
+        return self._on(self._transition.alive(self.hosts()))
+
     def _with(self, members: Members) -> Site:
         return self._transition.with_role("zookeeper", members)
 
@@ -141,13 +184,13 @@ class EnsembleOperation(Operation):
         return {host: RunningMember.parse(output) for host, output in outputs.items()}
 
 
-def _can_spare(site: Site, host: HostParameters) -> CheckOutcome:
-    """Like `Ensemble.can_spare`, but a running member cannot be spared while the ensemble has no leader.
+def _can_spare(ensemble: Ensemble, host: HostParameters) -> CheckOutcome:
+    """Like `Ensemble.can_spare`, but while the ensemble has no leader, only a member known to be stopped is spared.
 
     The ensemble had a quorum before this operation, so no leader means that an election is in progress.
     """
-    ensemble = Ensemble.ask(site)
-    return ensemble.can_spare(host.name) if ensemble.leaders or not ensemble[host.name].runs else ensemble.led()
+    stopped = ensemble.presence(host.name) is Presence.ABSENT
+    return ensemble.can_spare(host.name) if ensemble.leaders or stopped else ensemble.led()
 
 
 def _serves(site: Site, host: HostParameters) -> CheckOutcome:

@@ -8,13 +8,15 @@ a metric. Sources: `src/log/recover.cpp` of 0.28.0; `src/log/metrics.cpp`.
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
+from runbook.remote.presence import Presence
 from runbook.services.common import logs
 from runbook.services.mesos.checks import MasterEnsemble, masters_of
 from runbook.services.mesos.flags import MASTER
-from runbook.site import Site
+from runbook.site import HostParameters, Site
 
 VOTING = {"votes": re.compile("Replica is in VOTING status|Successfully joined the Paxos group")}
 
@@ -36,6 +38,22 @@ def voters(site: Site, hosts: Hosts, needed: int) -> CheckOutcome:
     text = f"{len(voting)} of {len(hosts)} log replicas vote ({', '.join(voting) or 'none'}), {needed} needed"
     hint = "start the other masters; restart any master whose startup is no longer in its mesos-master.INFO"
     return CheckOutcome(len(voting) >= needed, text, hint=hint)
+
+
+def fencing_order(ensemble: MasterEnsemble, leaving: Sequence[HostParameters]) -> list[HostParameters]:
+    """Return the order in which running and stopped masters leave, so that there is at most one election.
+
+    Stopped ones come first, so that a rerun gives a master that is fenced already its successor before the next one
+    stops. The leader comes last, and so does a master that does not answer: it may lead.
+    """
+
+    def rank(host: HostParameters) -> int:
+        if ensemble.presence(host.name) is Presence.ABSENT:
+            return 0
+        view = ensemble.answering.get(host.name)
+        return 1 if view is not None and not view.elected else 2
+
+    return sorted(leaving, key=rank)
 
 
 def has_left(site: Site, address: str) -> CheckOutcome:

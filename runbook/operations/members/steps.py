@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import posixpath
 from dataclasses import replace
+from functools import partial
 
 from runbook.errors import StepFailed
 from runbook.remote.hosts import Hosts
 from runbook.remote.shell import quote
 from runbook.remote.step import Step
 from runbook.services.mesos.flags import MASTER
+from runbook.services.mesos.guards import before_stop_of_master
 from runbook.services.mesos.steps import QUORUM_FILE, replicated_log
 from runbook.services.zookeeper import steps as zookeeper
+from runbook.services.zookeeper.config import ZooCfg
 from runbook.site import Site
 from runbook.steps import Absent, Command, Service
 
@@ -20,15 +24,40 @@ def zookeeper_data(site: Site) -> str:
     return f"{site.zookeeper.data_dir}/version-2"
 
 
-def retired_member(site: Site, record: str) -> tuple[Step, ...]:
-    """Return the steps that stop a member of ZooKeeper for good: it does not start without its myid."""
-    stopped = replace(zookeeper.service(site), running=False)
-    return stopped, Absent(zookeeper.myid_path(site)), _set_aside(zookeeper_data(site), record)
+def data_directories(site: Site, host: str, config: ZooCfg) -> tuple[str, ...]:
+    """Return the directories with the snapshots and the transaction logs of the member with this zoo.cfg.
+
+    The logs are below `dataLogDir` if that is set. Logs without their snapshots are as harmful as both together: the
+    member replays them at its start (FileTxnSnapLog.java). Raises StepFailed if the place of the logs is unknown.
+    """
+    logs = config.values.get("dataLogDir") or site.zookeeper.data_dir
+    if not posixpath.isabs(logs):
+        raise StepFailed(
+            f"{host}: zoo.cfg has dataLogDir={logs}, which depends on the directory in which ZooKeeper is started",
+            "write the absolute path there, and run this again",
+        )
+    return tuple(dict.fromkeys((zookeeper_data(site), posixpath.normpath(f"{logs}/version-2"))))
+
+
+def retired_member(
+    site: Site, record: str, directories: tuple[str, ...] = (), hosts: Hosts | None = None
+) -> tuple[Step, ...]:
+    """Return the steps that stop a member of ZooKeeper for good: it does not start without its myid.
+
+    It stops only if the members of `site` have a quorum of their own; `hosts` are the connections for that check.
+    `directories` are its `data_directories`; by default it has only that of the snapshots.
+    """
+    stopped = replace(zookeeper.service(site, hosts=hosts), running=False)
+    set_aside = (_set_aside(directory, record) for directory in directories or [zookeeper_data(site)])
+    return stopped, Absent(zookeeper.myid_path(site)), *set_aside
 
 
 def fenced_master(site: Site, record: str) -> tuple[Step, ...]:
-    """Return the steps that stop a master for good: without its file `quorum`, it cannot be started by hand."""
-    stopped = Service(MASTER, running=False, enabled=False)
+    """Return the steps that stop a master for good: without its file `quorum`, it cannot be started by hand.
+
+    It stops only if the other masters on the hosts of `site` keep their quorum.
+    """
+    stopped = Service(MASTER, running=False, enabled=False, guard=partial(before_stop_of_master, site))
     return stopped, Absent(QUORUM_FILE), _set_aside(replicated_log(site.mesos.master.work_dir), record)
 
 

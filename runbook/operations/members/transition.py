@@ -10,11 +10,17 @@ import pandas as pd
 
 from runbook.errors import StepFailed
 from runbook.operations.arguments import Validation, previous_site, with_former_hosts
+from runbook.operations.lost import LostHosts
 from runbook.services.mesos.steps import quorum_consequence
 from runbook.services.mysql.steps import data_host
 from runbook.site import HostParameters, Role, Site
 
 Members = tuple[HostParameters, ...]
+
+REGISTRY_ROLES: tuple[Role, ...] = ("registry", "registry_web")
+"""The roles that only a lost host may lose here. `move_registry` sets them up on another host."""
+LEADERLESS = "when the leader stops, no master leads for 10 to 12 s"
+"""The session of the stopped leader must expire first (zk_session_timeout). Source: measured with Mesos 0.28.0."""
 
 
 @dataclass(frozen=True)
@@ -67,12 +73,15 @@ class Transition:
         """Return the transition for the parameters of the notebook. Raises ParameterError if it is not safe."""
         previous = previous_site(site, previous_file)
         with Validation() as validation:
-            former = [host for host in previous.hosts if host.address not in site.names]
-            names = frozenset(host.name for host in validation.hosts("lost", lost, former, "former host"))
-            transition = cls(previous, site, names)
+            transition = cls(previous, site, LostHosts.named(validation, previous, site, lost).names)
             for message, hint in (*transition._unrelated(), *transition._unsafe()):
                 validation.refuse("previous", message, hint)
         return transition
+
+    @property
+    def losses(self) -> LostHosts:
+        """The lost hosts."""
+        return LostHosts(self.previous, self.site, self.lost)
 
     def joining(self, role: Role) -> Members:
         """Return the hosts that get a role."""
@@ -133,20 +142,32 @@ class Transition:
         for role, (join, leave) in _ACTIONS.items():
             rows += [(host.name, role, f"joins: {join}") for host in self.joining(role)]
             for host in self.leaving(role):
-                action = "not contacted; it must never run again" if host.name in self.lost else leave
+                action = self._loss(host, role) if host.name in self.lost else leave
                 rows.append((host.name, role, f"leaves: {action}"))
             if reason := self._restart_reason(role):
                 rows += [(host.name, role, reason) for host in _without(self.site.having(role), self.joining(role))]
         return pd.DataFrame(rows, columns=["host", "role", "change"])
 
+    def _loss(self, host: HostParameters, role: Role) -> str:
+        text = "not contacted; it must never run again"
+        if role == "mesos_slave" and self._runs_mysql and data_host(self.previous).name == host.name:
+            return f"{text}; the data of MySQL in {self.previous.mysql.volume} is lost with it"
+        return text
+
+    @property
+    def _runs_mysql(self) -> bool:
+        sites = self.previous, self.site
+        return all(site.having("mesos_slave") and site.mysql.image in site.images for site in sites)
+
     def _restart_reason(self, role: Role) -> str:
         if role == "mesos_master" and self.previous.quorum != self.site.quorum:
-            return f"restarts with quorum {self.site.quorum}"
-        if role == "docker" or not self.changes("zookeeper"):
+            return f"restarts with quorum {self.site.quorum}; {LEADERLESS}"
+        if role in ("docker", *REGISTRY_ROLES) or not self.changes("zookeeper"):
             return ""
         if role == "zookeeper":
             return "restarts for each member that joins or leaves, unless reconfigEnabled is true"
-        return "restarts with the new address of ZooKeeper"
+        reason = "restarts with the new address of ZooKeeper"
+        return f"{reason}; {LEADERLESS}" if role == "mesos_master" else reason
 
     def _unrelated(self) -> Iterator[tuple[str, str]]:
         """Yield message and hint for each difference between the files other than a change of members."""
@@ -155,7 +176,7 @@ class Transition:
         for name in ("zookeeper", "mesos", "marathon", "syslog"):
             if self.previous.value(name).model_dump(exclude=counts) != self.site.value(name).model_dump(exclude=counts):
                 yield f"the files differ in the section {name}", separately
-        if self.changes("registry") or self.changes("registry_web"):
+        if any(self.changes(role) and not self._only_lost_leave(role) for role in REGISTRY_ROLES):
             yield "the host of the registry or of its web UI differs", "move it first, with the operation move_registry"
         elif self.table().empty:
             yield "both files give the same roles to the same hosts", "edit the hosts in the site's file first"
@@ -165,11 +186,14 @@ class Transition:
         for old in self.previous.having("mesos_slave"):
             if any(new.name == old.name and new.slave != old.slave for new in self.site.having("mesos_slave")):
                 yield f"the files differ in the resources or attributes of {old.name}", separately
-        if all(site.having("mesos_slave") and site.mysql.image in site.images for site in (self.previous, self.site)):
+        if self._runs_mysql:
             old, new = data_host(self.previous), data_host(self.site)
             if old.name != new.name and old.name not in self.lost:
                 message = f"MySQL would move from {old.name} to {new.name} without its data"
                 yield message, f"set mysql.host to {old.name}; or copy {self.site.mysql.volume} and run chapter 6 first"
+
+    def _only_lost_leave(self, role: Role) -> bool:
+        return bool(self.leaving(role)) and not self.alive(self.leaving(role))
 
     def _unsafe(self) -> Iterator[tuple[str, str]]:
         """Yield message and hint for each change that would lose a quorum or corrupt its data."""
@@ -202,10 +226,12 @@ class Transition:
 
 _ACTIONS: dict[Role, tuple[str, str]] = {
     "zookeeper": ("copies the data from the leader", "stopped; its data is set aside and its myid removed"),
-    "mesos_master": ("starts with an empty log", "stopped and disabled; its log is set aside"),
+    "mesos_master": ("starts with an empty log", f"stopped and disabled; its log is set aside; {LEADERLESS}"),
     "marathon": ("starts as a standby", "stopped and disabled"),
     "docker": ("installed, with the images of the site", "Docker stays as it is"),
     "mesos_slave": ("registers and offers its resources", "drained, then stopped and disabled"),
+    "registry": ("not started here: run move_registry afterwards, with the same parameters", "moved first"),
+    "registry_web": ("not started here: run chapter 8 afterwards", "moved first"),
 }
 """What happens to a host that gets each role, and to one that loses it."""
 
