@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from runbook.remote.hosts import Output
 from runbook.remote.shell import facts
-from runbook.secrets import mask_arguments
+from runbook.secrets import mask
 
 COMMAND_OF = r"""
 command_of() { tr '\0\n' '  ' 2>/dev/null < "/proc/$1/cmdline" | sed 's/ *$//'; }
@@ -145,7 +145,7 @@ def shortened(command: str, length: int = 80) -> str:
     Secrets are masked (Marathon has `--http_credentials`). The class path and the options of a Java program are left
     out.
     """
-    command = mask_arguments(command)
+    command = mask(command)
     words: Iterable[str] = command.split()
     if command.partition(" ")[0].rpartition("/")[2] == "java":
         words = ["java", *(word for word in list(words)[1:] if not word.startswith("-") and ".jar" not in word)]

@@ -21,19 +21,20 @@ import paramiko
 from runbook.concurrency import run_concurrently
 from runbook.errors import HostUnreachable, StepFailed
 from runbook.events import emit
+from runbook.remote.heartbeat import BEATING
 from runbook.remote.known_hosts import known_keys
 from runbook.remote.login import Login
 from runbook.remote.session import SshSession
 from runbook.remote.shell import Piece, heredoc, quote
 from runbook.remote.step import Upload
 from runbook.remote.uploads import CACHE, artifact_size, reporting
-from runbook.secrets import redact
+from runbook.secrets import mask
 
 NOTICE = "hosts may relay the file, with a temporary key in authorized_keys"
 """What a plan adds to the summary of an upload."""
 
 REVOKE_TIMEOUT = 30.0
-"""Seconds for the removal of a key, which is also attempted after the deadline of the copy."""
+"""Seconds for the removal of a key, which is also attempted after a copy that failed."""
 
 _COMMENT = "runbook-relay"
 _RESTRICTIONS = "no-port-forwarding,no-agent-forwarding,no-X11-forwarding,no-pty,no-user-rc"
@@ -58,10 +59,11 @@ trap 'rm -rf "$work"' EXIT
 trap 'exit 1' HUP INT TERM PIPE
 base64 -d > "$work/key" {key}
 base64 -d > "$work/known_hosts" {known_hosts}
-timeout {seconds} ssh -T -F /dev/null -i "$work/key" -o IdentitiesOnly=yes -o BatchMode=yes -o LogLevel=ERROR \\
+while_growing {seconds} "$work/file" \\
+  ssh -T -F /dev/null -i "$work/key" -o IdentitiesOnly=yes -o BatchMode=yes -o LogLevel=ERROR \\
   -o StrictHostKeyChecking=yes -o "UserKnownHostsFile=$work/known_hosts" -o GlobalKnownHostsFile=/dev/null \\
   -o CheckHostIP=no -o ConnectTimeout=10 -o ServerAliveInterval=10 -c aes128-gcm@openssh.com,aes128-ctr,aes256-ctr \\
-  -p {port} -l {user} {address} : > "$work/file"
+  -p {port} -l {user} {address} :
 size=$(stat -c %s "$work/file")
 [ "$size" = {size} ] || {{ echo "received $size bytes, expected {size}" >&2; exit 1; }}
 mv -f "$work/file" {sha256}
@@ -86,11 +88,12 @@ def relay(
 ) -> dict[str, Delivery]:
     """Upload a file to one of the hosts, relay it to the others, and return the outcomes by host name.
 
-    `deadline` is a value of `time.monotonic()`; `workers` limits the copies that run at the same time. A host whose
-    copy to another host failed is not used as a sender again; hosts left without a sender have no outcome. Raises only
-    RecordError.
+    `deadline` is a value of `time.monotonic()`. The time until then is the longest silence of each copy, not a limit on
+    their duration. `workers` limits the copies that run at the same time. A host whose copy to another host failed is
+    not used as a sender again; hosts left without a sender have no outcome. Raises only RecordError.
     """
     deliveries: dict[str, Delivery] = {}
+    patience = deadline - time.monotonic()
     with ExitStack() as stack:
         first, *waiting = (stack.enter_context(closing(session.without_sudo())) for session in sessions)
         try:
@@ -100,7 +103,7 @@ def relay(
         senders = [first]
         while pairs := list(zip(senders, waiting, strict=False)):
             waiting, senders = waiting[len(pairs) :], []
-            copies = run_concurrently(lambda pair: _copy(upload, pair[0], pair[1], deadline), pairs, workers=workers)
+            copies = run_concurrently(lambda pair: _copy(upload, pair[0], pair[1], patience), pairs, workers=workers)
             for (sender, receiver), delivery in zip(pairs, copies, strict=True):
                 deliveries[receiver.name] = delivery
                 if delivery.path is not None:
@@ -117,11 +120,14 @@ def granting(upload: Upload, key: paramiko.PKey) -> str:
 def fetching(
     sha256: str, size: int, sender: Login, host_keys: Sequence[paramiko.PKey], key: paramiko.PKey, seconds: int
 ) -> str:
-    """Return the sh text that fetches a file of `size` bytes with `key` within `seconds`, and prints its path."""
+    """Return the sh text that fetches a file of `size` bytes with `key`, and prints its path.
+
+    The copy is ended after `seconds` in which nothing arrived.
+    """
     private = io.StringIO()
     key.write_private_key(private)
     known_hosts = "".join(f"* {host_key.get_name()} {host_key.get_base64()}\n" for host_key in host_keys)
-    return _FETCH.format(
+    return BEATING + _FETCH.format(
         cache=CACHE,
         key=heredoc(private.getvalue().encode()),
         known_hosts=heredoc(known_hosts.encode()),
@@ -134,16 +140,15 @@ def fetching(
     )
 
 
-def _copy(upload: Upload, sender: SshSession, receiver: SshSession, deadline: float) -> Delivery:
+def _copy(upload: Upload, sender: SshSession, receiver: SshSession, patience: float) -> Delivery:
     emit(event="progress", host=receiver.name, step=f"fetch {upload.local.name} from {sender.name}", done=0, total=1)
     key = paramiko.ECDSAKey.generate()
     try:
         known = known_keys(sender.login)
         trusted = [host_key for host_key in known.keys if host_key not in known.revoked]
-        seconds = max(1, int(deadline - time.monotonic()))
-        fetch = fetching(upload.sha256, artifact_size(upload), sender.login, trusted, key, seconds)
-        _run(sender, granting(upload, key), deadline)
-        path, note = _run(receiver, fetch, deadline), f"relayed by {sender.name}"
+        fetch = fetching(upload.sha256, artifact_size(upload), sender.login, trusted, key, max(1, int(patience)))
+        _run(sender, granting(upload, key), patience)
+        path, note = _run(receiver, fetch, patience), f"relayed by {sender.name}"
     except (HostUnreachable, StepFailed) as error:
         path, note = None, f"not relayed by {sender.name}: {error.message}"
     finally:
@@ -154,14 +159,14 @@ def _copy(upload: Upload, sender: SshSession, receiver: SshSession, deadline: fl
 def _revoke(sender: SshSession) -> str:
     """Remove the key from the sender. Return a warning for the step's summary if that fails, else an empty text."""
     try:
-        _run(sender, REVOKE, time.monotonic() + REVOKE_TIMEOUT)
+        _run(sender, REVOKE, REVOKE_TIMEOUT)
     except (HostUnreachable, StepFailed) as error:
         return f"; remove the key '{_COMMENT}' from ~/.ssh/authorized_keys on {sender.name} ({error.message})"
     return ""
 
 
-def _run(session: SshSession, script: str, deadline: float) -> str:
-    frame = session.execute([Piece("relay", script)], deadline).frames["relay"]
+def _run(session: SshSession, script: str, patience: float) -> str:
+    frame = session.execute([Piece("relay", script)], time.monotonic() + patience).frames["relay"]
     if frame.status:
-        raise StepFailed(redact(frame.err.strip().rpartition("\n")[2]) or f"exit status {frame.status}")
+        raise StepFailed(mask(frame.err.strip()).rpartition("\n")[2] or f"exit status {frame.status}")
     return frame.out.removesuffix("\n")

@@ -23,13 +23,15 @@ from runbook.errors import (
     RunbookError,
     StepFailed,
 )
+from runbook.events import emit
 from runbook.remote.connection import Gateway, connect, reason_of
+from runbook.remote.heartbeat import BEAT, Watchdog
 from runbook.remote.login import Login
 from runbook.remote.shell import Piece, Transcript, TranscriptReader, compose, new_marker, quote
 from runbook.remote.step import Upload, state_path
 from runbook.remote.sudo import SUDO, SUDO_REFUSED, sudo_hint
 from runbook.remote.uploads import Progress, artifact_size, send
-from runbook.secrets import redact
+from runbook.secrets import mask
 from runbook.wording import plural
 
 CONNECT_TIMEOUT = 15.0
@@ -157,7 +159,7 @@ class SshSession:
     ) -> Transcript:
         """Run `pieces` in one execution of /bin/sh, and return their output.
 
-        deadline: a value of `time.monotonic()`.
+        deadline: a value of `time.monotonic()`. It moves with each heartbeat of the script (`heartbeat.py`).
         on_mark: called with `begin` or `end` and the key of a piece, while the script runs.
         environment: sh text before the pieces.
         exclusive: first wait until no other exclusive script runs on the host.
@@ -172,40 +174,39 @@ class SshSession:
             environment += exclusive_prologue(max(1, int(_left(deadline)) - 2))
         script = compose(pieces, marker, environment)
         reader = TranscriptReader(marker, on_mark)
-        with self._turn, self._limited(deadline, reader):
-            status = self._converse(self._channel(deadline), script, reader)
+        with self._turn, self._limited(deadline, reader) as watchdog:
+
+            def on_beat() -> None:
+                watchdog.renew()
+                emit(event="progress", host=self.name, step="the script makes progress", done=0, total=0)
+
+            status = self._converse(self._channel(deadline), script, reader, on_beat)
         transcript = reader.close()
         if not transcript.done or transcript.broken or transcript.lacking(pieces):
             raise self._broken_off(status, transcript)
         return transcript
 
     @contextmanager
-    def _limited(self, deadline: float, reader: TranscriptReader) -> Iterator[None]:
+    def _limited(self, deadline: float, reader: TranscriptReader) -> Iterator[Watchdog]:
         """Close the connection at the deadline, which ends any call that hangs.
 
         Raises DeadlinePassed, or ConnectionLost if the connection broke before the deadline.
         """
         if time.monotonic() >= deadline:
             raise self._timed_out(reader.close())
-        expired = threading.Event()
 
         def end() -> None:
-            expired.set()
             if (connection := self._connection) is not None and connection.is_connected:
                 connection.transport.close()
 
-        timer = threading.Timer(max(0.0, deadline - time.monotonic()), end)
-        timer.daemon = True
-        timer.start()
-        try:
-            yield
-        except (EOFError, OSError, paramiko.SSHException) as error:
-            late = expired.is_set() or time.monotonic() >= deadline
-            self.close()
-            transcript = reader.close()
-            raise (self._timed_out(transcript) if late else self._lost(reason_of(error), transcript)) from error
-        finally:
-            timer.cancel()
+        with Watchdog(deadline, end) as watchdog:
+            try:
+                yield watchdog
+            except (EOFError, OSError, paramiko.SSHException) as error:
+                late = watchdog.expired
+                self.close()
+                transcript = reader.close()
+                raise (self._timed_out(transcript) if late else self._lost(reason_of(error), transcript)) from error
 
     def _channel(self, deadline: float) -> paramiko.Channel:
         """Open a channel. If the open connection turns out to be dead, reconnect: nothing was sent yet."""
@@ -220,7 +221,9 @@ class SshSession:
         except paramiko.ChannelException as error:
             raise self._no_shell(f"sshd opened no session ({error.text})") from error
 
-    def _converse(self, channel: paramiko.Channel, script: str, reader: TranscriptReader) -> int:
+    def _converse(
+        self, channel: paramiko.Channel, script: str, reader: TranscriptReader, on_beat: Callable[[], None]
+    ) -> int:
         """Send the script, read its output, and return its exit status.
 
         Raises EOFError if the channel closed before the exit status and all of the output had arrived.
@@ -240,7 +243,7 @@ class SshSession:
                 # The program ended without reading all of the script (sudo refused); its output names the reason.
             else:
                 channel.shutdown_write()
-            _drain(channel, reader)
+            _drain(channel, reader, on_beat)
             if not channel.exit_status_ready() or (status := channel.recv_exit_status()) == -1:
                 raise EOFError("it ended without an exit status")
             # sshd may send the exit status before the last of the output.
@@ -265,13 +268,21 @@ class SshSession:
         The file arrives in the home directory of the login's user; the script that `placing` returns moves it to its
         final path as root. Raises DeadlinePassed, ConnectionLost, and StepFailed if the local file does not have the
         expected hash or the host cannot store it.
+
+        `deadline` bounds silence: it moves whenever bytes were sent, so the call may return long after it.
         """
         total = artifact_size(upload)
-        with self._turn, self._limited(deadline, TranscriptReader("")):
+        with self._turn, self._limited(deadline, TranscriptReader("")) as watchdog:
+
+            def progress(done: int, total: int) -> None:
+                watchdog.renew()
+                if on_progress:
+                    on_progress(done, total)
+
             self.connect(deadline)
             try:
                 with self._open_sftp() as sftp:
-                    return self._send(sftp, upload, total, deadline, on_progress)
+                    return self._send(sftp, upload, total, deadline, progress)
             except paramiko.SFTPError as error:
                 raise StepFailed(
                     f"{self.name}: its SFTP server sent an invalid response ({error})",
@@ -310,7 +321,7 @@ class SshSession:
 
     def _broken_off(self, status: int, transcript: Transcript) -> RunbookError:
         """Return the error for a script that ended with exit status `status` but did not run completely."""
-        noise = redact(transcript.noise.strip())
+        noise = mask(transcript.noise.strip())
         if status == BUSY:
             return HostTimeout(
                 f"{self.name}: another script of the runbook is still running there: {noise}",
@@ -327,7 +338,7 @@ class SshSession:
         if unfinished := [(key, frame) for key, frame in transcript.frames.items() if frame.status is None]:
             key, frame = unfinished[0]
             place += f", in '{key}'"
-            noise = "\n".join(filter(None, (redact((frame.out + frame.err).strip()), noise)))
+            noise = "\n".join(filter(None, (mask((frame.out + frame.err).strip()), noise)))
         cause = f"the frame {transcript.broken} is out of order" if transcript.broken else f"exit status {status}"
         shell = f"bash {transcript.shell}" if transcript.shell else "not bash, or it did not start"
         return ShellBroken(
@@ -361,7 +372,7 @@ class SshSession:
         )
 
 
-def _drain(channel: paramiko.Channel, reader: TranscriptReader) -> None:
+def _drain(channel: paramiko.Channel, reader: TranscriptReader, on_beat: Callable[[], None]) -> None:
     """Read both output streams until the program has ended and its output is complete."""
     poll = select.poll()
     poll.register(channel.fileno(), select.POLLIN)
@@ -374,7 +385,10 @@ def _drain(channel: paramiko.Channel, reader: TranscriptReader) -> None:
             reader.feed("out", decoders["out"].decode(channel.recv(1 << 20)))
             drained = False
         if channel.recv_stderr_ready():
-            reader.feed("err", decoders["err"].decode(channel.recv_stderr(1 << 20)))
+            text = decoders["err"].decode(channel.recv_stderr(1 << 20))
+            if BEAT in text:
+                on_beat()
+            reader.feed("err", text.replace(BEAT, ""))
             drained = False
         if not drained:
             exited = None

@@ -45,6 +45,7 @@ from runbook.errors import (
     ServiceError,
     UnexpectedAnswer,
 )
+from runbook.events import emit
 from runbook.secrets import Secret
 from runbook.services.common.http import SUCCESS, Answer, Endpoint, HttpClient, Query, Timeouts
 from runbook.services.registry.auth import RegistryAuth
@@ -52,12 +53,16 @@ from runbook.services.registry.errors import registry_error
 from runbook.services.registry.manifests import ACCEPT, ImageConfig, Manifest, manifest_digest
 from runbook.services.registry.names import digest_name, is_digest, reference_name, repository_name, tag_name
 from runbook.site import Site
+from runbook.wording import size
 
 CONNECTIONS = 8
 """Requests that `Registry.map` sends at once."""
 
 PAGE = 1000
 """Repositories per page of the catalog: the maximum of 2.8.2. For each page a registry rereads all earlier ones."""
+
+REPORT_INTERVAL = 5.0
+"""Seconds between two progress events while a blob is copied."""
 
 _TIMEOUTS = Timeouts(read=30.0, whole=120.0)
 """The last pages of a large catalog are slow: the registry reads its whole disk if nothing is cached yet."""
@@ -328,7 +333,8 @@ class Registry(HttpClient):
             path = self._local_path(started, started.headers.get("location", ""))
             with source.blob(repository, digest) as pieces:
                 headers = {"Content-Type": "application/octet-stream"}
-                self._request("PUT", path, params={"digest": digest}, data=pieces, headers=headers, expect={201})
+                data = _reported(pieces, f"copy {repository}@{digest[:19]}")
+                self._request("PUT", path, params={"digest": digest}, data=data, headers=headers, expect={201})
 
     def _mount(self, manifest: Manifest, target: str) -> None:
         """Make all content that a manifest refers to available in another repository."""
@@ -511,6 +517,17 @@ class _Cache(Generic[Result]):
             del self._contents[next(iter(self._contents))]
         future = self._contents[digest] = Future()
         return future
+
+
+def _reported(pieces: Iterable[bytes], step: str) -> Iterator[bytes]:
+    """Yield the pieces of a blob, and emit progress meanwhile, so that a large layer does not count as silence."""
+    done, reported = 0, time.monotonic()
+    for piece in pieces:
+        done += len(piece)
+        if time.monotonic() - reported >= REPORT_INTERVAL:
+            emit(event="progress", host="", step=f"{step}: {size(done)}", done=0, total=0)
+            reported = time.monotonic()
+        yield piece
 
 
 def _manifest_path(repository: str, reference: str) -> str:

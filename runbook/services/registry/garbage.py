@@ -26,11 +26,13 @@ from rich.console import Console, ConsoleOptions, RenderResult
 
 from runbook.errors import ApplyFailed, RunbookError, StepFailed
 from runbook.remote.checks import CheckOutcome, check
+from runbook.remote.heartbeat import BEATING
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import Mode
 from runbook.remote.probes import values
 from runbook.remote.shell import facts, quote
 from runbook.remote.step import Change, Step
+from runbook.secrets import mask
 from runbook.services.registry import checks
 from runbook.services.registry.client import Registry
 from runbook.services.registry.manifests import Descriptor
@@ -47,7 +49,7 @@ COLLECT = "collect-garbage"
 FIRST_VERSION = "2.4"
 """The first version of the registry that collects garbage."""
 DEADLINE = 1800.0
-"""Time limit in seconds for a dry run or a collection: both read all manifests."""
+"""Seconds that a dry run or a collection may print nothing. Their duration has no limit: both read all manifests."""
 
 _UNTAGGED = "--delete-untagged"
 _BLOB = re.compile(r"^blob eligible for deletion: (sha256:[0-9a-f]{64})$", re.MULTILINE)
@@ -163,7 +165,7 @@ def read_dry_run(host: str, output: Output, name: str, untagged: bool) -> Garbag
         )
     printed = output.stdout.partition("\nprinted\n")[2]
     if present.get("status") != "0":
-        message = "\n".join((printed + output.stderr).strip().splitlines()[-8:])
+        message = "\n".join(mask(printed + output.stderr).strip().splitlines()[-8:])
         if "Path not found" in message:  # nothing was ever pushed
             return Garbage(host)
         raise StepFailed(f"{host}: the dry run failed:\n{message}", "read the registry's log")
@@ -206,7 +208,8 @@ def find_conflict(images: Iterable[TaggedImage], garbage: frozenset[str], untagg
 
 def dry_run_script(site: Site, untagged: bool) -> str:
     """Return the sh text of a dry run. `read_dry_run` parses its output."""
-    return (_FEATURES + _DRY_RUN).format(
+    return BEATING + (_FEATURES + _DRY_RUN).format(
+        patience=int(DEADLINE),
         name=quote(site.registry.container),
         config=CONFIG,
         option=_UNTAGGED * untagged,
@@ -231,7 +234,7 @@ echo "can=$can"
 case $can in (*{required}*) ;; (*) exit 0;; esac
 """
 _DRY_RUN = """\
-out=$(docker_exec registry garbage-collect --dry-run {option} {config})
+out=$(while_printing {patience} docker exec "$name" registry garbage-collect --dry-run {option} {config})
 echo "status=$?"
 digests=$(printf '%s\\n' "$out" | sed -n 's/^blob eligible for deletion: sha256:\\([0-9a-f]*\\)$/\\1/p' | sort -u)
 cd {directory}/docker/registry/v2 2>/dev/null && [ -n "$digests" ] && {{
@@ -389,8 +392,8 @@ class RunGarbageCollector(Step):
         return f"docker exec {quote(self.container)} registry garbage-collect {_UNTAGGED * self.untagged}"
 
     def probe(self) -> str:
-        command = f"{self._command} --dry-run {CONFIG}"
-        return f"out=$({command}) || exit 1\nprintf '%s\\n' \"$out\" | grep ' eligible ' || :\n"
+        command = f"while_printing {DEADLINE:.0f} {self._command} --dry-run {CONFIG}"
+        return f"{BEATING}out=$({command}) || exit 1\nprintf '%s\\n' \"$out\" | grep ' eligible ' || :\n"
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         blobs, manifests = set(_BLOB.findall(state)), set(_MANIFEST.findall(state))
@@ -406,4 +409,8 @@ class RunGarbageCollector(Step):
         return Change(f"remove {plural(len(blobs), 'blob')}", "".join(lines))
 
     def script(self, change: Change) -> str:
-        return f"{self._command} {CONFIG} >/dev/null\n"
+        # While it removes blobs, the collector writes only to its log, which is standard error.
+        return (
+            f"{BEATING}collect() {{ exec {self._command} {CONFIG} 2>&1; }}\n"
+            f"out=$(while_printing {DEADLINE:.0f} collect) || {{ printf '%s\\n' \"$out\" | tail -n 8 >&2; exit 1; }}\n"
+        )
