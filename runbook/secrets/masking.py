@@ -18,7 +18,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-from runbook.secrets.redaction import MASK, redact, redact_data
+from runbook.secrets.redaction import MASK, redact, redact_cut, redact_data
 
 SECRET_WORDS = (
     "pass",
@@ -44,7 +44,7 @@ def mask(text: str) -> str:
     >>> mask("docker run -e KEY=a b --name web app --password x zk://me:pw@node1/mesos")
     'docker run -e KEY=*** --name web app --password *** zk://***@node1/mesos'
     """
-    known = redact(text)
+    known = redact_cut(text)
     masked = _by_patterns(known)
     return known if masked == known else redact(masked)  # a mask and its neighbours may spell a known value
 

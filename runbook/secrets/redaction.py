@@ -8,7 +8,7 @@ import html
 import json
 import re
 import threading
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any, NoReturn
 from urllib.parse import quote, quote_plus
 
@@ -22,6 +22,9 @@ SHORTEST = 4
 
 It is longer than `MASK`: a mask never contains a secret, so masking always terminates.
 """
+
+_CUT_LINE = 120
+"""The length from which a line may have been cut: less than any limit of a probe, with room for masks."""
 
 
 class Secret:
@@ -97,6 +100,13 @@ def _in_json(forms: set[str]) -> set[str]:
     return escaped | {form.replace("/", "\\/") for form in escaped}
 
 
+def _without_cut_end(line: str, values: Iterable[str]) -> str:
+    if len(line) < _CUT_LINE:
+        return line
+    ends = (length for value in values for length in range(SHORTEST, len(value)) if line.endswith(value[:length]))
+    return line[:-length] + MASK if (length := max(ends, default=0)) else line
+
+
 class Redactor:
     """A set of secrets and the functions that mask them. Thread-safe."""
 
@@ -137,6 +147,16 @@ class Redactor:
                 text = text.replace(form, MASK)
         return text
 
+    def redact_cut(self, text: str) -> str:
+        """Like `redact`, but also mask the beginning of a secret at the end of a long line.
+
+        Hosts cut long lines (`cut -c`) before they send them, wherever the limit happens to fall.
+        """
+        text, known = self.redact(text), self._known
+        if not known:
+            return text
+        return "\n".join(_without_cut_end(line, known) for line in text.split("\n"))
+
     def redact_data(self, data: Any) -> Any:
         """Return JSON-like data with every secret masked: in texts, keys and numbers at any depth, and each `Secret`.
 
@@ -159,4 +179,5 @@ class Redactor:
 _redactor = Redactor()
 register = _redactor.register
 redact = _redactor.redact
+redact_cut = _redactor.redact_cut
 redact_data = _redactor.redact_data

@@ -14,6 +14,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
+from runbook.secrets import mask
 from runbook.views.excerpts import excerpt_html
 from runbook.views.marks import LITERAL, tone
 
@@ -36,8 +37,8 @@ class Table:
     """A DataFrame with a caption.
 
     Cells in the columns `states` are coloured by their words (`marks.tone`). Cells in the columns `literal` keep their
-    line breaks, in a fixed-width font; those in the columns `logs` also are collapsed to the relevant lines. The index
-    is shown if it has a name.
+    line breaks, in a fixed-width font; those in the columns `logs` also are masked, and collapsed to the relevant
+    lines. The index is shown if it has a name.
     """
 
     frame: pd.DataFrame
@@ -45,6 +46,10 @@ class Table:
     states: tuple[str, ...] = ()
     literal: tuple[str, ...] = field(default=(), kw_only=True)
     logs: tuple[str, ...] = field(default=(), kw_only=True)
+
+    def __post_init__(self) -> None:
+        if masked := {name: self.frame[name].map(_masked) for name in self.logs if name in self.frame}:
+            object.__setattr__(self, "frame", self.frame.assign(**masked).astype(self.frame.dtypes.to_dict()))
 
     @property
     def large(self) -> bool:
@@ -104,6 +109,10 @@ class Table:
     def __repr__(self) -> str:
         frame = self._columns.to_string(index=False)
         return f"{self.caption}\n{frame}" if self.caption else frame
+
+
+def _masked(cell: object) -> object:
+    return mask(cell) if isinstance(cell, str) else cell
 
 
 def blank_missing(frame: pd.DataFrame) -> pd.DataFrame:

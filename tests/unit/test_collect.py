@@ -119,7 +119,7 @@ def test_sources_follow_the_roles() -> None:
 def test_secrets_are_masked(monkeypatch: pytest.MonkeyPatch) -> None:
     redactor = secrets.Redactor()
     redactor.register("hunter2 secret")
-    monkeypatch.setattr("runbook.secrets.masking.redact", redactor.redact)
+    monkeypatch.setattr("runbook.secrets.masking.redact_cut", redactor.redact_cut)
     text = "a hunter2 secret b\nExecStart=/x --password \\\n  12345 \nplain\nzk://me:pw1@host/x\n"
     text += "-----BEGIN RSA PRIVATE KEY-----\nabc\n-----END RSA PRIVATE KEY-----\nend\n"
     result = masked("configuration.txt", text)
@@ -135,6 +135,21 @@ def test_environments_keep_only_their_names() -> None:
     assert result["apps"][0] == app | {"env": {"URL": "***", "name": "***"}, "cmd": "run --token *** now"}
     assert result["tasks"][0]["command"]["environment"]["variables"] == [{"name": "KEY", "value": "***"}]
     assert result["tasks"][0]["ssl_password"] == "***"
+
+
+def test_the_process_list_keeps_only_the_names_of_variables() -> None:
+    text = "1 0 root docker run -e ENCRYPTION_KEY=a b -e PORT=1 -v /a:/b image\n"
+    assert masked("processes.txt", text) == "1 0 root docker run -e ENCRYPTION_KEY=*** -e PORT=*** -v /a:/b image\n"
+
+
+def test_the_logins_of_zookeeper_are_not_shown(host: LocalHost, tmp_path: Path) -> None:
+    (tmp_path / "conf").mkdir()
+    (tmp_path / "conf/jaas.conf").write_text("Server { anything heron; };")
+    (tmp_path / "conf/zoo.cfg").write_text("tickTime=2000")
+    site = mesos_site()
+    (source,) = (source for source in sources(site, site.hosts[0]) if source.name == "configuration.txt")
+    text = run(host, source, most=100_000, zookeeper_conf=tmp_path / "conf", zookeeper_data=tmp_path)[source.name].text
+    assert ("heron" in text, "jaas.conf <==\n***" in text, "tickTime=2000" in text) == (False, True, True)
 
 
 def test_incomplete_json_is_left_out() -> None:

@@ -10,18 +10,20 @@ from typing import Any
 from unittest.mock import patch
 from urllib.parse import quote
 
+import pandas as pd
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from runbook.secrets import Redactor, mask, mask_data, masking
+from runbook.views.tables import Table
 
 
 @contextmanager
 def known(value: str) -> Iterator[None]:
     redactor = Redactor()
     redactor.register(value)
-    with patch.multiple(masking, redact=redactor.redact, redact_data=redactor.redact_data):
+    with patch.multiple(masking, **{name: getattr(redactor, name) for name in ("redact", "redact_cut", "redact_data")}):
         yield
 
 
@@ -125,6 +127,16 @@ def test_texts_keep_everything_but_the_secret(text: str, masked: str) -> None:
 )
 def test_a_text_without_a_secret_is_unchanged(text: str) -> None:
     assert mask(text) == text
+
+
+def test_a_known_value_is_masked_where_the_host_has_cut_the_line() -> None:
+    with known("grey heron flies"):
+        assert mask(f"{'x' * 390} grey hero\nthe grey") == f"{'x' * 390} ***\nthe grey"
+
+
+def test_logs_in_a_table_are_masked() -> None:
+    table = Table(pd.DataFrame({"host": ["node1"], "last lines": ["x --password heron"]}), logs=("last lines",))
+    assert table.frame.to_dict("records") == [{"host": "node1", "last lines": "x --password ***"}]
 
 
 def test_data_keeps_names_and_shape() -> None:
