@@ -25,8 +25,8 @@ from runbook.remote.diff import ABSENT, before_after, compare_values
 from runbook.remote.probes import INSPECT_EACH, LISTENERS, listeners, values
 from runbook.remote.shell import decoded, facts, quote
 from runbook.remote.step import Change, Step
-from runbook.secrets import Secret
-from runbook.steps.container_drift import DockerDefaults, unrequested, variables
+from runbook.secrets import Secret, mask, mask_data
+from runbook.steps.container_drift import NOT_SHOWN, DockerDefaults, unrequested, variables
 from runbook.steps.images import ASK_DOCKER, NO_DOCKER, once_docker_answers, repository
 from runbook.steps.services import steady
 
@@ -35,6 +35,8 @@ TASK_PREFIX = "mesos-"
 
 RECREATE = "recreate-container"
 """The gate before a container is stopped and recreated."""
+
+_ANOTHER_SECRET = "(another secret)"
 
 # containers that publish ports
 
@@ -188,6 +190,7 @@ class Container(Step):
             shown=self.SHOWN,
             defaults=_defaults(state),
         )
+        differences = {key: (_masked(key, current), wanted) for key, (current, wanted) in differences.items()}
         # A container of this name that never ran is removed, so that the holder of the port can take the name.
         taking = () if holder is None else ("rename",) if own is None else ("clear", "rename")
         where = "" if holder is None else f" {name}, which publishes {self._at}"
@@ -285,7 +288,7 @@ class Container(Step):
         for key, value in self.environment.items():
             if key in present:
                 same = present[key] == _reveal(value)
-                other = "(another secret)" if isinstance(value, Secret) else present[key]
+                other = _ANOTHER_SECRET if isinstance(value, Secret) else present[key]
                 current[f"env {key}"] = _shown(value) if same else other
         if "command" in desired or config.get("Cmd"):
             current["command"] = shlex.join(config.get("Cmd") or ())
@@ -293,15 +296,27 @@ class Container(Step):
 
     def _consequence(self, inspected: Mapping[str, Any]) -> str:
         """Return what is lost if the container is replaced, and which data stays behind in volumes."""
-        kept = {_directory(inside) for inside in self.volumes.values()}
-        left = "".join(
-            f"; the data in its {mount['Destination']} stays behind in "
-            + (f"volume {mount['Name']}" if mount.get("Name") else str(mount.get("Source")))
+        desired = {_directory(host): _directory(inside) for host, inside in self.volumes.items()}
+        sources = {
+            mount["Destination"]: f"volume {mount['Name']}" if mount.get("Name") else _directory(mount["Source"])
             for mount in inspected.get("Mounts") or ()
-            if mount["Destination"] not in kept and (mount.get("Name") or mount.get("Source") not in self.volumes)
-        )
-        directories = f"the data in {', '.join(self.volumes)} is kept, " if self.volumes else ""
-        return f"{_name(inspected)} is stopped and recreated: {directories}everything else that it wrote is lost{left}"
+            if mount.get("Name") or mount.get("Source")
+        }
+        exchanged = {host: inside for host, inside in desired.items() if sources.get(inside, host) != host}
+        kept = ", ".join(host for host in desired if host not in exchanged)
+        parts = [
+            f"{kept and f'the data in {kept} is kept, '}everything else that it wrote is lost",
+            *(
+                f"the data in its {inside} stays behind in {source}"
+                for inside, source in sorted(sources.items())
+                if desired.get(source) != inside
+            ),
+            *(
+                f"its {inside} will hold only what is in {host}: nothing is copied"
+                for host, inside in exchanged.items()
+            ),
+        ]
+        return f"{_name(inspected)} is stopped and recreated: {'; '.join(parts)}"
 
     def script(self, change: Change) -> str:
         if not change.actions:
@@ -513,6 +528,14 @@ def _directory(path: str) -> str:
 
 def _reveal(value: str | Secret) -> str:
     return value.reveal() if isinstance(value, Secret) else value
+
+
+def _masked(key: str, current: str) -> str:
+    """Return a current value of a container for a diff. The name of a variable may show that its value is a secret."""
+    if not key.startswith("env ") or current in (ABSENT, NOT_SHOWN, _ANOTHER_SECRET):
+        return mask(current)
+    masked: str = mask_data({"name": key.removeprefix("env "), "value": current})["value"]
+    return masked
 
 
 def _shown(value: str | Secret) -> str:

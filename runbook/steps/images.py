@@ -13,18 +13,22 @@ import json
 import re
 import tarfile
 import zlib
-from collections.abc import Mapping
-from dataclasses import dataclass
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from runbook.errors import StepFailed
-from runbook.hashing import sha256
+from runbook.hashing import file_sha256, sha256
 from runbook.paths import cached_until_modified
+from runbook.remote.checks import CheckOutcome, check
 from runbook.remote.diff import before_after
+from runbook.remote.hosts import UPLOAD_DEADLINE, Hosts, Steps
+from runbook.remote.modes import Mode
 from runbook.remote.queries import Queries, Query
+from runbook.remote.results import ApplyResult
 from runbook.remote.shell import Facts, facts, quote
 from runbook.remote.step import Change, Step, Upload, artifact_path
-from runbook.site import ImageParameters
+from runbook.site import HostParameters, ImageParameters, Role
 
 ASK_DOCKER = """\
 command -v docker >/dev/null 2>&1 || { echo 'silent=it is not installed'; exit 0; }
@@ -109,11 +113,14 @@ class Image(Step):
     `file` is the archive and `sha256` its hash. The archive is loaded if the host has no image with this tag, or a
     different one, which then loses the tag. Afterwards the archive is removed from the host. In containerd's image
     store (the default of Docker 29) ids are not comparable, so only the tag is compared (moby/moby#45122).
+
+    `without_archive`: only look for the tag. Such a step can verify, but not load (`apply_images`).
     """
 
     tag: str
     file: Path
     sha256: str
+    without_archive: bool = field(default=False, kw_only=True)
 
     def __post_init__(self) -> None:
         _, colon, version = self.tag.rpartition("/")[2].partition(":")
@@ -141,6 +148,14 @@ class Image(Step):
         return f"image {self.tag}"
 
     @property
+    def has_archive(self) -> bool:
+        """Whether the archive is on this machine, with the hash of the parameters."""
+        try:
+            return self.file.is_file() and file_sha256(self.file) == self.sha256
+        except OSError:
+            return False
+
+    @property
     def _remote(self) -> str:
         return artifact_path(self.sha256, self.file.name)
 
@@ -159,6 +174,8 @@ class Image(Step):
         )
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+        if self.without_archive:
+            return self._plan_by_tag(facts(state))
         present, images = facts(state), archived(self.file)
         desired = images.get(familiar(self.tag))
         if desired is None:
@@ -180,6 +197,12 @@ class Image(Step):
         diff = before_after({self.tag: (current or "no such image", desired)})
         return Change(summary, diff, actions=("load",), uploads=uploads)
 
+    def _plan_by_tag(self, present: Facts) -> Change | None:
+        action, diff = f"load {self.file.name}", before_after({self.tag: ("no such image", "present")})
+        if later := once_docker_answers(action, present, diff):
+            return later
+        return None if present["image"] else Change(f"{action}, once it is on this machine", diff)
+
     def script(self, change: Change) -> str:
         if not change.actions:
             return NO_DOCKER
@@ -190,6 +213,29 @@ class Image(Step):
             f"{{ echo the archive was loaded but contains no image {tag} >&2; exit 1; }}\n"
             f"rm -f {remote}\nrmdir {quote(self._remote.rpartition('/')[0])} 2>/dev/null || :\n"
         )
+
+
+def apply_images(hosts: Hosts, steps: Steps, roles: Collection[Role] = (), name: str = "docker load") -> ApplyResult:
+    """Apply steps among which are images. Raises what `Hosts.apply` raises.
+
+    In plan and apply mode, ParameterError is raised first if a file that `roles` need is unusable. Verify mode needs no
+    archive: without it an image must exist under its tag, and the comparison of its id is recorded as not evaluated.
+    """
+    if hosts.mode is not Mode.VERIFY:
+        hosts.site.check_files(roles)
+        return hosts.apply(steps, name=name, deadline=UPLOAD_DEADLINE)
+
+    def of_host(host: HostParameters) -> list[Step]:
+        return [
+            replace(step, without_archive=True) if isinstance(step, Image) and not step.has_archive else step
+            for step in (steps(host) if callable(steps) else steps)
+        ]
+
+    images = {step for host in hosts.selected() for step in of_host(host) if isinstance(step, Image)}
+    if lacking := sorted({f"{image.tag} ({image.file})" for image in images if image.without_archive}):
+        text = f"only the tag is verified of {', '.join(lacking)}: the archive is missing, or has another SHA-256"
+        check("the images are those of their archives", lambda: CheckOutcome.not_evaluated(text), mode=hosts.mode)
+    return hosts.apply(of_host, name=name, deadline=UPLOAD_DEADLINE)
 
 
 def by_tag_only(image_id: str, digests: str) -> bool:

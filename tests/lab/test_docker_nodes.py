@@ -13,12 +13,14 @@ from chapters import Open, Rollouts
 from rehearsal import Lab, Node
 from rehearsal.archive import Entry, pack
 from runbook import events, images
-from runbook.errors import ApplyFailed, GateRefused, ImageUnavailable
+from runbook.errors import ApplyFailed, CheckFailed, GateRefused, ImageUnavailable
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode, Status
 from runbook.secrets import Secret, register
+from runbook.services.docker import steps
 from runbook.services.docker.chapter import DockerHosts
 from runbook.services.docker.steps import RESTART
+from runbook.services.docker.workload import AWAITED
 from runbook.site import Site
 from runbook.steps.containers import RECREATE, Container
 from runbook.steps.images import archived_id
@@ -58,6 +60,39 @@ def test_a_restart_needs_an_approval_and_containers_return(open_chapter: Open, l
         assert chapter.running().holds
     finally:
         ask(node, f"docker rm -f bystander; touch -r /run/then {unit}")
+
+
+def test_a_rerun_restarts_no_further_docker_while_a_container_is_not_back(
+    site: Site, lab: Lab, ask: Ask, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (_, damaged, last), unit = lab.nodes[:3], "/usr/lib/systemd/system/docker.service"
+    once = "test ! -e /data/broken && exec sleep 86400"
+    ask(damaged, f"docker run -d --name bystander --restart always -v {DATA}:/data {USERLAND} sh -c '{once}'")
+    ask(damaged, f"docker exec bystander touch /data/broken; touch -r {unit} /run/then; touch {unit}")
+    ask(last, f"touch -r {unit} /run/then; touch {unit}")
+    pid = ask(last, PID)
+
+    def restart(*, yes: bool) -> None:
+        with Hosts.of(site, "docker", Mode.APPLY, yes) as hosts:
+            steps.apply_with_restarts(hosts, [steps.service(site)])
+
+    try:
+        with pytest.raises(GateRefused, match=rf"(?s)bystander.*keeps.*{DATA}"):
+            restart(yes=False)
+        with monkeypatch.context() as impatient:
+            impatient.setattr(steps, "PATIENCE", 15.0)
+            for _run in range(2):
+                with pytest.raises(CheckFailed, match=r"bystander \(\S+\) did not come back"):
+                    restart(yes=True)
+                assert ask(last, PID) == pid
+        ask(damaged, f"rm {DATA}/broken; docker restart bystander")
+        restart(yes=True)
+        assert ask(last, PID) != pid
+        assert [ask(node, f"ls {AWAITED} 2>/dev/null || true") for node in (damaged, last)] == ["", ""]
+    finally:
+        ask(damaged, f"docker rm -f bystander; rm -rf {DATA}")
+        for node in (damaged, last):
+            ask(node, f"touch -r /run/then {unit}; rm -f {AWAITED}")
 
 
 def test_a_container_killed_for_its_memory_is_found(open_chapter: Open, lab: Lab, ask: Ask) -> None:

@@ -61,6 +61,7 @@ from runbook.services.docker import client as docker_client
 from runbook.services.docker import diagnose as docker_diagnose
 from runbook.services.docker import steps as docker_steps
 from runbook.services.docker import tables as docker_tables
+from runbook.services.docker import workload as docker_workload
 from runbook.services.marathon import steps as marathon_steps
 from runbook.services.marathon.chapter import MarathonChapter
 from runbook.services.marathon.recovery import CrashDrill
@@ -378,6 +379,7 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
             lambda hosts: logs.milestones_table(hosts, directory, "mesos-slave", REGISTRATION)
         ),
         "services.common.logs.explain": ask(lambda hosts: logs.explain(hosts, marathon, ())),
+        "services.docker.checks.DockerSnapshot.recovered": lambda: docker_workload.FORGET,
         "services.docker.client.daemon_states": ask(docker_client.daemon_states),
         "services.docker.client.engine_infos": ask(docker_client.engine_infos),
         "services.docker.client.containers": ask(docker_client.containers),

@@ -7,6 +7,7 @@ import json
 import re
 import subprocess
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -172,6 +173,26 @@ def test_a_container_started_by_hand_is_compared_field_by_field() -> None:
         "-command: sh -c 'while sleep 1; do date; done'\n+command: sleep 600\n"
         "-port any: 6000/tcp\n"
     )
+
+
+def test_another_data_directory_names_the_data_that_is_left_behind() -> None:
+    ((directory, inside),) = registry().volumes.items()
+    change = replace(registry(), volumes={"/srv/new": inside}).plan(state("registry"))
+    assert change is not None
+    assert change.consequence.endswith(
+        f"the data in its {inside} stays behind in {directory}; "
+        f"its {inside} will hold only what is in /srv/new: nothing is copied"
+    )
+    assert "is kept" not in change.consequence
+
+
+def test_current_values_of_a_container_are_masked() -> None:
+    current = CONTAINERS["registry"]
+    config = current["Config"] | {"Cmd": ["x", "--password", "heron"], "Env": ["A_TOKEN=grey heron"]}
+    change = replace(registry(), environment={"A_TOKEN": "none"}).plan(state(current | {"Config": config}))
+    assert change is not None
+    assert "heron" not in change.diff
+    assert "x --password ***" in change.diff
 
 
 def test_data_that_stays_behind_is_named_at_the_gate() -> None:

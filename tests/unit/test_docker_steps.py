@@ -71,7 +71,7 @@ def test_change_of_the_package_version_is_gated_if_containers_run() -> None:
 @pytest.mark.parametrize("running", [True, False])
 def test_docker_that_hangs_may_have_containers(tmp_path: Path, shell: str, running: bool) -> None:
     systemctl = f"exit {0 if running else 3}"
-    state = answer(tmp_path, shell, steps._RUNNING, docker="exit 124", systemctl=systemctl).stdout
+    state = answer(tmp_path, shell, steps.RUNNING, docker="exit 124", systemctl=systemctl).stdout
     change = planned(PACKAGE, f"installed=1.11.1-1.el7.centos\n{state}")
     assert change.gate == (RESTART if running else None)
     assert ("ends every container of the host; Docker runs but does not answer" in change.consequence) == running

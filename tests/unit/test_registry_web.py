@@ -28,7 +28,7 @@ from runbook.errors import (
 )
 from runbook.hashing import sha256
 from runbook.remote.checks import CheckOutcome
-from runbook.remote.hosts import DEADLINE, Hosts, Output
+from runbook.remote.hosts import DEADLINE, UPLOAD_DEADLINE, Hosts, Output
 from runbook.remote.results import ApplyResult
 from runbook.secrets import Secret, redact
 from runbook.services.common.http import Answer, Endpoint
@@ -476,7 +476,7 @@ def test_a_missing_archive_is_reported_before_the_upload(
             opened.image()
     finally:
         opened.close()
-    assert deadlines == [chapter.UPLOAD_DEADLINE]  # more than other steps have
+    assert deadlines == [UPLOAD_DEADLINE]  # more than other steps have
 
 
 def test_the_password_is_masked_in_logs_from_the_start(

@@ -12,7 +12,7 @@ from runbook.chapter import Chapter, section
 from runbook.errors import ApplyFailed, CheckFailed, ServiceError
 from runbook.findings import Findings
 from runbook.remote.checks import CheckOutcome, CheckResult
-from runbook.remote.hosts import UPLOAD_DEADLINE, Hosts
+from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult
 from runbook.services.common.sections import skipped
@@ -22,6 +22,7 @@ from runbook.services.marathon.deployments import DeployedApp
 from runbook.services.marathon.tables import tasks_of, tasks_table
 from runbook.services.mesos import forecast, slaves
 from runbook.services.mesos.flags import SLAVE
+from runbook.steps.images import apply_images
 from runbook.views.tables import Table
 
 NO_MARATHON = "no host has the role marathon, so nothing starts the app"
@@ -97,7 +98,11 @@ class DockerHosts(Chapter):
             host: replace(slave, docker=True, restarts=slave.restarts or not slave.docker)
             for host, slave in forecast.forecasts(self.site, hosts).items()
         }
-        return hosts.apply(lambda host: slaves.start_steps(self.site, host, foreseen[host.name], self.mode), name=name)
+        destructive = slaves.destroying(foreseen)
+        return hosts.apply(
+            lambda host: slaves.start_steps(self.site, host, foreseen[host.name], self.mode, destructive=destructive),
+            name=name,
+        )
 
     # 5.3: images
 
@@ -106,12 +111,9 @@ class DockerHosts(Chapter):
         """5.3: load every image on the hosts that need it; archives are uploaded where the image is missing.
 
         Raises ApplyFailed, and ParameterError, before any host is changed, if an archive is missing or does not match
-        its SHA-256 in the parameters.
+        its SHA-256 in the parameters. Verify mode needs no archive.
         """
-        self.site.check_files({"docker"})
-        return self.members.apply(
-            lambda host: steps.image_steps(self.site, host), name="docker load", deadline=UPLOAD_DEADLINE
-        )
+        return apply_images(self.members, lambda host: steps.image_steps(self.site, host), {"docker"})
 
     @section("5.3 images", "The images of each host")
     def images(self) -> Table:
@@ -124,7 +126,7 @@ class DockerHosts(Chapter):
     def run(self) -> ApplyResult:
         """5.3: deploy the document's app and wait until its instances run. Raises ApplyFailed."""
         if self._has_marathon:
-            return DeployedApp(self.site, self._app).run(self.mode)
+            return DeployedApp(self.site, self._app).run(self.mode, self.members.approval)
         return skipped(self.mode, DeployedApp.service, f"app {app_id(self.APP)}", NO_MARATHON)
 
     @section("5.3 running", "Every instance has its container")

@@ -4,6 +4,8 @@ When Docker restarts, containers with a restart policy start again. Marathon's D
 them, on the same host or another. Docker on the next host is restarted only after containers and tasks are back, so
 that no app loses the tasks of two hosts at once. If Marathon did not answer before the restart, the number of tasks to
 wait for is unknown: as soon as tasks have ended on one host, the remaining hosts are left alone.
+
+A snapshot knows nothing of a restart by an earlier run. For that, the host itself lists what it awaits (`workload.py`).
 """
 
 from __future__ import annotations
@@ -12,6 +14,7 @@ import re
 from collections import Counter
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
+from functools import cache
 from typing import Any
 
 import pandas as pd
@@ -19,7 +22,9 @@ import pandas as pd
 from runbook.errors import ServiceError
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
+from runbook.remote.modes import Mode
 from runbook.services.docker.client import DaemonState, daemon_states
+from runbook.services.docker.workload import AWAITED, FORGET, Awaited
 from runbook.services.marathon.apps import docker_of
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.tables import runs
@@ -41,11 +46,13 @@ class MarathonTasks:
     """Marathon's running Docker tasks at one moment.
 
     `at`: task ids by slave address. `running`: number of tasks by app id. `problem`: why Marathon did not answer.
+    `instances`: the number of tasks that each app is configured to have.
     """
 
     at: Mapping[str, frozenset[str]] = field(default_factory=dict)
     running: Mapping[str, int] = field(default_factory=dict)
     problem: str = ""
+    instances: Mapping[str, int] = field(default_factory=dict)
 
     @classmethod
     def ask(cls, site: Site) -> MarathonTasks:
@@ -67,7 +74,17 @@ class MarathonTasks:
             host: frozenset(task["id"] for task in running if task["host"] == host)
             for host in {task["host"] for task in running}
         }
-        return cls(at, Counter(task["appId"] for task in running))
+        instances = {app["id"]: app["instances"] for app in apps if app["id"] in docker and "instances" in app}
+        return cls(at, Counter(task["appId"] for task in running), instances=instances)
+
+    def lacking(self, expected: Mapping[str, int]) -> str:
+        """Describe the apps that run fewer tasks than `expected`, unless they were scaled down; empty if none does."""
+        wanted = {app: min(count, self.instances.get(app, count)) for app, count in expected.items()}
+        return "; ".join(
+            f"{app} has {self.running.get(app, 0)} of {count} tasks"
+            for app, count in wanted.items()
+            if self.running.get(app, 0) < count
+        )
 
 
 @dataclass(frozen=True)
@@ -83,17 +100,43 @@ class DockerSnapshot:
         return cls(daemons, MarathonTasks.ask(site))
 
     def recovered(self, hosts: Hosts, host: HostParameters) -> CheckOutcome:
-        """Check that Docker answers on a host, its containers are back, and Marathon runs as many tasks as before."""
-        now = daemon_states(hosts.only(host.name))[host.name]
-        return self.compare(host, now, lambda: MarathonTasks.ask(hosts.site))
+        """Check that Docker answers on a host, its containers are back, and Marathon runs as many tasks as before.
+
+        This covers restarts by earlier runs too. Once it holds, the host's list of awaited containers is removed.
+        """
+        own = hosts.only(host.name)
+        now = daemon_states(own)[host.name]
+        outcome = self.compare(host, now, cache(lambda: MarathonTasks.ask(hosts.site)))
+        if outcome.holds and now.awaited is not None and hosts.mode is Mode.APPLY:
+            own.selected().run_checked(FORGET)
+        return outcome
 
     def compare(self, host: HostParameters, now: DaemonState, ask: Callable[[], MarathonTasks]) -> CheckOutcome:
-        """Compare the state `now` of a host with this snapshot. `ask` queries Marathon, only if its tasks matter."""
+        """Compare the state `now` of a host with this snapshot, and with what the host awaits.
+
+        `ask` queries Marathon, only if its tasks matter.
+        """
+        outcome = self._since_snapshot(host, now, ask)
+        if not outcome.holds or now.awaited is None:
+            return outcome
+        # An app that lacked tasks before this run restarted the host need not have all of them afterwards.
+        is_own = self.daemons[host.name].awaited is None and not self.tasks.problem
+        if missing := _still_awaited(now, now.awaited, ask, self.tasks.running if is_own else None):
+            hint = (
+                f"see `docker ps -a` and `docker logs` on {host.name}, and Marathon's deployments; "
+                f"if this is intended, remove {AWAITED} there"
+            )
+            return CheckOutcome(False, f"since Docker was restarted on {host.name}, {missing}", hint=hint)
+        return outcome
+
+    def _since_snapshot(self, host: HostParameters, now: DaemonState, ask: Callable[[], MarathonTasks]) -> CheckOutcome:
         before = self.daemons[host.name]
         if now.pid is None or not now.version:
             return CheckOutcome(False, f"Docker on {host.name} does not answer{now.problem and f': {now.problem}'}")
         if now.pid == before.pid:
-            return CheckOutcome(True, f"Docker on {host.name} applied the change without a restart")
+            return CheckOutcome(
+                True, f"Docker on {host.name} answers, and has run without a restart since this call began"
+            )
         names = {container.name for container in now.containers}
         if missing := [c for c in before.containers if c.restart in RETURNING and c.name not in names]:
             text = f"{', '.join(map(str, missing))} did not come back on {host.name}"
@@ -112,14 +155,37 @@ class DockerSnapshot:
         if listed := self.tasks.at.get(host.address, frozenset()) & tasks.at.get(host.address, frozenset()):
             text = f"Marathon still lists {plural(len(listed), 'task')} that the restart of Docker on {host.name} ended"
             return CheckOutcome(False, text)
-        if fewer := [
-            f"{app} has {tasks.running.get(app, 0)} of {count} tasks"
-            for app, count in self.tasks.running.items()
-            if tasks.running.get(app, 0) < count
-        ]:
-            return CheckOutcome(False, "; ".join(fewer), hint="see Marathon's deployments, and chapter 4's diagnosis")
+        if fewer := tasks.lacking(self.tasks.running):
+            return CheckOutcome(False, fewer, hint="see Marathon's deployments, and chapter 4's diagnosis")
         running = plural(sum(tasks.running.values()), "task")
         return CheckOutcome(True, f"Docker on {host.name} answers, and Marathon runs {running}, no fewer than before")
+
+
+def _still_awaited(
+    now: DaemonState,
+    awaited: Awaited,
+    ask: Callable[[], MarathonTasks],
+    counts: Mapping[str, int] | None,
+) -> str:
+    """Describe what has not come back on a host; empty if everything has.
+
+    An app that lost a task there must run as many as in `counts`, or, if that is None, all its instances.
+    """
+    running = {container.name for container in now.containers} - now.restarting
+    gone = [container for container in awaited.containers if container.name not in running]
+    if missing := sorted({str(container) for container in gone if container.restart in RETURNING}):
+        return f"{', '.join(missing)} did not come back"
+    ended = [container for container in gone if container.app]
+    if not ended and not awaited.incomplete:
+        return ""
+    tasks = ask()
+    if tasks.problem:
+        return f"it is unknown whether its tasks were replaced: Marathon does not answer: {tasks.problem}"
+    listed = frozenset[str]().union(*tasks.at.values())
+    if stale := sorted(listed.intersection(container.task for container in ended)):
+        return f"Marathon has not noticed the end of {', '.join(stale)}"
+    apps = tasks.instances.keys() if awaited.incomplete else tasks.instances.keys() & {own.app for own in ended}
+    return tasks.lacking({app: (tasks.instances if counts is None else counts).get(app, 0) for app in sorted(apps)})
 
 
 # the containers of an app

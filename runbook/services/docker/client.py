@@ -12,7 +12,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Any, Self
 
 import pandas as pd
@@ -20,7 +20,9 @@ import pandas as pd
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.probes import INSPECT_EACH, values
 from runbook.remote.shell import decoded, facts, quote
-from runbook.secrets import mask_arguments
+from runbook.secrets import mask
+from runbook.services.docker.workload import READ_AWAITED, Awaited
+from runbook.services.docker.workload import RunningContainer as RunningContainer
 
 SETTINGS = "/etc/docker/daemon.json"
 NOT_INSTALLED = "not installed"
@@ -30,22 +32,10 @@ REQUIRE_DOCKER = f"command -v docker >/dev/null 2>&1 || {{ echo '{NOT_INSTALLED}
 
 def failure(output: Output) -> str:
     """Return why a query failed on a host: the error of the connection, or the last line of stderr."""
-    return output.error.message if output.error else output.stderr.strip().rpartition("\n")[2] or "no answer"
+    return output.error.message if output.error else mask(output.stderr.strip()).rpartition("\n")[2] or "no answer"
 
 
 # the daemon and what it runs
-
-
-@dataclass(frozen=True)
-class RunningContainer:
-    """A running container and its restart policy."""
-
-    name: str
-    restart: str
-    image: str
-
-    def __str__(self) -> str:
-        return f"{self.name} ({self.image})"
 
 
 @dataclass(frozen=True)
@@ -53,7 +43,8 @@ class DaemonState:
     """The Docker daemon of one host: process id and version while it runs, and its running containers.
 
     `installed`: systemd has its unit. `live_restore`: containers keep running while the daemon restarts. `problem`: why
-    the state could not be determined.
+    the state could not be determined. `restarting`: the names of the containers that crash again and again. `awaited`:
+    what ran before a restart from which the host is not yet known to have recovered.
     """
 
     installed: bool = False
@@ -62,6 +53,8 @@ class DaemonState:
     live_restore: bool = False
     containers: tuple[RunningContainer, ...] = ()
     problem: str = ""
+    restarting: frozenset[str] = field(default=frozenset(), kw_only=True)
+    awaited: Awaited | None = field(default=None, kw_only=True)
 
     @classmethod
     def read(cls, output: Output) -> Self:
@@ -75,15 +68,14 @@ class DaemonState:
             live_restore = reported == "true"
         else:
             live_restore = "--live-restore" in arguments_of(fields) or settings_of(fields).get("live-restore") is True
-        containers = (line.split(" ", 2) for line in values(text, "container"))
         return {
             "installed": fields.get("LoadState") == "loaded",
             "pid": int(fields.get("MainPID", "0") or 0) or None,
             "version": fields.get("version", ""),
             "live_restore": live_restore,
-            "containers": tuple(
-                RunningContainer(name.removeprefix("/"), restart or "no", image) for name, restart, image in containers
-            ),
+            "containers": tuple(map(RunningContainer.read, values(text, "container"))),
+            "restarting": frozenset(values(text, "restarting")),
+            "awaited": Awaited.read(text),
         }
 
     @property
@@ -110,8 +102,9 @@ case $unit in (*ActiveState=active*)
   echo "live=$(docker info -f '{{{{.LiveRestoreEnabled}}}}' 2>/dev/null)"
   inspect_each 'container={{{{.Name}}}} {{{{.HostConfig.RestartPolicy.Name}}}} {{{{.Config.Image}}}}' \\
     $(docker ps -q --no-trunc 2>/dev/null)
+  docker ps --filter status=restarting --format 'restarting={{{{.Names}}}}' 2>/dev/null
 esac
-:
+{READ_AWAITED}:
 """
 """The sh text whose output `DaemonState.read` reads; appended sh text may use `$unit` and the function `content`."""
 
@@ -221,7 +214,7 @@ def read_containers(answers: Mapping[str, Output]) -> pd.DataFrame:
             container_id, name, image, command, *shown = line.split("\t")
             variable = json.loads(tasks.get(container_id) or '""')
             task = variable.partition("=")[2] or None
-            rows.append((host, name, container_id, image, mask_arguments(command), *shown, task))
+            rows.append((host, name, container_id, image, mask(command), *shown, task))
     columns = ["host", "container", "id", "image", "command", "created", "status", "ports", "task"]
     return pd.DataFrame(rows, columns=columns, dtype="string")
 
@@ -247,7 +240,7 @@ def last_lines(hosts: Hosts, running: pd.DataFrame, lines: int = 5) -> pd.DataFr
     for output in hosts.only(*running["host"]).run(script).values():
         for line in values(output.stdout, "log"):
             container_id, _, text = line.partition(" ")
-            logs[container_id] = decoded(text).rstrip("\n")
+            logs[container_id] = mask(decoded(text)).rstrip("\n")
     shown = running[["host", "task", "id"]].reset_index(drop=True)
     shown["last lines"] = pd.array([logs.get(container_id, "") for container_id in shown["id"]], dtype="string")
     return shown.assign(id=shown["id"].str[:12])

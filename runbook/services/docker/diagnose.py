@@ -15,7 +15,7 @@ from runbook.findings import Finding, Findings
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.probes import INSPECT_EACH, values
 from runbook.remote.shell import facts, quote
-from runbook.services.common.known_failures import find_failures
+from runbook.services.common.known_failures import FailureKey, find_failures, select
 from runbook.services.common.logs import as_extended
 from runbook.services.docker.client import failure
 from runbook.services.docker.steps import UNIT
@@ -24,17 +24,15 @@ from runbook.services.mesos.flags import SLAVE
 from runbook.site import Site
 from runbook.wording import plural
 
-_NAMES = frozenset(
-    {
-        "no containerizer for Docker",
-        "executor registered too late",
-        "port taken by something else",
-        "chains of the firewall are gone",
-        "disk nearly full",
-        "Docker's version not understood",
-    }
+KNOWN = select(
+    KNOWN_OF_MESOS,
+    FailureKey.NO_DOCKER_CONTAINERIZER,
+    FailureKey.EXECUTOR_TOO_LATE,
+    FailureKey.PORT_TAKEN,
+    FailureKey.FIREWALL_CHAINS_GONE,
+    FailureKey.DISK_NEARLY_FULL,
+    FailureKey.DOCKER_VERSION,
 )
-KNOWN = tuple(known for known in KNOWN_OF_MESOS if known.name in _NAMES)
 """The known failures of Mesos that keep a container from running."""
 
 FULL = 90

@@ -2,32 +2,32 @@
 
 A restart of Docker ends every container of the host (except with `live-restore`, available from 1.12 and off by
 default), and so does a change of the package version, because the package restarts Docker. Both therefore need the
-gate `restart-docker`, which lists the containers, and hosts with running containers are changed one at a time.
+gate `restart-docker`, which lists the containers and their data, and hosts on which Docker runs are changed one at a
+time.
 
 Sources: docker-engine.spec of Docker 1.11 (the scriptlets); systemd.unit(5) (drop-ins).
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from runbook.remote.hosts import Hosts
+from runbook.remote.hosts import Hosts, Steps
 from runbook.remote.modes import Mode
-from runbook.remote.probes import values
 from runbook.remote.results import ApplyResult, StepResult
 from runbook.remote.shell import Facts
 from runbook.remote.step import Change, Step
-from runbook.secrets import mask_arguments
+from runbook.secrets import mask
 from runbook.services.common.daemon import PackagedDaemon
 from runbook.services.docker.checks import DockerSnapshot
-from runbook.services.docker.client import SETTINGS, daemon_states
+from runbook.services.docker.client import SETTINGS, DaemonState, daemon_states
+from runbook.services.docker.workload import READ_AWAITED, REMEMBER, RUNNING, Awaited, Workload
 from runbook.services.marathon.apps import image_of
 from runbook.site import HostParameters, ImageParameters, Role, Site
 from runbook.steps import Package
 from runbook.steps.images import Image, familiar
 from runbook.steps.units import PackagedUnit, SafePaths, command_probe, other_command
-from runbook.wording import plural
 
 UNIT = "docker"
 REGISTRY_DROP_IN = "/etc/systemd/system/docker.service.d/runbook-registry.conf"
@@ -40,39 +40,22 @@ PATIENCE = 180.0
 
 # the package and the service
 
-_RUNNING = """\
-if command -v docker >/dev/null 2>&1; then
-  if shown=$(timeout 30 docker ps --format '{{.Names}} ({{.Image}})' 2>/dev/null); then
-    printf '%s\\n' "$shown" | sed -n 's/^./container=&/p'
-    timeout 30 docker info 2>/dev/null | sed -n 's/^ *Live Restore Enabled: /live_restore=/p'
-  elif systemctl is-active --quiet docker; then
-    echo silent=yes
-  fi
-fi
-"""
-
-
-def _ended_containers(state: str) -> str:
-    """Describe the containers that a restart ends, from the output of _RUNNING; empty if there are none."""
-    if names := sorted(values(state, "container")):
-        return f"{plural(len(names), 'container')}: {', '.join(names)}"
-    if values(state, "silent"):
-        return "every container of the host; Docker runs but does not answer, so they cannot be listed"
-    return ""
-
 
 @dataclass(frozen=True)
 class DockerPackage(Package):
     """Docker's package. A change of its version is behind the gate `restart-docker` if containers run."""
 
     def probe(self) -> str:
-        return super().probe() + _RUNNING
+        return super().probe() + RUNNING
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         change = super().plan(state, pending)
-        if change is None or not (ended := _ended_containers(state)):
+        if change is None or not (ended := Workload.read(state)).at_stake:
             return change
         return replace(change, gate=RESTART, consequence=f"the package restarts Docker, which ends {ended}")
+
+    def script(self, change: Change) -> str:
+        return REMEMBER + super().script(change)
 
 
 @dataclass(frozen=True)
@@ -88,7 +71,7 @@ class DockerService(PackagedDaemon):
     own_drop_ins: tuple[str, ...] = field(default=(REGISTRY_DROP_IN,), kw_only=True)
 
     def probe(self) -> str:
-        return super().probe() + _RUNNING + command_probe(UNIT)
+        return super().probe() + RUNNING + command_probe(UNIT)
 
     def _runs_differently(self, present: Facts, state: str) -> dict[str, tuple[str, str]]:
         """Compare the options of the process with those of its unit.
@@ -100,17 +83,21 @@ class DockerService(PackagedDaemon):
         running, given = differ
         if self.foreign_drop_ins(state) and set(running) <= set(given):
             return {}
-        actual, expected = (mask_arguments(" ".join(options)) for options in differ)
+        actual, expected = (mask(" ".join(options)) for options in differ)
         return {"process, options": (actual, f"{expected} (its unit)")}
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         change = super().plan(state, pending)
         if change is None or not {"restart", "stop"} & set(change.actions):
             return change
-        if values(state, "live_restore") == ("true",) or not (ended := _ended_containers(state)):
+        ended = Workload.read(state)
+        if ended.live_restore or not ended.at_stake:
             return change
         consequence = "; ".join(filter(None, [f"the restart ends {ended}", change.consequence]))
         return replace(change, gate=RESTART, consequence=consequence)
+
+    def script(self, change: Change) -> str:
+        return (REMEMBER if "restart" in change.actions else "") + super().script(change)
 
 
 def install(site: Site) -> Step:
@@ -144,23 +131,43 @@ def drift(site: Site) -> tuple[Step, ...]:
 
 
 def apply_with_restarts(hosts: Hosts, steps: Sequence[Step], name: str = "") -> ApplyResult:
-    """Apply steps that may restart Docker: first on all hosts without containers, then on the others one at a time.
+    """Apply steps that may restart Docker: first wherever Docker is known not to run, then `one_at_a_time`.
 
-    After a restart, the workload of the host must recover (`DockerSnapshot`) before the next host is changed. Raises
-    what `Hosts.apply` and `Hosts.rolling` raise.
+    Raises what `Hosts.apply` and `Hosts.rolling` raise.
     """
     if hosts.mode is not Mode.APPLY:
         return hosts.apply(steps, name)
-    answers = hosts.run(_RUNNING, deadline=90.0)
-    busy = [host for host, output in answers.items() if _ended_containers(output.stdout)]
+    busy = [
+        host
+        for host, output in hosts.run(RUNNING + READ_AWAITED, deadline=90.0).items()
+        if not output.ok or Workload.read(output.stdout).docker_runs or Awaited.read(output.stdout) is not None
+    ]
     results: list[StepResult] = []
     if idle := hosts.only(*(host.name for host in hosts if host.name not in busy)):
         results += idle.apply(steps, name)
     if rest := hosts.only(*busy):
-        before = DockerSnapshot.take(hosts.site, daemon_states(rest))
-        results += rest.rolling(steps, until=lambda host: before.recovered(rest, host), name=name, patience=PATIENCE)
+        results += one_at_a_time(rest, steps, daemon_states(rest), name)
     order = [host.name for host in hosts]
     return ApplyResult(name, hosts.mode, tuple(sorted(results, key=lambda result: order.index(result.host))))
+
+
+def one_at_a_time(hosts: Hosts, steps: Steps, daemons: Mapping[str, DaemonState], name: str = "") -> ApplyResult:
+    """Apply steps that may restart Docker, each host only while the workload of all earlier ones runs.
+
+    `daemons` is the current state of the hosts. Those that have not recovered from a restart by an earlier run come
+    first: they can be repaired, and they hold back all others. Raises what `Hosts.rolling` raises.
+    """
+    if hosts.mode is not Mode.APPLY:
+        return hosts.apply(steps, name)
+    snapshot = DockerSnapshot.take(hosts.site, daemons)
+    unwell = {host.name for host in hosts if daemons[host.name].awaited and not snapshot.recovered(hosts, host).holds}
+    return hosts.rolling(
+        steps,
+        until=lambda host: snapshot.recovered(hosts, host),
+        order=lambda members: sorted(members, key=lambda host: host.name not in unwell),
+        name=name,
+        patience=PATIENCE,
+    )
 
 
 # images

@@ -22,7 +22,6 @@ import pandas as pd
 
 from runbook.errors import AppLocked, ServiceError
 from runbook.findings import Finding, Findings
-from runbook.secrets import mask
 from runbook.services.common.known_failures import KnownFailure, find_failures
 from runbook.services.common.typed_table import Schema, typed_table
 from runbook.services.marathon.apps import App, app_id, docker_of, port_mappings_of
@@ -164,7 +163,7 @@ def explain(
 
 
 def _explain_failure(failure: Mapping[str, Any], delay: float) -> Finding:
-    message = mask(failure.get("message") or "(no message)")
+    message = failure.get("message") or "(no message)"
     evidence = f"{failure['state']}: {message} ({failure['taskId']})"
     if delay:
         evidence += f"; next attempt in {delay} s"

@@ -21,6 +21,7 @@ from runbook.errors import (
 from runbook.findings import Finding
 from runbook.remote.probes import ahead, listeners, loopback_names
 from runbook.remote.step import state_path
+from runbook.secrets import mask
 from runbook.services.docker.steps import needed_images
 from runbook.services.overview.host_report import DOCKER_POLICIES, DOCKER_ROOT, TOOLS, HostReport, required_space
 from runbook.services.zookeeper.report import moved
@@ -80,7 +81,7 @@ def _login(report: HostReport) -> dict[str, Finding]:
         failed, cause = _REFUSALS.get(type(error), ("reached", "no"))
         finding = report.problem(cause, error.message, error.hint or "")
     elif not report.output.ok:
-        evidence = f"the login shell failed: {report.output.stderr.strip()}"
+        evidence = f"the login shell failed: {mask(report.output.stderr.strip())}"
         failed, finding = "login", report.problem("no shell", evidence, "give the user a POSIX login shell")
     elif (uid := report.facts["uid"]) != "0":
         evidence = f"{ssh.user} is not root, but every chapter needs root"

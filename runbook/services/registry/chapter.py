@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from itertools import islice
 
 import pandas as pd
@@ -10,14 +11,14 @@ from runbook.chapter import Chapter, section
 from runbook.errors import ApplyFailed, CheckFailed, RunbookError, ServiceError
 from runbook.findings import Finding, Findings
 from runbook.remote.checks import CheckOutcome, CheckResult
-from runbook.remote.hosts import UPLOAD_DEADLINE, Hosts
+from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult
 from runbook.remote.shell import quote
-from runbook.remote.step import state_path
-from runbook.services.docker.checks import DockerSnapshot
+from runbook.remote.step import Step, state_path
+from runbook.secrets import mask
 from runbook.services.docker.client import SETTINGS
-from runbook.services.docker.steps import PATIENCE
+from runbook.services.docker.steps import one_at_a_time
 from runbook.services.registry import checks, diagnose, steps, trust
 from runbook.services.registry.certificate import Certificate
 from runbook.services.registry.client import Registry
@@ -33,7 +34,9 @@ from runbook.services.registry.tables import (
 )
 from runbook.services.registry.tags import DeleteImage
 from runbook.services.registry.trust import DROPIN, Trust
+from runbook.site import HostParameters
 from runbook.steps import api
+from runbook.steps.images import apply_images
 from runbook.views.tables import Table
 from runbook.wording import plural
 
@@ -72,8 +75,7 @@ class RegistryChapter(Chapter):
     @section("7.1", "Image of the registry")
     def image(self) -> ApplyResult:
         """7.1: load the registry's image from its archive. Raises ParameterError and ApplyFailed."""
-        self.site.check_files({"registry"})
-        return self.members.apply([steps.image(self.site)], name="docker load", deadline=UPLOAD_DEADLINE)
+        return apply_images(self.members, [steps.image(self.site)], {"registry"})
 
     # 7.2
 
@@ -91,13 +93,13 @@ class RegistryChapter(Chapter):
         CheckFailed and GateRefused.
         """
         trusts = self._trusts()
-        before = DockerSnapshot.take(self.site, trusts) if self.mode is Mode.APPLY else DockerSnapshot(trusts)
-        return self.dockers.rolling(
-            lambda host: steps.trust_steps(self.site, trusts[host.name], self.mode, self._ca),
-            until=lambda host: before.recovered(self.dockers, host),
-            name="trust in the registry",
-            patience=PATIENCE,
-        )
+        unused = dict(trusts)  # all hosts are read at once for the first plan, and each one again for a later plan
+
+        def trust_steps(host: HostParameters) -> Sequence[Step]:
+            current = unused.pop(host.name, None) or self._trusts(host.name)[host.name]
+            return steps.trust_steps(self.site, current, self.mode, self._ca)
+
+        return one_at_a_time(self.dockers, trust_steps, trusts, "trust in the registry")
 
     @section("7.2 trust", "The running Docker trusts the registry")
     def trusted(self) -> CheckResult:
@@ -115,7 +117,8 @@ class RegistryChapter(Chapter):
         """7.3: run the registry's container, with certificate, key and htpasswd if it uses TLS.
 
         A container that differs from the parameters is replaced after approval at the gate `recreate-container`; the
-        images in the registry are kept. Raises ApplyFailed and GateRefused.
+        images in the registry are kept. If `registry.data_dir` changed, the gate names the directory where they stay.
+        Raises ApplyFailed and GateRefused.
         """
         return self.members.apply(steps.container_steps(self.site, self.certificate), name="docker run registry")
 
@@ -152,10 +155,10 @@ class RegistryChapter(Chapter):
     def round_trip(self) -> CheckResult:
         """7.4.4 to 7.4.6, check: an image is pushed, pulled back, found on the disk, and pulled on another host.
 
-        Verify mode only checks that the image exists and is complete.
+        Verify mode, and a rollout on selected hosts, only check that the image exists and is complete.
         """
         self._surveyed = None
-        verifying = self.mode is Mode.VERIFY
+        verifying = checks.only_stored(self.hosts())
         claim = "the image pushed earlier is complete" if verifying else "an image can be pushed and pulled back"
         return self._check(claim, lambda: checks.round_trip(self.hosts()))
 
@@ -229,8 +232,8 @@ class RegistryChapter(Chapter):
     def _ca(self) -> bytes:
         return self.certificate.ca if self.certificate else b""
 
-    def _trusts(self) -> dict[str, Trust]:
-        return trust.of(self.dockers, self.site.registry_address or "")
+    def _trusts(self, *names: str) -> dict[str, Trust]:
+        return trust.of(self.dockers.only(*names) if names else self.dockers, self.site.registry_address or "")
 
     def _up(self) -> CheckOutcome:
         (report,) = inspect(self.members, self.site.registry.container, lines=1)
@@ -270,7 +273,10 @@ class RegistryChapter(Chapter):
             "Docker",
             tuple(
                 Finding(
-                    host, "Docker does not start", output.error.message if output.error else output.stdout.strip(), hint
+                    host,
+                    "Docker does not start",
+                    output.failure() if output.error else mask(output.stdout.strip()),
+                    hint,
                 )
                 for host, output in outputs.items()
             ),

@@ -18,11 +18,14 @@ from pathlib import PurePosixPath
 import pandas as pd
 
 from runbook.errors import NotFound, ServiceError
+from runbook.remote.changing import begin_change
 from runbook.remote.checks import CheckOutcome
+from runbook.remote.heartbeat import BEATING
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import Mode
 from runbook.remote.probes import values
 from runbook.remote.shell import decoded, facts, heredoc, quote
+from runbook.secrets import mask
 from runbook.services.registry import trust
 from runbook.services.registry.certificate import Certificate
 from runbook.services.registry.client import Registry
@@ -40,7 +43,7 @@ PREFERRED = "userland"
 MISSING_IMAGE = "runbook/no-such-image:none"
 """An image that no registry has. Pulling it changes nothing, and shows whether Docker reaches and trusts a registry."""
 DEADLINE = 240.0
-"""Seconds that a push and a pull may take."""
+"""Seconds that a push, a pull or the reading of a blob may show no progress."""
 CANDIDATES = 20
 """Maximum number of images from which `pullable` chooses the smallest."""
 
@@ -104,7 +107,7 @@ def reached(hosts: Hosts) -> CheckOutcome:
     """Check that Docker on every host reaches and trusts the registry, by pulling an image that does not exist."""
     site, address = hosts.site, hosts.site.registry_address or ""
     script = _docker_commands(site, [("pull", f"docker pull {quote(f'{address}/{MISSING_IMAGE}')}")])
-    rows, hints, evaluated = [], dict[str, None](), False
+    rows, failed, hints, evaluated = [], [], dict[str, None](), False
     hint: str | None
     for host, output in hosts.having("docker").run(script, deadline=DEADLINE).items():
         commands = _commands(output)
@@ -117,9 +120,9 @@ def reached(hosts: Hosts) -> CheckOutcome:
         else:
             text, hint = explain(commands[-1].output)
         rows.append((host, "✗ no", text))
+        failed.append(host)
         hints |= {hint: None} if hint else {}
     table = pd.DataFrame(rows, columns=["host", f"reaches {address}", "output of Docker"])
-    failed = [host for host, mark, _ in rows if mark == "✗ no"]
     text = f"{', '.join(failed)}: see the table" if failed else plural(len(rows), "host")
     return CheckOutcome(not failed, text, table, "; ".join(hints) or None, evaluated=evaluated)
 
@@ -146,16 +149,30 @@ def name_in_registry(address: str, tag: str) -> str:
 
 
 def stored(hosts: Hosts) -> CheckOutcome:
-    """Check that the image pushed by `round_trip` is in the registry and complete on its disk."""
-    tag = round_trip_image(hosts.site)
-    if tag is None:
-        return _NO_IMAGE
-    repository, _, version = name_in_registry("", tag).removeprefix("/").rpartition(":")
-    with Registry.of(hosts.site) as registry:
-        try:
-            manifest = registry.manifest(repository, version)
-        except NotFound as error:
-            return CheckOutcome(False, error.message, hint="run this in mode apply: it pushes the image", final=True)
+    """Check that the image pushed by `round_trip` is in the registry and complete on its disk.
+
+    Without all archives it may be unknown which image that was. Then any image of the parameters will do, and the claim
+    is not evaluated if the registry has none of them.
+    """
+    site, chosen = hosts.site, round_trip_image(hosts.site)
+    is_known = PREFERRED in site.images or all(image.file.is_file() for image in site.images.values())
+    tags = [chosen] if chosen and is_known else sorted(image.tag for image in site.images.values())
+    with Registry.of(site) as registry:
+        for tag in tags:
+            repository, _, version = name_in_registry("", tag).removeprefix("/").rpartition(":")
+            try:
+                manifest = registry.manifest(repository, version)
+            except NotFound as error:
+                if is_known:
+                    hint = "run this in mode apply: it pushes the image"
+                    return CheckOutcome(False, error.message, hint=hint, final=True)
+            else:
+                return _complete(hosts, manifest, version)
+    return CheckOutcome.not_evaluated("no archive shows which image was pushed, and the registry has none of `images`")
+
+
+def _complete(hosts: Hosts, manifest: Manifest, version: str) -> CheckOutcome:
+    repository = manifest.repository
     disk = on_disk(hosts, manifest, version)
     table = pd.DataFrame([_disk_row(hosts, disk)], columns=_COLUMNS)
     return CheckOutcome(disk.holds, f"{repository}:{version} is {manifest.digest[:19]}…, {disk.text}", table, _DAMAGED)
@@ -165,7 +182,7 @@ def on_disk(hosts: Hosts, manifest: Manifest, tag: str) -> CheckOutcome:
     """Check that the registry's disk has a tag and all its blobs, and that each blob matches its digest."""
     storage = f"{hosts.site.registry.data_dir}/docker/registry/v2"
     digests = list(dict.fromkeys((manifest.digest, *(blob.digest for blob in manifest.blobs if not blob.urls))))
-    script = _ON_DISK.format(
+    script = BEATING + _ON_DISK.format(
         directory=quote(storage),
         link=quote(f"repositories/{manifest.repository}/_manifests/tags/{tag}/current/link"),
         hexes=" ".join(digest.partition(":")[2] for digest in digests),
@@ -194,6 +211,7 @@ echo "link=$(cat {link} 2>/dev/null)"
 for hex in {hexes}; do
   f=blobs/sha256/${{hex%"${{hex#??}}"}}/$hex/data
   s=$(sha256sum < "$f" 2>/dev/null) || s=absent
+  beat
   echo "blob=$hex ${{s%% *}} $(stat -c %s "$f" 2>/dev/null || echo 0)"
 done
 """
@@ -206,6 +224,11 @@ class _RoundTripFailed(Exception):
         self.final = final
 
 
+def only_stored(hosts: Hosts) -> bool:
+    """Return whether `round_trip` pushes nothing, and checks the image that was pushed earlier."""
+    return hosts.mode is Mode.VERIFY or (hosts.mode is Mode.APPLY and hosts.targets.selected is not None)
+
+
 def round_trip(hosts: Hosts) -> CheckOutcome:
     """Push an image from the registry's host, then check that this host and another one pull the same image.
 
@@ -213,8 +236,8 @@ def round_trip(hosts: Hosts) -> CheckOutcome:
     does a rollout on selected hosts.
     """
     if hosts.mode is Mode.PLAN:
-        return CheckOutcome(False, "a plan pushes and pulls nothing", evaluated=False)
-    if hosts.mode is Mode.VERIFY or hosts.targets.selected is not None:
+        return CheckOutcome(False, "`plan` does not push or pull images", evaluated=False)
+    if only_stored(hosts):
         return stored(hosts)
     tag = round_trip_image(hosts.site)
     if tag is None:
@@ -239,6 +262,7 @@ def _push_and_pull(hosts: Hosts, tag: str, name: str, rows: list[tuple[str, str,
     repository, _, version = name.partition("/")[2].rpartition(":")
     if conflict := name_conflict(here, tag, name, repository, version):
         raise _RoundTripFailed(conflict, "give the image another tag in the parameters, or delete the other image")
+    begin_change(here.members[0].name, f"push {name}")
     ((host, output),) = here.run(round_trip_script(site, tag, name), deadline=DEADLINE).items()
     commands = {command.name: command for command in _commands(output)}
     for command in commands.values():
@@ -308,7 +332,7 @@ def pullable(hosts: Hosts) -> CheckOutcome:
     with Registry.of(hosts.site) as registry:
         smallest = smallest_image(registry)
     if smallest is None:
-        return CheckOutcome(True, "the registry has no image to pull")
+        return CheckOutcome.not_evaluated("the registry has no image to pull")
     manifest, tag = smallest
     name = f"{hosts.site.registry_address}/{manifest.repository}"
     disk = on_disk(hosts, manifest, tag)
@@ -366,7 +390,7 @@ class DockerCommand:
     @property
     def last_line(self) -> str:
         """The last line of the output."""
-        return self.output.strip().rpartition("\n")[2]
+        return mask(self.output.strip()).rpartition("\n")[2]
 
 
 def _pull(host: Hosts, name: str, digest: str) -> CheckOutcome:
@@ -413,7 +437,7 @@ def _docker_commands(site: Site, commands: Sequence[tuple[str, str]]) -> str:
 
     `commands` are pairs of a name for the result and the command. The client is logged in if the registry has a user.
     """
-    lines = [_CLIENT.format(config=heredoc(client_config(site).encode()))]
+    lines = [BEATING + _CLIENT.format(config=heredoc(client_config(site).encode()))]
     return "\n".join([*lines, *(f"try {name} {command}" for name, command in commands), ""])
 
 
@@ -436,9 +460,10 @@ trap 'rm -rf "$DOCKER_CONFIG"' EXIT
 trap 'exit 1' HUP INT TERM
 base64 -d > "$DOCKER_CONFIG/config.json" {config}
 export DOCKER_CONFIG
+merged() {{ exec "$@" 2>&1; }}
 try() {{
   name=$1; shift
-  output=$(timeout 120 "$@" 2>&1); status=$?
+  output=$(while_printing 120 merged "$@"); status=$?
   echo "command=$name $status $(printf '%s' "$output" | base64 | tr -d '\\n')"
   [ $status -eq 0 ] || exit 0
 }}"""

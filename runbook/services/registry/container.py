@@ -14,7 +14,7 @@ from runbook.findings import Finding
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.probes import LISTENERS, Listener, listeners, values
 from runbook.remote.shell import facts, quote
-from runbook.secrets import redact
+from runbook.secrets import mask
 from runbook.site import HostParameters
 from runbook.steps.container_drift import variables
 from runbook.steps.containers import PUBLISHED, Published, published, way_out
@@ -47,14 +47,14 @@ class ContainerReport:
             return cls(host, name, output.error.message, hint=hint)
         present = facts(output.stdout)
         if not output.ok or "silent" in present:
-            reason = present.get("silent") or output.stderr.strip()
+            reason = present.get("silent") or mask(output.stderr.strip())
             return cls(host, name, f"Docker does not answer: {reason}", hint="run chapter 5")
         others = tuple(container for container in published(output.stdout) if container.name != name)
         processes = listeners(output.stdout) or ()
         inspected = json.loads(present["container"] or "{}")
         if inspected.get("Name") != f"/{name}":
             return cls(host, name, f"there is no container {name}", others=others, listeners=processes)
-        log = tuple(redact(line) for line in values(output.stdout, "log"))
+        log = tuple(mask(line) for line in values(output.stdout, "log"))
         return cls(host, name, "", inspected, log, others=others, listeners=processes)
 
     @property

@@ -32,6 +32,7 @@ from runbook.services.common.daemon import PackagedDaemon, started_at
 from runbook.services.common.versions import version_numbers
 from runbook.services.docker import steps as docker_steps
 from runbook.services.docker.client import SETTINGS
+from runbook.services.docker.workload import REMEMBER, RUNNING, Workload
 from runbook.services.registry.certificate import Certificate
 from runbook.services.registry.trust import (
     CERTIFICATES,
@@ -53,7 +54,6 @@ from runbook.steps.images import Image
 from runbook.steps.json_file import JsonMembers
 from runbook.steps.labels import ContainerDirectory
 from runbook.steps.services import newer, watched
-from runbook.wording import plural
 
 STORAGE = "/var/lib/registry"
 """The directory of the images, in the container."""
@@ -136,7 +136,7 @@ def container_steps(site: Site, certificate: Certificate | None) -> tuple[Step, 
     """Return the steps that run the registry: its files (for TLS), its container, and a restart if files changed."""
     files = _files(site, certificate) if certificate else ()
     paths = tuple(step.path for step in files if isinstance(step, File | Htpasswd))
-    restart = (RestartIfFilesNewer(site.registry.container, paths),) if paths else ()
+    restart = (RestartIfFilesNewer(site.registry.container, paths, site.registry.data_dir),) if paths else ()
     # SELinux labels, set after the files, because a new file gets the default label of its directory
     labels = (*((ContainerDirectory(FILES, paths),) if paths else ()), ContainerDirectory(site.registry.data_dir))
     return (*files, *labels, container(site), *restart)
@@ -232,11 +232,12 @@ class Htpasswd(EditedFile):
 class RestartIfFilesNewer(Step):
     """Step that restarts a container if its files were changed after it started.
 
-    The registry reads its certificate and key only when it starts.
+    The registry reads its certificate and key only when it starts. `data` is the directory of its data, for the gate.
     """
 
     container: str
     paths: tuple[str, ...]
+    data: str = ""
 
     @property
     def touches(self) -> frozenset[str]:
@@ -265,11 +266,12 @@ class RestartIfFilesNewer(Step):
         changed = newer(self.container, state, float(present["started"]), pending, self.paths, since_boot=False)
         if not changed:
             return None
+        kept = self.data and f"; the data in {self.data} is kept"
         return Change(
             "restart",
             before_after({self.container: (f"started before {', '.join(changed)} changed", "started afterwards")}),
             gate=RECREATE,
-            consequence=f"{self.container} is restarted: running pushes and pulls fail and can be repeated",
+            consequence=f"{self.container} is restarted: running pushes and pulls fail and can be repeated{kept}",
         )
 
     def script(self, change: Change) -> str:
@@ -350,10 +352,7 @@ def docker_service(site: Site, address: str, trust: Trust) -> DockerWithTrust:
         enabled=None,
         restart_if_newer=(SETTINGS, DROPIN, _DROPIN_DIRECTORY),  # the directory changes if a drop-in is removed
         gate=docker_steps.RESTART if trust.stopped else None,
-        consequence=(
-            f"the restart stops {plural(len(trust.stopped), 'container')}: {', '.join(map(str, trust.stopped))}. Those "
-            "with the restart policy always or unless-stopped start again with Docker; Marathon replaces its tasks"
-        ),
+        consequence=_stopping(Workload(tuple(map(str, trust.stopped)))),
         package=site.docker.package,
         own_drop_ins=(DROPIN,),
         allowed_drop_ins=site.docker.allowed_drop_ins,
@@ -363,12 +362,20 @@ def docker_service(site: Site, address: str, trust: Trust) -> DockerWithTrust:
     )
 
 
+def _stopping(workload: Workload) -> str:
+    return (
+        f"the restart stops {workload}. Those with the restart policy always or unless-stopped start again with "
+        "Docker; Marathon replaces its tasks"
+    )
+
+
 @dataclass(frozen=True)
 class DockerWithTrust(PackagedDaemon):
     """Docker's service, reloaded or restarted if the running daemon does not trust the registry as required.
 
     The daemon must list the registry as insecure; with `secure`, it must not. If the daemon does not report its
     registries (before 1.13), its command line and the change times of the configuration files are compared instead.
+    The gate lists the containers that the step's own probe finds, which may be newer than those of `trust`.
     """
 
     registry: str = field(kw_only=True)
@@ -377,7 +384,7 @@ class DockerWithTrust(PackagedDaemon):
 
     def probe(self) -> str:
         return (
-            f"{super().probe()}case $unit in (*ActiveState=active*)\n"
+            f"{super().probe()}{RUNNING}case $unit in (*ActiveState=active*)\n"
             "  echo \"registries=$(docker info -f '{{json .RegistryConfig}}' 2>/dev/null)\"\nesac\n"
             f"{_PROBE_REMOVED.format(file=SETTINGS, directory=SETTINGS.rpartition('/')[0])}"
         )
@@ -385,14 +392,23 @@ class DockerWithTrust(PackagedDaemon):
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         if conflict := self._conflict():
             raise StepFailed(*conflict)
-        change = super().plan(state, pending)
-        if change is None or change.summary != "restart" or not self._can_reload(pending):
+        change = PackagedDaemon.plan(self._gated_for(Workload.read(state)), state, pending)
+        is_up = facts(state)["SubState"] != "auto-restart"  # between two crashes there is no process to signal
+        if change is None or change.actions != ("restart",) or not is_up or not self._can_reload(pending):
             return change
         return replace(change, summary="reload", actions=("reload",), gate=None, consequence="")
 
+    def _gated_for(self, workload: Workload) -> DockerWithTrust:
+        """Return this step with the gate that a restart needs while `workload` runs."""
+        if not workload.docker_runs:
+            return self
+        if workload.at_stake and not (workload.live_restore or self.trust.live_restore):
+            return replace(self, gate=docker_steps.RESTART, consequence=_stopping(workload))
+        return replace(self, gate=None, consequence="")
+
     def script(self, change: Change) -> str:
         if change.actions != ("reload",):
-            return super().script(change)
+            return (REMEMBER if "restart" in change.actions else "") + super().script(change)
         entry = next((entry for entry in self.trust.listed or () if covers(entry, self.registry)), self.registry)
         try:
             entry = str(ipaddress.ip_network(entry, strict=False))  # as Docker reports a network

@@ -8,13 +8,14 @@ from runbook.chapter import Chapter, section
 from runbook.errors import ApplyFailed, CheckFailed, RegistryTooOld, RunbookError
 from runbook.findings import Findings
 from runbook.remote.checks import CheckOutcome, CheckResult
-from runbook.remote.hosts import UPLOAD_DEADLINE, Hosts
+from runbook.remote.hosts import Hosts
 from runbook.remote.results import ApplyResult
 from runbook.services.registry import Registry
 from runbook.services.registry.container import ContainerReport, inspect
 from runbook.services.registry_web import checks, diagnose, steps
 from runbook.services.registry_web.client import web_ui
 from runbook.site import Site
+from runbook.steps.images import apply_images
 from runbook.views.tables import Table
 
 START_DEADLINE = 150.0
@@ -41,8 +42,7 @@ class RegistryWeb(Chapter):
     @section("8.1", "Image")
     def image(self) -> ApplyResult:
         """8.1: load the image from its archive, by its explicit tag. Raises ParameterError and ApplyFailed."""
-        self.site.check_files({"registry_web"})
-        return self._members.apply([steps.image(self.site)], name="docker load", deadline=UPLOAD_DEADLINE)
+        return apply_images(self._members, [steps.image(self.site)], {"registry_web"})
 
     @section("8.2", "Run the web UI")
     def run(self) -> ApplyResult:

@@ -82,8 +82,9 @@ def queries_registry(site: Site, web_uis: Sequence[ContainerReport], registry: C
         problems = dict.fromkeys(f"{own.host.name}: {own.problem}" for own in (registry, *web_uis) if own.problem)
         return CheckOutcome(False, "; ".join(problems), hint="run section 7.3, then section 8.2", evaluated=False)
     rows = list(_compare_addresses(site, web_uis, registry))
-    table = pd.DataFrame(rows, columns=["web UI on", "queries", "registry at", "state"])
-    wrong = [f"{host}: {state[2:]}" for host, _, _, state in rows if state.startswith("✗")]
+    shown = [(*row, f"✗ {fault}" if fault else "✓ the same") for *row, fault in rows]
+    table = pd.DataFrame(shown, columns=["web UI on", "queries", "registry at", "state"])
+    wrong = [f"{host}: {fault}" for host, _, _, fault in rows if fault]
     text = "; ".join(wrong) or f"the web UI queries {rows[0][1]}"
     return CheckOutcome(not wrong, text, table, "run section 8.2: it corrects the variables")
 
@@ -91,19 +92,20 @@ def queries_registry(site: Site, web_uis: Sequence[ContainerReport], registry: C
 def _compare_addresses(
     site: Site, web_uis: Sequence[ContainerReport], registry: ContainerReport
 ) -> Iterator[tuple[str, str, str, str]]:
+    """Yield for each web UI its host, the address that it queries, that of the registry, and its fault, if any."""
     ports = registry.published(site.registry.container_port)
     published = ", ".join(f"{registry.host.address}:{port}" for port in ports) or "not published"
     for own in web_uis:
         address = queried_address(own.environment, site.registry_web.variables)
         queried = "" if own.problem or address is None else f"{address[0]}:{address[1]}"
         if own.problem:
-            state = f"✗ {own.problem}"
+            fault = own.problem
         elif address is None:
-            state = "✗ its variables contain no valid address"
+            fault = "its variables contain no valid address"
         elif address[1] not in ports:
-            state = f"✗ it queries port {address[1]}, the registry is at {published}"
+            fault = f"it queries port {address[1]}, the registry is at {published}"
         elif address[0] != registry.host.address:
-            state = f"✗ it queries {address[0]}, the registry is on {registry.host.address}"
+            fault = f"it queries {address[0]}, the registry is on {registry.host.address}"
         else:
-            state = "✓ the same"
-        yield own.host.name, queried, published, state
+            fault = ""
+        yield own.host.name, queried, published, fault

@@ -138,12 +138,11 @@ def delivered(site: Site, hosts: Hosts) -> CheckOutcome:
     for host, output in zip(hosts, run_concurrently(deliver, hosts), strict=True):
         missing = values(output.stdout, "missing")
         for program in daemons(site, host):
-            result = "✗ no line within 5 s" if program in missing else "✓"
-            if not output.ok:
-                result = f"✗ {output.failure()}"
-            rows.append((host.name, program, f"{site.syslog.log_dir}/{program}.log", result))
-    table = pd.DataFrame(rows, columns=["host", "program", "file", "line"])
-    lost = [f"{host}: {program}" for host, program, _, result in rows if result != "✓"]
+            fault = output.failure() if not output.ok else "no line within 5 s" if program in missing else ""
+            rows.append((host.name, program, f"{site.syslog.log_dir}/{program}.log", fault))
+    shown = [(*row, f"✗ {fault}" if fault else "✓") for *row, fault in rows]
+    table = pd.DataFrame(shown, columns=["host", "program", "file", "line"])
+    lost = [f"{host}: {program}" for host, program, _, fault in rows if fault]
     if lost:
         hint = "check that rsyslog runs, and look for an earlier rule that ends with `stop` or `~` (rsyslogd -N1)"
         return CheckOutcome(False, f"no line arrived from {', '.join(lost)}", table, hint)

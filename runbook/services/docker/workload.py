@@ -1,0 +1,165 @@
+"""What a restart of Docker ends on a host, and what must come back afterwards.
+
+Just before a restart, its script lists the running containers in the file `AWAITED` on the host. The file stays until
+they are back, so that a later run still knows that the host is not well, although it has no difference left.
+
+Sources: `docker inspect` and `docker ps` of Docker's CLI reference; Marathon, 'Task Environment Variables'.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Self
+
+from runbook.remote.probes import INSPECT_EACH, values
+from runbook.remote.step import state_path
+from runbook.services.common.host_data import host_data
+from runbook.wording import plural
+
+# what a restart ends
+
+RUNNING = (
+    INSPECT_EACH
+    + """\
+if command -v docker >/dev/null 2>&1; then
+  if shown=$(timeout 30 docker ps --format '{{.Names}} ({{.Image}})' 2>/dev/null); then
+    echo listed=yes
+    printf '%s\\n' "$shown" | sed -n 's/^./container=&/p'
+    inspect_each 'mounts={{.Name}} {{json .Mounts}}' $(printf '%s\\n' "$shown" | sed 's/[ ,].*//')
+    timeout 30 docker info 2>/dev/null | sed -n 's/^ *Live Restore Enabled: /live_restore=/p'
+  elif activity=$(systemctl is-active docker 2>/dev/null); then
+    echo silent=yes
+  else
+    case $activity in (activating|deactivating) echo silent=yes;; esac
+  fi
+fi
+"""
+)
+"""The sh text whose output `Workload.read` reads."""
+
+
+@dataclass(frozen=True)
+class Workload:
+    """The running containers of a host, sorted, each as `NAME (IMAGE)`.
+
+    data: what they keep outside their sandboxes, by container; None for one that could not be inspected.
+    listed: Docker answered. silent: it runs but did not answer, so its containers are unknown. Neither: it is stopped.
+    """
+
+    containers: tuple[str, ...] = ()
+    data: Mapping[str, tuple[str, ...] | None] = field(default_factory=dict)
+    listed: bool = False
+    silent: bool = False
+    live_restore: bool = False
+
+    @classmethod
+    def read(cls, output: str) -> Self:
+        """Read the output of `RUNNING`."""
+        mounts = dict(line.removeprefix("/").split(" ", 1) for line in values(output, "mounts"))
+        containers, listed = tuple(sorted(values(output, "container"))), bool(values(output, "listed"))
+
+        def data_of(container: str) -> tuple[str, ...] | None:
+            name = container.partition(" ")[0].partition(",")[0]  # aliases of links follow after commas
+            return host_data({"Mounts": json.loads(mounts[name])}) if name in mounts else None
+
+        data = {container: data_of(container) for container in containers if listed}
+        return cls(
+            containers, data, listed, bool(values(output, "silent")), values(output, "live_restore") == ("true",)
+        )
+
+    @property
+    def docker_runs(self) -> bool:
+        """Whether there is a daemon that a change could restart."""
+        return self.listed or self.silent or bool(self.containers)
+
+    @property
+    def at_stake(self) -> bool:
+        """Whether containers run, or may run."""
+        return self.silent or bool(self.containers)
+
+    def __str__(self) -> str:
+        """Describe the containers and their data for a gate. The text changes only if they do."""
+        if self.silent:
+            return "every container of the host; Docker runs but does not answer, so they cannot be listed"
+        parts = [f"{plural(len(self.containers), 'container')}: {', '.join(self.containers)}"]
+        for container, data in self.data.items():
+            if data is None:
+                parts.append(f"it is unknown whether {container} keeps data on this host")
+            elif data:
+                parts.append(f"{container} keeps data on this host: {', '.join(data)}")
+        if any(self.data.values()):
+            parts.append("a task that Marathon starts on another host does not have its data")
+        return "; ".join(parts)
+
+
+# what must come back
+
+AWAITED = state_path("docker-restart")
+"""The file on a host that lists the containers which ran before a restart of Docker, until they are back."""
+
+# Lines are appended: a second restart must not forget what the first one lost. A container that was crashing already
+# is not awaited. The template functions `split` and `slice` are newer than Docker 1.11.
+REMEMBER = (
+    INSPECT_EACH
+    + f"""\
+if command -v docker >/dev/null 2>&1 && systemctl is-active --quiet docker; then
+  mkdir -p {state_path()} || exit 1
+"""
+    + """\
+  if ids=$(timeout 30 docker ps -q --no-trunc 2>/dev/null); then
+    inspect_each '{{if not .State.Restarting}}{{.Name}} {{.HostConfig.RestartPolicy.Name}} {{.Config.Image}}\
+{{range .Config.Env}}{{if eq (printf "%.14s" .) "MESOS_TASK_ID="}} {{.}}{{end}}\
+{{if eq (printf "%.16s" .) "MARATHON_APP_ID="}} {{.}}{{end}}{{end}}{{end}}' $ids
+  else
+    echo unknown
+"""
+    + f"  fi >> {AWAITED} || exit 1\nfi\n"
+)
+"""The sh text that precedes every restart of Docker. The restart is not made if the file cannot be written."""
+
+READ_AWAITED = f"[ ! -e {AWAITED} ] || {{ echo restarted=yes; sed 's/^/awaited=/' {AWAITED}; }}\n"
+"""The sh text whose output `Awaited.read` reads."""
+
+FORGET = f"rm -f {AWAITED}\n"
+"""The sh text for a host whose workload is back."""
+
+
+@dataclass(frozen=True)
+class RunningContainer:
+    """A running container and its restart policy. `task` and `app` are their ids, if Marathon started it."""
+
+    name: str
+    restart: str
+    image: str
+    task: str = ""
+    app: str = ""
+
+    @classmethod
+    def read(cls, line: str) -> Self:
+        """Read `/NAME POLICY IMAGE`, which variables may follow. The policy may be empty."""
+        name, restart, image, *rest = line.split(" ")
+        variables = dict(word.partition("=")[::2] for word in rest)
+        task, app = variables.get("MESOS_TASK_ID", ""), variables.get("MARATHON_APP_ID", "")
+        return cls(name.removeprefix("/"), restart or "no", image, task, app)
+
+    def __str__(self) -> str:
+        return f"{self.name} ({self.image})"
+
+
+@dataclass(frozen=True)
+class Awaited:
+    """The containers that ran before a restart of Docker. `incomplete`: not all of them are known."""
+
+    containers: tuple[RunningContainer, ...] = ()
+    incomplete: bool = False
+
+    @classmethod
+    def read(cls, output: str) -> Self | None:
+        """Read the output of `READ_AWAITED`; None if the host awaits nothing."""
+        if not values(output, "restarted"):
+            return None
+        lines = [line for line in dict.fromkeys(values(output, "awaited")) if line]
+        whole = [line for line in lines if line.startswith("/") and line.count(" ") >= 2]
+        return cls(tuple(map(RunningContainer.read, whole)), len(whole) < len(lines))

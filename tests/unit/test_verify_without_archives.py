@@ -1,0 +1,82 @@
+"""`verify` needs no archive: it verifies what it can, and records the rest as not evaluated."""
+
+from __future__ import annotations
+
+from contextlib import nullcontext
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+from docker_payloads import images_site
+
+from runbook import events
+from runbook.errors import ManifestUnknown, ParameterError
+from runbook.remote.checks import CheckOutcome
+from runbook.remote.hosts import Hosts
+from runbook.remote.modes import Mode
+from runbook.services.docker.steps import image_steps
+from runbook.services.registry import checks
+from runbook.services.registry.client import Registry
+from runbook.site import Site
+from runbook.steps.images import apply_images
+
+
+def planned(site: Site, mode: Mode, image: str, monkeypatch: pytest.MonkeyPatch) -> dict[str, str | None]:
+    """Return the summary of each step of node2, if Docker there has `image` under every tag."""
+    summaries: dict[str, str | None] = {}
+
+    def apply(hosts: Hosts, steps: Any, **_: Any) -> None:
+        for step in steps(hosts.members[0]):
+            change = step.plan(f"image={image}\nstaged=no\n")
+            summaries[step.label] = change and change.summary
+
+    monkeypatch.setattr(Hosts, "apply", apply)
+    apply_images(Hosts.of(site, mode=mode).only("node2"), lambda host: image_steps(site, host), {"docker"})
+    return summaries
+
+
+def test_only_the_tag_is_verified_without_the_archive(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, emitted: list[events.Event]
+) -> None:
+    site = images_site(tmp_path)
+    (tmp_path / "mysql.tar").unlink()
+    assert planned(site, Mode.VERIFY, "sha256:1 []", monkeypatch) == {
+        "image centos:7.2.1511": "upload and load centos.tar, in place of another image of this tag",
+        "image mysql:5.7.13": None,
+    }
+    (check,) = (event for event in emitted if event["event"] == "check")
+    assert (check["holds"], check["evaluated"]) == (False, False)
+    assert ("mysql.tar" in check["evidence"], "centos" in check["evidence"]) == (True, False)
+    assert planned(site, Mode.VERIFY, "", monkeypatch)["image mysql:5.7.13"] == (
+        "load mysql.tar, once it is on this machine"
+    )
+
+
+@pytest.mark.parametrize("mode", [Mode.PLAN, Mode.APPLY])
+def test_other_modes_need_the_archive(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, mode: Mode) -> None:
+    site = images_site(tmp_path)
+    (tmp_path / "mysql.tar").unlink()
+    with pytest.raises(ParameterError, match=r"mysql\.tar"):
+        planned(site, mode, "sha256:1 []", monkeypatch)
+
+
+@pytest.mark.parametrize(
+    ("archives", "pushed", "holds", "evaluated"),
+    [(False, "mysql", True, True), (False, "", False, False), (True, "", False, True)],
+)
+def test_the_pushed_image_is_looked_for_without_archives(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, archives: bool, pushed: str, holds: bool, evaluated: bool
+) -> None:
+    def manifest(repository: str, tag: str) -> SimpleNamespace:
+        if repository != pushed:
+            raise ManifestUnknown("MANIFEST_UNKNOWN")
+        return SimpleNamespace(repository=repository, digest="sha256:1")
+
+    site = images_site(tmp_path)
+    for file in () if archives else tmp_path.glob("*.tar"):
+        file.unlink()
+    monkeypatch.setattr(Registry, "of", lambda site: nullcontext(SimpleNamespace(manifest=manifest)))
+    monkeypatch.setattr(checks, "on_disk", lambda *_: CheckOutcome(True, "complete"))
+    outcome = checks.round_trip(Hosts.of(site, mode=Mode.VERIFY))
+    assert (outcome.holds, outcome.evaluated, outcome.allowed) == (holds, evaluated, evaluated)
