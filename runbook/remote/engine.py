@@ -26,7 +26,7 @@ from runbook.remote.session import ConnectionLost, DeadlinePassed, ShellBroken, 
 from runbook.remote.shell import Frame, Piece, Transcript, question, quote
 from runbook.remote.step import ANYTHING, Change, Step, Upload, state_path
 from runbook.remote.uploads import artifact_size, placing, reporting
-from runbook.secrets import redact
+from runbook.secrets import mask
 
 MAX_RECONNECTS = 2
 """Maximum number of times that a call reconnects to a host after a lost connection."""
@@ -61,7 +61,7 @@ class _StepRun:
         """Store the output of the step's probe, or the error if the probe failed."""
         self.state, self.error = frame.out, None
         if frame.status:
-            output = redact(frame.err.strip()) or f"the probe exited with status {frame.status}"
+            output = mask(frame.err.strip()) or f"the probe exited with status {frame.status}"
             self.error = StepFailed(f"could not determine the current state: {output}")
 
     def plan(self, touched: frozenset[str] = NOTHING) -> Change | None:
@@ -83,7 +83,7 @@ class HostRun:
     """The steps of one call on one host.
 
     record: the name of the record, under which the host keeps backups.
-    seconds: the seconds left for work on this host. Waiting for approval is not counted.
+    seconds: how long a script or an upload may take without progress.
     deliveries: the outcomes of relays and uploads for the next wave.
     """
 
@@ -97,7 +97,6 @@ class HostRun:
     _wave: list[_StepRun] = field(default_factory=list)
     _reconnects: int = 0
     _began: float = field(default_factory=time.monotonic)
-    _deadline: float = 0.0
 
     def __post_init__(self) -> None:
         self._runs = [_StepRun(index, step) for index, step in enumerate(self.steps)]
@@ -144,8 +143,6 @@ class HostRun:
 
         Raises RecordError if a result cannot be recorded.
         """
-        began = time.monotonic()
-        self._deadline = began + self.seconds
         try:
             action()
         except HostUnreachable as error:
@@ -154,8 +151,6 @@ class HostRun:
             raise
         except RunbookError as error:
             self._end(Status.FAILED, error)
-        finally:
-            self.seconds -= time.monotonic() - began
 
     def look(self, steps: Sequence[Step] | None = None) -> None:
         """Probe the remaining steps and plan the next wave; in plan and verify mode, determine all results.
@@ -177,7 +172,6 @@ class HostRun:
 
     def is_converged(self) -> bool:
         """Return whether the host is known to have no difference. Nothing is recorded."""
-        self._deadline = time.monotonic() + self.seconds
         try:
             self._probe()
             return all(change is None or change.kept for change in (run.plan() for run in self._runs))
@@ -237,6 +231,10 @@ class HostRun:
             self._finish(run, Status.SKIPPED, reason if concerned else f"another step of this host: {reason}")
 
     # the script
+
+    @property
+    def _deadline(self) -> float:
+        return time.monotonic() + self.seconds
 
     @property
     def _left(self) -> list[_StepRun]:
@@ -348,7 +346,7 @@ class HostRun:
             scripts = [frames[key] for key in (f"place-{run.index}", f"change-{run.index}") if key in frames]
             if failed := next((frame for frame in scripts if frame.status), None):
                 assert run.change is not None
-                output = redact(failed.err.strip() or failed.out.strip()) or f"exited with status {failed.status}"
+                output = mask(failed.err.strip() or failed.out.strip()) or f"exited with status {failed.status}"
                 self._end(Status.FAILED, StepFailed(f"{run.change.summary}: {output}"), run)
                 return
             probe = frames.get(f"probe-{run.index}")

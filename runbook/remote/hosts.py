@@ -28,14 +28,14 @@ from runbook.remote.shell import Piece, question, quote
 from runbook.remote.step import Step
 from runbook.remote.targets import NOT_SELECTED, Targets
 from runbook.remote.waves import Waves, foresee
-from runbook.secrets import redact
+from runbook.secrets import mask
 from runbook.site import HostParameters, Site
 from runbook.wording import first, plural
 
 DEADLINE = 300.0
-"""Default number of seconds that a call may take on each host."""
+"""Default number of seconds for which a script or an upload on a host may make no progress."""
 UPLOAD_DEADLINE = 3600.0
-"""Seconds for steps that upload images or packages: the files are large, and links to a closed network are slow."""
+"""The same for steps that load images or install packages, which print nothing while they work."""
 
 Steps = Sequence[Step] | Callable[[HostParameters], Sequence[Step]]
 """The steps for every host, or a function that returns the steps of one host."""
@@ -64,7 +64,7 @@ class Output:
         """Return why the script has no result: the connection's error, else stderr, `otherwise`, or the exit status."""
         if self.error:
             return self.error.message
-        return self.stderr.strip() or otherwise or f"exit status {self.status}"
+        return mask(self.stderr.strip()) or otherwise or f"exit status {self.status}"
 
 
 @dataclass(frozen=True)
@@ -169,8 +169,7 @@ class Hosts:
         outputs = self.run(script)
         for host, output in outputs.items():
             if not output.ok:
-                reason = redact(output.failure())
-                raise output.error or StepFailed(f"{host}: could not determine the current state: {reason}")
+                raise output.error or StepFailed(f"{host}: could not determine the current state: {output.failure()}")
         return {host: output.stdout for host, output in outputs.items()}
 
     def read(self, path: str) -> dict[str, str]:
@@ -181,7 +180,7 @@ class Hosts:
         """Bring all hosts to the desired state concurrently, and return the results.
 
         In plan and verify mode nothing is changed. `name` is the title of the results. `deadline` is the number of
-        seconds that the work on each host may take; waiting for approval is not counted. `targets` limits which hosts
+        seconds for which a script or an upload may make no progress. `targets` limits which hosts
         are changed, how many at the same time, and how many may fail before no further change is started.
 
         Raises ApplyFailed if a step failed or a host could not be reached. Raises GateRefused if a change was not

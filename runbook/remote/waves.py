@@ -151,11 +151,7 @@ def foresee(approval: Approval, runs: Sequence[HostRun]) -> None:
 
 
 def _relay(runs: Sequence[HostRun], workers: int | None) -> None:
-    """Relay each file that several hosts with `ssh.relay` need for their next wave.
-
-    A relay may take as long as the hosts have left. Its time is not deducted from theirs, because they need that time
-    for a direct upload if the relay fails.
-    """
+    """Relay each file that several hosts with `ssh.relay` need for their next wave."""
     needed: dict[Upload, dict[str, HostRun]] = {}
     for run in runs:
         for _, change in run.changes if run.session.login.relay else ():

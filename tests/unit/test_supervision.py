@@ -1,0 +1,57 @@
+"""The lock is checked before each change: by a chapter that holds it, or by the rollout of its kernel."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from unittest.mock import Mock
+
+import pytest
+from notebook_runs import SITE
+
+from runbook.chapter import Chapter
+from runbook.concurrency import run_concurrently
+from runbook.errors import LockHeld, LockUnavailable
+from runbook.records import journal
+from runbook.remote.changing import begin_change
+from runbook.rollout import supervision
+from runbook.rollout.ensemble_lock import EnsembleLock
+from runbook.rollout.holder import Holder
+from runbook.rollout.lock import SiteLock
+from runbook.rollout.supervision import Supervisor, Terms, supervising
+from runbook.site import Site
+
+
+class Empty(Chapter):
+    number, title = "1", "Empty"
+
+
+def test_a_chapter_that_lost_its_lock_starts_no_change(
+    working_directory: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(EnsembleLock, "take", Mock(side_effect=[None, None, LockHeld("held by other@there")]))
+    chapter = Empty.open(SITE, "apply")
+    begin_change("node1", "first")
+    with pytest.raises(LockHeld, match="other@there"):
+        begin_change("node1", "second")
+    entries = journal.read(chapter.directory / journal.NAME)
+    assert [entry["steps"] for entry in entries if entry["event"] == "change_started"] == [["first"]]
+
+
+def test_a_silent_ensemble_is_not_asked_before_every_change(monkeypatch: pytest.MonkeyPatch) -> None:
+    take = Mock(return_value="it does not answer")
+    monkeypatch.setattr(EnsembleLock, "take", take)
+    lock = SiteLock(Site.load(SITE), Holder.here("record"), Mock())
+    run_concurrently(lambda _: lock.check(), range(20))
+    assert take.call_count == 1
+
+
+def test_a_kernel_asks_its_rollout_for_the_lock() -> None:
+    check = Mock(side_effect=[*[None] * 64, LockHeld("held by other@there", "wait")])
+    with supervising(lambda chapter: Terms(), check, None) as variables:
+        supervisor = Supervisor(variables[supervision.VARIABLE])
+        run_concurrently(lambda _: supervisor.check_lock(), range(64))
+        with pytest.raises(LockHeld, match="other@there") as held:
+            supervisor.check_lock()
+    assert held.value.hint == "wait"
+    with pytest.raises(LockUnavailable, match="has ended"):
+        supervisor.check_lock()
