@@ -22,7 +22,7 @@ import pandas as pd
 
 from runbook.errors import AppLocked, ServiceError
 from runbook.findings import Finding, Findings
-from runbook.services.common.known_failures import KnownFailure, find_failures
+from runbook.services.common.known_failures import FailureKey, KnownFailure, find_failures, select
 from runbook.services.common.typed_table import Schema, typed_table
 from runbook.services.marathon.apps import App, app_id, docker_of, port_mappings_of
 from runbook.services.marathon.client import Marathon
@@ -36,10 +36,8 @@ from runbook.wording import plural
 
 # known failures in logs
 
-REGISTRATION: tuple[KnownFailure, ...] = tuple(
-    failure
-    for failure in KNOWN_OF_MESOS
-    if failure.name in ("answers do not reach the framework", "bound to the loopback", "port taken by something else")
+REGISTRATION: tuple[KnownFailure, ...] = select(
+    KNOWN_OF_MESOS, FailureKey.FRAMEWORK_UNREACHABLE, FailureKey.BOUND_TO_LOOPBACK, FailureKey.PORT_TAKEN
 )
 """Known failures that keep a framework from registering. They appear in its own log or in the leading master's."""
 

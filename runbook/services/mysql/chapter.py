@@ -14,7 +14,7 @@ from runbook.chapter import Chapter, section
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused, RunbookError
 from runbook.findings import Findings
 from runbook.remote.checks import CheckOutcome, CheckResult, check
-from runbook.remote.hosts import UPLOAD_DEADLINE, Hosts
+from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult
 from runbook.remote.shell import quote
@@ -27,6 +27,7 @@ from runbook.services.mysql.checks import SYSTEM, ClientAnswer, Placement
 from runbook.services.mysql.client import Account, MySqlCatalog, exec_script, read_catalog
 from runbook.services.mysql.host import DataHost
 from runbook.services.mysql.prerequisites import Prerequisites
+from runbook.steps.images import apply_images
 from runbook.views.tables import Table
 
 DURABILITY = "a row outlives the container in which it was written"
@@ -51,8 +52,7 @@ class MySql(Chapter):
     @section("6.1", "Image, data directory, passwords")
     def prepare(self) -> ApplyResult:
         """6.1: prepare the host that holds the data. Raises ApplyFailed, and SecretError before any host is changed."""
-        preparation = steps.preparation(self.site)
-        return self._data_host.apply(preparation, name="docker load", deadline=UPLOAD_DEADLINE)
+        return apply_images(self._data_host, steps.preparation(self.site))
 
     @section("6.3", "Prerequisites")
     def nothing_is_in_the_way(self) -> CheckResult:
