@@ -68,10 +68,10 @@ from runbook.services.marathon.recovery import CrashDrill
 from runbook.services.mesos import forecast, workload
 from runbook.services.mesos import steps as mesos_steps
 from runbook.services.mesos.chapter import MesosMasters
-from runbook.services.mesos.checks import MASTER_PROCESS
+from runbook.services.mesos.checks import master_probe
 from runbook.services.mesos.diagnose import DESTROYED, REGISTRATION
 from runbook.services.mesos.flags import ListFlag, flag_source
-from runbook.services.mesos.reset import EndLeftoverTasks, ResetSlaveMetadata
+from runbook.services.mesos.reset import EndLeftoverTasks, EndStatefulTasks, ResetSlaveMetadata
 from runbook.services.mesos.slave_info import Incompatibility
 from runbook.services.mysql import checks as mysql_checks
 from runbook.services.mysql import client as mysql_client
@@ -175,6 +175,7 @@ def steps_of(site: Site) -> Iterator[Step]:
         yield from mesos_steps.drift(site, program)
         yield from mesos_steps.off(program, "it is gone")
     yield ResetSlaveMetadata("/var/lib/mesos", "1-S0", (Incompatibility("port", "1", "2"),), ("t",))
+    yield EndStatefulTasks(("/var/lib/mesos",))
     yield EndLeftoverTasks(("/var/lib/mesos", "/tmp/mesos"))
     yield marathon_steps.install(site)
     yield from marathon_steps.drift(site)
@@ -257,6 +258,7 @@ CHANGES: Mapping[type[Step], tuple[Change, ...]] = {
         Change("", actions=(f"{PRESENT} ports", "absent cpus", f"{PRESENT} it's one")),
     ),
     ResetSlaveMetadata: (Change("", observed="1-S0"),),
+    EndStatefulTasks: (Change("", actions=("12:1-S0", "mesos-1-S0.a")),),
     EndLeftoverTasks: (
         Change("", actions=("12:1-S0", "mesos-1-S0.x")),
         Change("", actions=("12:1-S0",)),
@@ -394,7 +396,7 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
         "services.marathon.recovery.CrashDrill.kill": ask(drill.kill),
         "services.mesos.chapter.MesosChapter._versions": ask_in(MesosMasters, "_versions"),
         "services.mesos.forecast.forecasts": lambda: forecast.probe_of(site),
-        "services.mesos.checks.MasterEnsemble.ask": lambda: MASTER_PROCESS,
+        "services.mesos.checks.MasterEnsemble.ask": lambda: master_probe(site),
         "services.mesos.slaves._Rollout.is_back": lambda: logs.milestones_probe("/var/log", "x", {"x": DESTROYED}),
         "services.mysql.chapter.MySql._in_container": lambda: mysql_client.exec_script(ID, 3306, account, ("x",)),
         "services.mysql.chapter.MySql._kill": lambda: f"docker kill {ID}",

@@ -280,6 +280,11 @@ def test_a_foreign_variable_is_reported_with_the_value_of_its_own_file() -> None
     assert planned(daemon) is None
 
 
+def test_a_restart_with_another_quorum_needs_a_gate() -> None:
+    change = changed(master_service(site(masters=5)).plan(Daemon(files={"quorum": "3"}).service))
+    assert (change.gate, change.consequence.partition(":")[0]) == ("change-quorum", "quorum 2 -> 3")
+
+
 def test_a_restart_that_activates_a_foreign_flag_needs_a_gate() -> None:
     daemon = Daemon(files={**PINGS, "quorum": "3"})
     change = changed(planned(daemon))

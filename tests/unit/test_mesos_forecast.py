@@ -181,3 +181,13 @@ def test_the_probe_prints_everything_that_the_forecast_reads() -> None:
     probe = probe_of(SITE)
     for key in ("work_dir", "latest", "boot", "booted", "registered_at", "touched_at", "flag", "machine", "refusal"):
         assert f"{key}=" in probe, key
+
+
+def test_a_slave_that_the_leader_does_not_list_may_run_tasks() -> None:
+    slave = forecast(NARROWED, output(), running_slave(), leader={"slaves": [], "frameworks": []})
+    assert (slave.needs_reset, slave.tasks) == (True, None)
+
+
+def test_a_running_slave_whose_registration_was_cleared_loses_its_tasks() -> None:
+    slave = forecast(NARROWED, output(slave_id=""), running_slave())
+    assert slave.outcome.startswith("⚠ its registration is missing in its work_dir: 2 tasks lost")

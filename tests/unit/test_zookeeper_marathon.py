@@ -14,11 +14,18 @@ from zookeeper_payloads import site as zookeeper_site
 from runbook.errors import EndpointUnreachable, GateRefused, NoLeader
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.gates import Approval
-from runbook.remote.modes import Mode
+from runbook.remote.modes import Mode, Verdict
 from runbook.services.marathon.checks import MarathonFramework
 from runbook.services.mesos.tables import slaves_table
 from runbook.services.zookeeper import marathon as zookeeper_marathon
-from runbook.services.zookeeper.marathon import CANARY, MarathonProbe, before_restart, canary
+from runbook.services.zookeeper.marathon import (
+    CANARY,
+    REGISTERED,
+    MarathonProbe,
+    before_restart,
+    canary,
+    without_restart,
+)
 from runbook.site import Site
 
 
@@ -132,3 +139,14 @@ def test_full_cluster_is_no_reason_to_abdicate(mesos: Mesos) -> None:
     mesos.slaves["mem_free"] = 0.0
     with running() as (site, _):
         assert "offers were not tested" in canary(site, Mode.APPLY, Approval(), active=True).outcome.text
+
+
+def test_what_was_not_tried_does_not_hold(mesos: Mesos) -> None:
+    with running() as (site, _):
+        assert (without_restart(site).name, without_restart(site).holds) == (REGISTERED, True)
+        assert canary(site, Mode.VERIFY, Approval(), active=False).name == REGISTERED
+        mesos.slaves["mem_free"] = 0.0
+        assert canary(site, Mode.APPLY, Approval(), active=True).verdict is Verdict.NOT_EVALUATED
+        mesos.outcome = CheckOutcome(False, "the framework is not connected")
+        assert without_restart(site).verdict is Verdict.NOT_EVALUATED
+    assert canary(site, Mode.APPLY, Approval(), active=True, ran=False).verdict is Verdict.NOT_EVALUATED

@@ -23,7 +23,7 @@ from runbook.findings import Finding, Severity
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
 from runbook.remote.presence import Presence, presence_of
-from runbook.remote.shell import facts
+from runbook.remote.shell import facts, quote
 from runbook.services.common.addresses import ip_of
 from runbook.services.common.typed_table import shared_frame
 from runbook.services.common.zookeeper_session import session
@@ -35,9 +35,6 @@ from runbook.site import HostParameters, Role, Site
 from runbook.views.tables import Table
 from runbook.wording import plural
 
-MASTER_PROCESS = f"systemctl show -p MainPID {MASTER}\n"
-"""The sh text that prints `MainPID=0` if the unit of the master has no process."""
-
 _UNKNOWN = (
     "check the firewall and the load of the host; if the master hangs or listens at another address, stop it by hand "
     f"(systemctl stop {MASTER}), then run this again"
@@ -48,6 +45,17 @@ _START_OTHERS = "start the masters that do not run, and wait until each announce
 def masters_of(site: Site) -> Masters:
     """Return clients for all masters of a site. Each client has the name of its host."""
     return Masters(MesosMaster(master_url(site, host), name=host.name) for host in site.having("mesos_master"))
+
+
+def master_probe(site: Site) -> str:
+    """Return the sh text that prints the process of a master (`MainPID=0` for none), and whether it has a log."""
+    log = quote(f"{site.mesos.master.work_dir}/replicated_log")
+    return f"systemctl show -p MainPID {MASTER} || exit 1\n[ ! -d {log} ] || echo log=yes\n"
+
+
+def is_one_step(before: int, after: int) -> bool:
+    """Return whether a restart may change the quorum in this way: by one, and neither from nor to a single master."""
+    return abs(before - after) == 1 and 1 not in (before, after)
 
 
 def _addresses(site: Site, role: Role, port: int) -> dict[str, str]:
@@ -62,6 +70,7 @@ class MasterEnsemble:
     `views`: the report of each master, or the error if it does not answer, by host name. `election`: the znodes of the
     masters. `addresses`: the `ip:port` that each master announces, by host name. `quorum`: the quorum set in the
     parameters. `processes`: whether a probe over SSH found the process of a master that does not answer, by host name.
+    `with_log`: those of these hosts that have a log replica on disk.
     """
 
     views: Mapping[str, MasterView | RunbookError]
@@ -69,6 +78,7 @@ class MasterEnsemble:
     addresses: Mapping[str, str]
     quorum: int
     processes: Mapping[str, bool] = field(default_factory=dict)
+    with_log: frozenset[str] = frozenset()
 
     @classmethod
     def ask(cls, site: Site, hosts: Hosts | None = None, *, also: Sequence[HostParameters] = ()) -> MasterEnsemble:
@@ -87,9 +97,12 @@ class MasterEnsemble:
             ensemble = cls(masters.views(), election, addresses, site.quorum)
         if hosts is None:
             return ensemble
-        outputs = hosts.only(*(ensemble.views.keys() - ensemble.answering.keys())).run(MASTER_PROCESS, deadline=20.0)
-        pids = {host: facts(output.stdout).get("MainPID") for host, output in outputs.items() if output.ok}
-        return replace(ensemble, processes={host: pid != "0" for host, pid in pids.items() if pid})
+        outputs = hosts.only(*(ensemble.views.keys() - ensemble.answering.keys())).run(master_probe(site), 20.0)
+        shown = {host: facts(output.stdout) for host, output in outputs.items() if output.ok}
+        processes = {host: state["MainPID"] != "0" for host, state in shown.items() if "MainPID" in state}
+        return replace(
+            ensemble, processes=processes, with_log=frozenset(host for host in shown if "log" in shown[host])
+        )
 
     @cached_property
     def answering(self) -> dict[str, MasterView]:
@@ -174,6 +187,9 @@ class MasterEnsemble:
         view = self.views[host]
         if not isinstance(view, MasterView):
             return self._can_start(host) if self.presence(host) is Presence.ABSENT else self._undecided([host])
+        if view.quorum not in (None, self.quorum) and not is_one_step(view.quorum or 0, self.quorum):
+            text = f"{host} runs with quorum {view.quorum}: Mesos cannot change it to {self.quorum} by a restart"
+            return replace(self._outcome(False, text, "plan section 2.2.3, which explains the way"), final=True)
         if (view.quorum or 0) > self.quorum and not (fits := self._fits(host, self.quorum, "restarts")).holds:
             return fits
         if len(self.views) == 1 and not self.strangers:
@@ -267,11 +283,14 @@ class MasterEnsemble:
     def order(self, hosts: Sequence[HostParameters]) -> list[HostParameters]:
         """Return the hosts in the order in which to restart their masters: stopped ones, standbys, then the leader.
 
-        If any master runs with a smaller quorum than that of the parameters, stopped masters follow the leader: an
-        additional master must not join before the running ones have the new quorum. A master whose state is unknown
-        comes last.
+        If any master runs with a smaller quorum than that of the parameters, stopped masters without a log follow the
+        leader: an additional master must not join before the running ones have the new quorum. A master whose state is
+        unknown comes last.
         """
-        growing = any((view.quorum or self.quorum) < self.quorum for view in self.answering.values())
+        smallest = min((view.quorum or self.quorum for view in self.answering.values()), default=self.quorum)
+        # The restarts of the others may need the replica of a stopped master, if the smaller quorum has room for it.
+        returning = [name for name in self.views if name in self.with_log and self.presence(name) is Presence.ABSENT]
+        early = returning[: max(0, 2 * smallest - 1 - len(self.answering) - len(self.unknown))]
 
         def rank(host: HostParameters) -> int:
             view = self.views[host.name]
@@ -279,7 +298,7 @@ class MasterEnsemble:
                 return 2 if view.elected else 1
             if self.presence(host.name) is Presence.UNKNOWN:
                 return 4
-            return 3 if growing else 0
+            return 3 if smallest < self.quorum and host.name not in early else 0
 
         return sorted(hosts, key=rank)
 

@@ -82,6 +82,8 @@ class Forecast:
         if not self.restarts:
             refused = "; ".join(map(str, self.differences))
             return f"– unchanged (Mesos would refuse a restart: {refused})" if refused else "– unchanged"
+        if not self.slave_id and self.tasks != ():
+            return f"⚠ its registration is missing in its work_dir: {describe_loss(self.tasks)}"
         if not self.slave_id:
             return "✓ registers for the first time"
         if self.has_destroyed:
@@ -233,7 +235,10 @@ def forecast_host(
     if current["booted"] != current["boot"] and version_numbers(site.mesos.version) < ID_SURVIVES_BOOT:
         slave_id = ""  # after a reboot it registers under a new id in any case
     if not slave_id:
-        return Forecast(host.name, "", restarts, work_dir=work_dir, docker=docker, tasks=())
+        # A slave whose work_dir was cleared still runs under its id, and loses its tasks when it restarts.
+        running_as = state.get("id") if state is not None and not current["latest"] else None
+        lost = (tasks or {}).get(running_as) if running_as else ()
+        return Forecast(host.name, "", restarts, work_dir=work_dir, docker=docker, tasks=lost)
     lost = None if tasks is None else tasks.get(slave_id)  # a slave that is not listed may still run tasks
     machine = Machine.parse(current["machine"])
     stored, known_from = _registration(current, files, machine, slave_id, state)

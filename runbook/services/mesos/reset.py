@@ -174,6 +174,33 @@ class EndLeftoverTasks(Step):
 
 
 @dataclass(frozen=True)
+class EndStatefulTasks(EndLeftoverTasks):
+    """Stop the slave and the tasks that keep data on its host, before the slave registers under a new id.
+
+    They would outlive their registration, and their framework would start a second server on the same data. `stateful`
+    holds the ids of such tasks according to the leader; the volumes of containers are read on the host.
+    """
+
+    stateful: frozenset[str] = frozenset()
+
+    @property
+    def label(self) -> str:
+        return "tasks with data on this host"
+
+    def leftovers(self, state: str) -> Iterator[LeftoverExecutor]:
+        executors = list(_executors(state, self.work_dirs))
+        names = self.stateful | {executor.executor for executor in executors if executor.data}
+        return (executor for executor in executors if executor.executor in names)
+
+    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+        change, names = super().plan(state, pending), _names(list(self.leftovers(state)))
+        return change and replace(change, consequence=f"these are ended before the slave registers again: {names}")
+
+    def script(self, change: Change) -> str:
+        return f"systemctl stop {SLAVE} || exit 1\n{super().script(change)}"
+
+
+@dataclass(frozen=True)
 class StopSlave(Service):
     """A slave that is stopped for good. Its gate names the executors that run on the host, and their data."""
 

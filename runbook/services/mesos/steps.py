@@ -28,6 +28,7 @@ from runbook.services.common.addresses import connection_file, ip_of
 from runbook.services.common.daemon import AllowUnitStart, BlockUnitStart, ConfiguredDaemon
 from runbook.services.common.flag_directory import FlagDirectory
 from runbook.services.common.flags import Flags, ForeignFlags
+from runbook.services.mesos.checks import is_one_step
 from runbook.services.mesos.flags import LISTS, MASTER, SLAVE, ListFlag, flag_source, slave_flags
 from runbook.services.mesos.guards import MasterGuard, Observer, SlaveGuard, before_stop_of_master
 from runbook.services.mesos.reset import StopSlave
@@ -216,8 +217,10 @@ class MasterService(ConfiguredDaemon):
     quorum: int = field(kw_only=True)
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        running, step = (Flags.read(self.flags, state).running or {}).get("quorum", ""), self
-        if self.running and self.gate is None and running.isdecimal() and int(running) != self.quorum:
+        argument = (Flags.read(self.flags, state).running or {}).get("quorum", "")
+        running, step = argument.removeprefix("--quorum="), self
+        # The guard refuses any other change of the quorum.
+        if self.running and self.gate is None and running.isdecimal() and is_one_step(int(running), self.quorum):
             step = replace(self, gate=QUORUM, consequence=quorum_consequence(int(running), self.quorum))
         return super(MasterService, step).plan(state, pending)
 

@@ -48,7 +48,7 @@ class EnsembleMember:
 
     `silent`: it does not answer, although its port did not refuse the connection. `has_process`: whether a probe over
     SSH found its process; None without such a probe. `listed`: the number of voters in the list with which that
-    process runs; 0 if it is unknown.
+    process runs; 0 if it is unknown. `outdated`: the process is older than its files.
     """
 
     host: str
@@ -62,6 +62,7 @@ class EnsembleMember:
     silent: bool = False
     has_process: bool | None = None
     listed: int = 0
+    outdated: bool = False
 
     @property
     def presence(self) -> Presence:
@@ -282,14 +283,15 @@ class Ensemble:
     def is_back(self, host: str) -> CheckOutcome:
         """Check that the member on `host` is well, so that the next one may be restarted.
 
-        Until a majority of the members runs, none can serve: then it is enough that this member runs.
+        Until a majority of the members runs with the current files, none may be able to serve: then it is enough that
+        this member runs.
         """
         member = self[host]
         if member.mode == "standalone" and len(self.members) > 1:
             return self._outcome(False, f"{host} runs standalone, not as a member", _DIAGNOSE)
         if member.stats is not None:
             return self.led()
-        running = [voter for voter in self.voters if voter.runs and voter.mode != "standalone"]
+        running = [voter for voter in self.voters if voter.runs and voter.mode != "standalone" and not voter.outdated]
         served = self.leaders or self.followers or len(self.unknown) >= self.majority
         if member.runs and len(running) < self.majority and not served:
             text = f"{host} runs and waits for a quorum: {len(running)} running, quorum needs {self.majority}"

@@ -12,7 +12,7 @@ from runbook.remote.probes import COMMAND_OF, values
 from runbook.remote.shell import facts, quote
 from runbook.remote.step import state_path
 from runbook.services.common.daemon import started_at
-from runbook.services.zookeeper.checks import Ensemble
+from runbook.services.zookeeper.checks import Ensemble, EnsembleMember
 from runbook.services.zookeeper.client import four_letter_word
 from runbook.services.zookeeper.config import (
     PROCESS,
@@ -64,7 +64,8 @@ class RunningMember:
 
     `has_served`: the member was once part of a quorum. Its data directory then has an epoch above 0 (QuorumPeer.java).
     `myid`: the content of that file. `started_with`: the zoo.cfg that the process read, if the runbook has replaced it
-    since. ZooKeeper 3.4 does not report the members with which it runs.
+    since. ZooKeeper 3.4 does not report the members with which it runs. `outdated`: myid or zoo.cfg was written after
+    the process started.
     """
 
     pid: str
@@ -73,12 +74,13 @@ class RunningMember:
     has_served: bool = False
     myid: str = ""
     started_with: ZooCfg | None = None
+    outdated: bool = False
 
     @staticmethod
     def probe(site: Site) -> str:
         """Return the sh text that prints what `parse` reads."""
         path, epoch = quote(zoo_cfg_path(site)), quote(f"{site.zookeeper.data_dir}/version-2/currentEpoch")
-        process = CommandService("zookeeper", (), (), pid_file(site), PROCESS, restart_if_newer=(zoo_cfg_path(site),))
+        process = CommandService("zookeeper", (), (), pid_file(site), PROCESS, (zoo_cfg_path(site), myid_path(site)))
         return (
             f'{COMMAND_OF}{process.probe()}if [ -n "$pid" ]; then echo "command=$(command_of "$pid")"; fi\n'
             f"if grep -qs '[1-9]' {epoch}; then echo served=yes; fi\n"
@@ -94,13 +96,12 @@ class RunningMember:
         state = facts(output)
         config = ZooCfg.parse(base64.b64decode(state.get("cfg", "")))
         dynamic = ZooCfg.parse(base64.b64decode(state["dynamic"])) if "dynamic" in state else None
-        started, started_with = started_at(state), None
-        for line in values(output, "backup") if started is not None and dynamic is None else ():
-            written, replaced, content = line.split(" ")
-            if started is not None and float(written) <= started < float(replaced):
-                started_with = ZooCfg.parse(base64.b64decode(content))
-        pid, command = state.get("pid", ""), state.get("command", "")
-        return cls(pid, command, config.joined(dynamic), "served" in state, state.get("myid", ""), started_with)
+        pid, command, started = state.get("pid", ""), state.get("command", ""), started_at(state)
+        member = cls(pid, command, config.joined(dynamic), "served" in state, state.get("myid", ""))
+        if started is None:
+            return member
+        outdated = any(float(line.partition(" ")[0]) > started for line in values(output, "watched"))
+        return replace(member, started_with=None if dynamic else _read_at(started, output), outdated=outdated)
 
     @property
     def in_force(self) -> ZooCfg:
@@ -130,6 +131,15 @@ class RunningMember:
             return None
 
 
+def _read_at(moment: float, output: str) -> ZooCfg | None:
+    """Return the backup in the output of the probe that was zoo.cfg at `moment`, if there is one."""
+    for line in values(output, "backup"):
+        written, replaced, *content = line.split()
+        if float(written) <= moment < float(replaced):
+            return ZooCfg.parse(base64.b64decode("".join(content)))
+    return None
+
+
 def running_members(site: Site, hosts: Hosts) -> dict[str, RunningMember]:
     """Return the process and the files of each member of `site` whose host answers, by host name."""
     members = hosts.only(*(host.name for host in site.having("zookeeper")))
@@ -140,13 +150,14 @@ def running_members(site: Site, hosts: Hosts) -> dict[str, RunningMember]:
 def ensemble_of(site: Site, running: Mapping[str, RunningMember]) -> Ensemble:
     """Ask all members, and add what their hosts showed (`running_members`): processes, lists in force, and groups."""
     grouped = next((member.config for member in running.values() if member.config.groups), None)
-    members = [
-        replace(member, has_process=bool(shown.pid), listed=len(shown.in_force.voters) if shown.pid else 0)
-        if (shown := running.get(member.host))
-        else member
-        for member in Ensemble.ask(site).members
-    ]
-    return Ensemble(tuple(members), grouped)
+
+    def completed(member: EnsembleMember) -> EnsembleMember:
+        if (shown := running.get(member.host)) is None:
+            return member
+        listed = len(shown.in_force.voters) if shown.pid else 0
+        return replace(member, has_process=bool(shown.pid), listed=listed, outdated=shown.outdated)
+
+    return Ensemble(tuple(map(completed, Ensemble.ask(site).members)), grouped)
 
 
 def refuse_split(site: Site, members: Mapping[str, RunningMember], former: HostParameters | None = None) -> None:

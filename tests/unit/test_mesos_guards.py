@@ -1,0 +1,349 @@
+"""What keeps a master from being started or stopped, and what the steps that end tasks show and notice."""
+
+from __future__ import annotations
+
+import copy
+import json
+from collections.abc import Sequence
+from dataclasses import replace
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any
+
+import pytest
+from fleet import Fleet
+from mesos_payloads import payload, text
+from mesos_site import site
+
+from runbook.errors import EndpointTimeout, EndpointUnreachable, RunbookError, StepFailed
+from runbook.remote.checks import CheckOutcome
+from runbook.remote.hosts import Hosts
+from runbook.remote.modes import Mode
+from runbook.remote.presence import Presence
+from runbook.remote.step import Change, Step
+from runbook.services.common.configured import in_place
+from runbook.services.common.known_failures import find_failures
+from runbook.services.mesos import forecast as forecasting
+from runbook.services.mesos import guards, slaves, steps
+from runbook.services.mesos.checks import MasterEnsemble, Registrations
+from runbook.services.mesos.diagnose import KNOWN
+from runbook.services.mesos.election import Election, MasterRecord, MasterView
+from runbook.services.mesos.forecast import Forecast, running_tasks
+from runbook.services.mesos.reset import EndLeftoverTasks, latest_path
+from runbook.services.mesos.slave_info import Incompatibility
+from runbook.services.mesos.slave_tasks import live_tasks
+from runbook.steps import File
+
+SITE = site()
+START, RESTART, STOP = (Change("", actions=(action,)) for action in ("start", "restart", "stop"))
+
+
+def failure(kind: type[RunbookError], cause: OSError) -> RunbookError:
+    error = kind(str(cause))
+    error.__cause__ = cause
+    return error
+
+
+REFUSED = failure(EndpointUnreachable, ConnectionRefusedError("refused"))
+SILENT = failure(EndpointTimeout, TimeoutError("timed out"))
+NO_ROUTE = failure(EndpointUnreachable, OSError("no route"))
+
+
+def address(number: int) -> str:
+    return f"10.0.0.{number}:5050"
+
+
+def masters(*states: int | RunbookError, quorum: int = 2, replicas: Sequence[int] | None = None) -> MasterEnsemble:
+    """node1, node2, …, each with the quorum with which it runs or with its error. The first replica is elected."""
+    if replicas is None:
+        replicas = [number for number, state in enumerate(states, start=1) if isinstance(state, int)]
+    views: dict[str, MasterView | RunbookError] = {}
+    for number, state in enumerate(states, start=1):
+        if isinstance(state, int):
+            elected = datetime.now(UTC) if number == replicas[0] else None
+            view = MasterView(address(number), "0.28.0", address(replicas[0]), elected, state, bool(elected), None)
+        views[f"node{number}"] = view if isinstance(state, int) else state
+    records = tuple(
+        MasterRecord(position, address(number), address(number)) for position, number in enumerate(replicas)
+    )
+    addresses = {name: address(number) for number, name in enumerate(views, start=1)}
+    return MasterEnsemble(views, Election(records, tuple(map(address, replicas))), addresses, quorum)
+
+
+def evaluated(step: Step, change: Change, host: str = "node1") -> list[CheckOutcome]:
+    return [precondition.probe() for precondition in step.preconditions(host, change)]
+
+
+# masters
+
+
+@pytest.mark.parametrize(
+    ("ensemble", "presence"),
+    [
+        (masters(2, 2, REFUSED), Presence.ABSENT),
+        (masters(2, 2, REFUSED, replicas=[1, 2, 3]), Presence.UNKNOWN),
+        (masters(2, 2, SILENT), Presence.UNKNOWN),
+        (masters(2, 2, NO_ROUTE), Presence.UNKNOWN),
+        (replace(masters(2, 2, SILENT, replicas=[1, 2, 3]), processes={"node3": False}), Presence.ABSENT),
+        (replace(masters(2, 2, REFUSED), processes={"node3": True}), Presence.UNKNOWN),
+    ],
+)
+def test_a_master_without_an_answer_is_touched_only_if_it_is_absent(
+    ensemble: MasterEnsemble, presence: Presence
+) -> None:
+    assert ensemble.presence("node3") is presence
+    assert ensemble.can_spare("node3").holds is (presence is Presence.ABSENT)
+    assert (ensemble.order(SITE.hosts)[0].name == "node3") is (presence is Presence.ABSENT)
+
+
+def test_the_znode_of_a_master_that_does_not_answer_is_no_vote() -> None:
+    assert not masters(2, 2, REFUSED, replicas=[1, 2, 3]).can_spare("node2").holds
+
+
+@pytest.mark.parametrize(
+    "ensemble", [masters(SILENT, 2, REFUSED, replicas=[1, 2]), masters(REFUSED, 2, REFUSED, replicas=[9, 2])]
+)
+def test_a_leader_that_cannot_be_asked_may_work(ensemble: MasterEnsemble) -> None:
+    assert not ensemble.leaderless
+    assert not ensemble.can_spare("node2", leaderless=True).holds
+
+
+@pytest.mark.parametrize(
+    ("running", "holds"),
+    [((2, 2, 2), False), ((3, 3, 2), False), ((3, 3, SILENT), False), ((3, 3, 3), True)],
+)
+def test_the_smallest_running_quorum_limits_the_masters(running: tuple[Any, ...], holds: bool) -> None:
+    outcome = masters(*running, REFUSED, REFUSED, quorum=3, replicas=[1, 2, 3]).can_spare("node4")
+    assert outcome.holds is holds, outcome.text
+
+
+def test_a_dead_host_does_not_keep_a_master_from_starting() -> None:
+    assert masters(3, 3, 3, REFUSED, SILENT, quorum=3).can_spare("node4").holds
+
+
+def test_a_stopped_master_with_a_log_returns_before_the_quorum_grows() -> None:
+    growing = replace(masters(2, 2, REFUSED, REFUSED, REFUSED, quorum=3), with_log=frozenset({"node3"}))
+    assert [host.name for host in growing.order(site(5).hosts)] == ["node3", "node2", "node1", "node4", "node5"]
+    assert growing.can_spare("node3").holds
+
+
+@pytest.mark.parametrize(("running", "desired"), [(1, 2), (2, 1), (2, 4)])
+def test_no_restart_makes_a_change_of_the_quorum_that_mesos_does_not_support(running: int, desired: int) -> None:
+    outcome = masters(running, running, running, quorum=desired).can_spare("node2")
+    assert (outcome.holds, outcome.final) == (False, True)
+
+
+def test_the_quorum_decreases_only_after_the_former_masters_have_stopped() -> None:
+    assert not masters(3, 3, 3, replicas=[1, 2, 3, 4, 5]).can_spare("node2").holds
+    assert masters(3, 3, 3).can_spare("node2").holds
+
+
+def test_a_master_that_names_a_dead_leader_is_not_back() -> None:
+    ensemble = masters(2, 2, 2)
+    restarted = replace(ensemble.answering["node1"], elected=None, recovered=False)
+    ensemble = replace(ensemble, views={**ensemble.views, "node1": restarted})
+    assert ensemble.is_back("node1").text == f"node1 names {address(1)}, which does not lead"
+    assert not ensemble.is_back("node2").holds
+
+
+@pytest.mark.parametrize(
+    ("ensemble", "holds"),
+    [
+        (masters(3, 3, 3, 3), True),
+        (masters(3, 3, REFUSED, 3), False),  # the parameters say 2
+        (masters(2, REFUSED, REFUSED, 2, replicas=[1, 2, 4]), False),
+        (masters(2, REFUSED, REFUSED, 1, replicas=[1]), True),  # it belongs to no cluster
+    ],
+)
+def test_a_master_without_the_role_stops_only_if_it_is_not_needed(
+    ensemble: MasterEnsemble, holds: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(MasterEnsemble, "ask", lambda *_, **__: ensemble)
+    parameters = site(slaves=4)
+    step = slaves.start_steps(parameters, parameters.hosts[3], Forecast("node4"), Mode.APPLY)[-1]
+    assert [outcome.holds for outcome in evaluated(step, STOP, "node4")] == [holds]
+    assert evaluated(step, Change("", actions=("disable",)), "node4") == []
+
+
+def test_the_step_of_a_master_checks_its_files_and_the_quorum(monkeypatch: pytest.MonkeyPatch) -> None:
+    def nothing_written(hosts: Hosts, host: str, settings: Sequence[File], hint: str) -> CheckOutcome:
+        return CheckOutcome(False, " ".join(step.path for step in settings))
+
+    monkeypatch.setattr(guards, "in_place", nothing_written)
+    monkeypatch.setattr(MasterEnsemble, "ask", lambda *_: masters(2, 2, REFUSED))
+    files, spared = evaluated(steps.master_service(SITE), replace(RESTART, observed="/etc/mesos-master/ip"))
+    assert {"/etc/mesos-master/quorum", "/etc/mesos/zk"} <= set(files.text.split())
+    assert "/etc/mesos-master/ip" not in files.text.split(), "the same wave writes it"
+    assert (spared.holds, spared.text) == (False, "1 log replicas remain without node1, quorum needs 2")
+
+
+def test_settings_are_compared_on_the_host(fleet: Fleet, tmp_path: Path) -> None:
+    files = [File(str(tmp_path / name), "2\n") for name in ("quorum", "ip")]
+    with fleet.hosts() as hosts:
+        hosts.apply(files[:1])
+        assert in_place(hosts, "node1", files[:1], "").holds
+        outcome = in_place(hosts, "node1", files, "")
+    assert (outcome.holds, outcome.text) == (False, f"not as in the parameters: {files[1].label}")
+
+
+# slaves
+
+LEADER = payload("nine-chapters/leader_state.json")
+((SLAVE_ID, MYSQL),) = [
+    (slave_id, task) for slave_id, tasks in live_tasks(LEADER).items() for task in tasks if task.id.startswith("mysql")
+]
+RESTARTING = Forecast(
+    "node1", SLAVE_ID, known_from="the slave", tasks=running_tasks(LEADER)[SLAVE_ID], live=live_tasks(LEADER)[SLAVE_ID]
+)
+PORTS = (Incompatibility("port", "1", "2"),)
+DESTRUCTION = text("operations/slave-restart-destroys-docker-task.log")
+
+
+def test_a_task_is_listed_with_its_data() -> None:
+    assert str(MYSQL).endswith("(TASK_RUNNING, marathon) with data in /opt/mysql")
+
+
+def test_tasks_of_a_slave_that_the_leader_does_not_list_are_unknown() -> None:
+    assert running_tasks({"slaves": [{"id": "idle"}], "frameworks": []}) == {"idle": ()}
+
+
+class Rollout:
+    """The arguments with which `roll_out` calls `rolling`, on one slave whose forecast, log and leader a test sets."""
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.forecast, self.log, self.leader = RESTARTING, "", copy.deepcopy(LEADER)
+        for module in (slaves, forecasting):
+            monkeypatch.setattr(module, "forecasts", lambda *_: {"node1": self.forecast})
+        monkeypatch.setattr(guards, "in_place", lambda *_: CheckOutcome(True, ""))
+        monkeypatch.setattr(MasterEnsemble, "ask", lambda *_: masters(2, 2, 2))
+        monkeypatch.setattr(slaves, "registration", lambda _: CheckOutcome(True, "registered"))
+        monkeypatch.setattr(Registrations, "ask", lambda _: Registrations({}, self.leader, entries={"node1": {}}))
+        monkeypatch.setattr(Hosts, "run_checked", lambda *_: {"node1": self.log})
+        monkeypatch.setattr(Hosts, "rolling", lambda _, steps, **more: vars(self).update(more, steps=steps))
+
+    def begin(self) -> Any:
+        slaves.roll_out(SITE, Hosts.of(SITE, mode="apply").only("node1"))
+        return self.step("service mesos-slave")
+
+    def step(self, label: str) -> Any:
+        return next(step for step in vars(self)["steps"](SITE.hosts[0]) if step.label == label)
+
+    def is_back(self) -> CheckOutcome:
+        outcome: CheckOutcome = vars(self)["until"](SITE.hosts[0])
+        return outcome
+
+    def end_mysql(self, state: str) -> None:
+        (task,) = (task for task in self.leader["frameworks"][0]["tasks"] if task["id"] == MYSQL.id)
+        task["state"] = state
+
+
+@pytest.fixture
+def rollout(monkeypatch: pytest.MonkeyPatch) -> Rollout:
+    return Rollout(monkeypatch)
+
+
+def test_a_reset_lists_the_tasks_that_are_there_at_its_turn(rollout: Rollout) -> None:
+    rollout.forecast = replace(RESTARTING, differences=PORTS, tasks=())
+    rollout.begin()
+    rollout.forecast = replace(RESTARTING, differences=PORTS)
+    reset = rollout.step("registration of the slave")
+    assert str(MYSQL) in reset.plan(f"latest={SLAVE_ID}\n").consequence
+
+
+@pytest.mark.parametrize(("state", "holds"), [("TASK_RUNNING", True), ("TASK_FINISHED", True), ("TASK_LOST", False)])
+def test_a_restart_that_ends_a_task_stops_the_rollout(rollout: Rollout, state: str, holds: bool) -> None:
+    assert all(outcome.holds for outcome in evaluated(rollout.begin(), RESTART))
+    rollout.end_mysql(state)
+    outcome = rollout.is_back()
+    assert (outcome.holds, str(MYSQL) in outcome.text) == (holds, not holds)
+
+
+def test_a_destroyed_container_counts_before_the_leader_knows(rollout: Rollout) -> None:
+    evaluated(rollout.begin(), RESTART)
+    rollout.log = DESTRUCTION.replace("mysql.ef222688-00b9-11f2-9942-0242c633644c", MYSQL.id)
+    outcome = rollout.is_back()
+    assert (outcome.holds, outcome.final, outcome.text) == (
+        False,
+        True,
+        f"the restart of its slave ended 1 task: {MYSQL}",
+    )
+    assert [found.failure.name for found in find_failures([rollout.log], KNOWN)] == ["restart destroys containers"]
+
+
+def test_after_such_a_restart_the_next_one_asks(rollout: Rollout) -> None:
+    assert rollout.begin().gate is None
+    rollout.forecast = replace(RESTARTING, has_destroyed=True)
+    service = rollout.begin()
+    assert (service.gate, str(MYSQL) in service.consequence) == ("interrupt-tasks", True)
+    evaluated(service, RESTART)
+    rollout.end_mysql("TASK_LOST")
+    assert (rollout.is_back().holds, str(MYSQL) in rollout.is_back().text) == (True, True)
+
+
+def test_the_unified_hierarchy_is_only_a_warning(rollout: Rollout) -> None:
+    rollout.forecast = replace(RESTARTING, docker=True, unified_cgroup=True)
+    assert rollout.forecast.outcome.startswith("⚠ restarts; /proc/self/cgroup has a line `0::`")
+    service = rollout.begin()
+    assert service.gate is None
+    assert all(outcome.holds for outcome in evaluated(service, RESTART))
+
+
+def test_a_slave_is_not_restarted_into_a_refusal(rollout: Rollout) -> None:
+    rollout.forecast = replace(RESTARTING, differences=PORTS)
+    service = steps.slave_service(SITE, SITE.hosts[0])
+    assert not evaluated(service, RESTART)[-1].holds
+    assert evaluated(service, replace(RESTART, observed=latest_path(RESTARTING.work_dir)))[-1].holds
+
+
+def test_a_slave_without_a_forecast_is_not_started(rollout: Rollout) -> None:
+    rollout.forecast = Forecast("node1", problem="timed out")
+    assert [outcome.holds for outcome in evaluated(rollout.begin(), START)] == [False]
+
+
+# what runs on the host
+
+OLD = "03027f2a-S1"
+MOUNTS = [
+    {"Source": "/opt/mysql", "Destination": "/var/lib/mysql", "RW": True},
+    {"Source": f"/w/slaves/{OLD}/frameworks/F/executors/mysql.1/runs/c1", "Destination": "/mnt/mesos/sandbox"},
+]
+EXECUTORS = (
+    f"process=12 {OLD} /w/slaves/{OLD}/frameworks/F/executors/mysql.1/runs/c1 mysql.1 mesos-docker-executor\n"
+    f"container=mesos-{OLD}.c1 mysql\nmounts=/mesos-{OLD}.c1 {json.dumps(MOUNTS)}\n"
+)
+ACTIVE = "LoadState=loaded\nActiveState=active\nSubState=running\nUnitFileState=enabled\n"
+
+
+@pytest.mark.parametrize(
+    ("state", "lost"),
+    [
+        (f"{EXECUTORS}listed=yes\n", "mysql.1 with data in /opt/mysql"),
+        ("listed=yes\n", "none runs"),
+        ("containers=unknown\nlisted=yes\n", "tasks that cannot be listed"),
+    ],
+)
+def test_stopping_a_slave_names_its_tasks(state: str, lost: str) -> None:
+    change = steps.without_slave(site(slaves=1).hosts[2])[-1].plan(ACTIVE + state)
+    assert change is not None
+    assert (change.gate, change.consequence.rpartition("75 s: ")[2]) == ("stop-mesos-slave", lost)
+
+
+def test_leftovers_are_named_with_their_data() -> None:
+    step = EndLeftoverTasks(("/w",))
+    change = step.plan(f"latest=new-S2\n{EXECUTORS}")
+    assert change is not None
+    assert change.consequence.endswith("will be ended: mysql.1 with data in /opt/mysql")
+    with pytest.raises(StepFailed, match="could not list the containers"):
+        step.plan("latest=new-S2\ncontainers=unknown\n")
+
+
+@pytest.mark.parametrize("forecast", [replace(RESTARTING, differences=PORTS), Forecast("node1", tasks=())])
+def test_a_task_with_data_ends_before_its_slave_gets_a_new_id(forecast: Forecast) -> None:
+    step = slaves.start_steps(SITE, SITE.hosts[0], replace(forecast, work_dir="/w"), Mode.APPLY)[0]
+    stateless = f"container=mesos-{OLD}.c2 web\nmounts=/mesos-{OLD}.c2 []\n"
+    assert step.plan(f"latest={OLD}\n{stateless}") is None
+    change = step.plan(f"latest={OLD}\n{stateless}{EXECUTORS}")
+    assert change is not None
+    assert (change.gate, change.actions) == ("reset-slave-metadata", (f"12:{OLD}", f"mesos-{OLD}.c1"))
+    assert change.consequence.endswith(": mysql.1 with data in /opt/mysql")
+    assert step.script(change).startswith("systemctl stop mesos-slave")

@@ -1,0 +1,247 @@
+"""A member is present, absent or unknown, and the step that starts or stops it refuses what could cost the quorum."""
+
+from __future__ import annotations
+
+import os
+import socket
+import subprocess
+import time
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+from fleet import Fleet
+from local_host import LocalHost, write_program
+from zookeeper_payloads import HADOOP, site, site_in
+
+from runbook.errors import ApplyFailed, CheckFailed, StepFailed
+from runbook.remote import checks
+from runbook.remote.hosts import Hosts
+from runbook.remote.presence import Presence
+from runbook.remote.shell import question
+from runbook.remote.step import Step, state_path
+from runbook.services.zookeeper import checks as zookeeper_checks
+from runbook.services.zookeeper.checks import Ensemble, EnsembleMember
+from runbook.services.zookeeper.client import ServerStats, four_letter_word
+from runbook.services.zookeeper.config import PROCESS, ZooCfg, myid_path, pid_file, server_lines, zoo_cfg_path
+from runbook.services.zookeeper.running import RunningMember, refuse_split
+from runbook.services.zookeeper.steps import identity, service, settings
+
+HOSTS = 3
+
+
+def serving(mode: str, synced: int | None = None, znodes: int = 5, listed: int = 0) -> EnsembleMember:
+    stats = ServerStats("3.4.6", mode, 1 << 32, 1, znodes, (0, 0, 0))
+    return EnsembleMember("", stats, followers=synced, synced=synced, listed=listed)
+
+
+FOLLOWER = serving("follower")
+WAITING = EnsembleMember("", problem="it is not part of a quorum")
+REFUSING = EnsembleMember("", runs=False, problem="it does not listen")
+SILENT = EnsembleMember("", runs=False, silent=True, problem="it did not answer")
+
+
+def ensemble(*members: EnsembleMember) -> Ensemble:
+    return Ensemble(tuple(replace(member, host=f"node{n}", myid=n) for n, member in enumerate(members, start=1)))
+
+
+# three answers
+
+
+def test_only_a_refused_connection_is_absent(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(zookeeper_checks, "four_letter_word", lambda *words: four_letter_word(*words, timeout=0.1))
+    host = site().hosts[0].model_copy(update={"address": "127.0.0.1"})
+    with socket.socket() as port:
+        port.bind(("127.0.0.1", 0))
+        assert EnsembleMember.ask(host, port.getsockname()[1]).presence is Presence.ABSENT
+        port.listen()
+        assert EnsembleMember.ask(host, port.getsockname()[1]).presence is Presence.UNKNOWN
+
+
+@pytest.mark.parametrize(
+    ("members", "presence"),
+    [
+        ((serving("leader", 1), FOLLOWER, REFUSING), Presence.ABSENT),
+        ((serving("leader", 1), FOLLOWER, SILENT), Presence.UNKNOWN),
+        ((serving("leader", 1), FOLLOWER, replace(SILENT, has_process=False)), Presence.ABSENT),
+        ((serving("leader", 1), FOLLOWER, replace(REFUSING, has_process=True)), Presence.UNKNOWN),
+        # a firewall rejects this machine: the leader counts the member, or the member leads
+        ((serving("leader", 2), FOLLOWER, REFUSING), Presence.UNKNOWN),
+        ((serving("leader"), REFUSING, REFUSING), Presence.UNKNOWN),
+        ((FOLLOWER, REFUSING, REFUSING), Presence.UNKNOWN),
+        ((REFUSING, REFUSING, REFUSING), Presence.ABSENT),
+    ],
+)
+def test_a_member_without_an_answer_is_touched_only_if_it_is_absent(
+    members: tuple[EnsembleMember, ...], presence: Presence
+) -> None:
+    asked = ensemble(*members)
+    assert asked.presence("node3") is presence
+    assert asked.can_spare("node3").holds is (presence is Presence.ABSENT)
+
+
+def test_an_unknown_member_is_no_proof_that_there_is_no_quorum() -> None:
+    outcome = ensemble(WAITING, SILENT, REFUSING).can_spare("node1")
+    assert (outcome.holds, outcome.text) == (False, "cannot tell whether node2 votes: it did not answer")
+    assert not ensemble(WAITING, SILENT, SILENT).is_back("node1").holds
+    assert not ensemble(serving("standalone"), SILENT, REFUSING).can_spare("node1").holds
+
+
+def test_an_unknown_member_comes_last() -> None:
+    order = ensemble(SILENT, serving("leader", 1), FOLLOWER).order(site().hosts)
+    assert [host.name for host in order] == ["node3", "node2", "node1"]
+
+
+def test_an_ensemble_that_is_down_can_be_repaired() -> None:
+    beside_a_dead_host = ensemble(WAITING, REFUSING, SILENT)
+    assert beside_a_dead_host.is_back("node1").holds
+    assert beside_a_dead_host.can_spare("node2").holds
+    misconfigured = ensemble(WAITING, *[replace(WAITING, outdated=True)] * 2)
+    assert misconfigured.is_back("node1").holds
+    assert misconfigured.can_spare("node2").holds
+
+
+# what runs decides
+
+
+def test_the_list_in_force_sets_the_majority() -> None:
+    """The parameters name three members; the processes still run with a fourth, which is down."""
+    leader, follower = serving("leader", 2, listed=4), serving("follower", listed=4)
+    assert "quorum needs 3" in ensemble(leader, follower, follower).can_spare("node2").text
+    assert not ensemble(leader, follower, follower).can_spare("node1").holds
+    assert ensemble(leader, serving("follower", listed=3), serving("follower", listed=3)).can_spare("node1").holds
+    assert ensemble(serving("leader", 2, listed=3), follower, FOLLOWER).can_spare("node2").holds
+
+
+def test_one_member_in_the_parameters_is_not_the_only_one_if_it_follows() -> None:
+    assert not ensemble(FOLLOWER).can_spare("node1").holds
+    assert not ensemble(serving("leader", 1, listed=3)).can_spare("node1").holds
+
+
+def test_a_former_member_stops_only_beside_a_quorum_of_the_others() -> None:
+    assert ensemble(serving("leader", 2), FOLLOWER, REFUSING).can_spare_former("old").holds
+    assert not ensemble(serving("leader", 1), REFUSING, REFUSING).can_spare_former("old").holds
+    assert not ensemble(FOLLOWER, FOLLOWER, FOLLOWER).can_spare_former("old").holds
+
+
+def test_the_data_of_a_standalone_member_are_not_replaced() -> None:
+    with_data = serving("standalone", znodes=300)
+    assert not ensemble(with_data, REFUSING, REFUSING).can_spare("node2").holds
+    assert not ensemble(with_data, serving("leader", 1), FOLLOWER).can_spare("node1").holds
+    full = ensemble(serving("standalone"), serving("leader", 1, znodes=300), serving("follower", znodes=300))
+    assert full.can_spare("node1").holds
+    assert not full.is_back("node1").holds
+
+
+def test_a_lost_member_may_be_replaced_although_a_living_one_may_not() -> None:
+    before = RunningMember("7", "", ZooCfg(HADOOP), started_with=ZooCfg(HADOOP.replace("server.3", "server.9")))
+    members = {"node1": before, "node2": before}
+    with pytest.raises(StepFailed, match="two leaders"):
+        refuse_split(site(), members)
+    refuse_split(site(), members, former=site().hosts[2].model_copy(update={"myid": 9}))
+
+
+@pytest.fixture
+def process() -> Iterator[int]:
+    """The id of a process that the probes take for ZooKeeper."""
+    with subprocess.Popen(["sh", "-c", "read -r _", PROCESS], stdin=subprocess.PIPE) as running:
+        yield running.pid
+
+
+def test_the_backup_shows_the_list_with_which_a_process_started(host: LocalHost, tmp_path: Path, process: int) -> None:
+    parameters, now = site_in(tmp_path), time.time()
+    Path(pid_file(parameters)).write_text(str(process))
+    Path(zoo_cfg_path(parameters)).write_text(HADOOP)
+    os.utime(zoo_cfg_path(parameters), (now + 1, now + 1))
+
+    def probed(written: float) -> RunningMember:
+        backup = Path(state_path("backup", "record") + zoo_cfg_path(parameters))
+        backup.parent.mkdir(parents=True, exist_ok=True)
+        backup.write_text(f"{HADOOP}server.4=old:2888:3888\n")
+        os.utime(backup, (written, written))
+        script = question(RunningMember.probe(parameters))
+        return RunningMember.parse(
+            subprocess.run(["sh", "-c", script], capture_output=True, text=True, check=True).stdout
+        )
+
+    assert len(probed(written=now + 5).in_force.voters) == 3, "an edit after the start was never in force"
+    member = probed(written=now - 3600)
+    assert (len(member.in_force.voters), member.outdated) == (4, True)
+
+
+# the step, called directly
+
+
+class Cluster:
+    """Three hosts that share one set of files, and a zkServer.sh that only notes its calls."""
+
+    def __init__(self, fleet: Fleet, root: Path) -> None:
+        for name in ("conf", "data"):
+            (root / name).mkdir(parents=True)
+        self.calls = root / "calls"
+        write_program(root / "bin", "zkServer.sh", f'echo "$1" >> {self.calls}; exit 1\n')
+        hosts = [
+            {"name": name, "address": server.address, "roles": ["zookeeper"], "ssh": {"port": server.port}}
+            for name, server in fleet.servers.items()
+        ]
+        places = {"home": "", "conf_dir": "/conf", "data_dir": "/data", "pid_dir": "/data"}
+        plain = fleet.site(hosts=hosts)
+        zookeeper = plain.zookeeper.model_copy(update={name: f"{root}{path}" for name, path in places.items()})
+        self.site = plain.model_copy(update={"zookeeper": zookeeper})
+        Path(zoo_cfg_path(self.site)).write_text(f"dataDir={root}/data\n")
+
+    def configure(self) -> None:
+        Path(myid_path(self.site)).write_text("1\n")
+        lines = "".join(f"{key}={value}\n" for key, value in server_lines(self.site).items())
+        Path(zoo_cfg_path(self.site)).write_text(lines)
+
+    def apply(self, *steps: Step) -> None:
+        with Hosts.of(self.site, mode="apply") as hosts:
+            hosts.only("node1").apply(steps)
+
+
+@pytest.fixture
+def cluster(fleet: Fleet, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Cluster:
+    monkeypatch.setattr(checks, "wait_for", lambda name, probe, *_: probe())
+    monkeypatch.setattr(RunningMember, "as_reported", lambda member, *_: member)
+    answer(monkeypatch, REFUSING, REFUSING, REFUSING)
+    return Cluster(fleet, tmp_path / "zookeeper")
+
+
+def answer(monkeypatch: pytest.MonkeyPatch, *members: EnsembleMember) -> None:
+    monkeypatch.setattr(Ensemble, "ask", lambda site: ensemble(*members))
+
+
+def test_a_member_is_not_started_without_its_id_and_the_list(cluster: Cluster) -> None:
+    with pytest.raises(
+        CheckFailed, match=r"myid is missing, expected 1; .*zoo\.cfg differs .* in server\.1, server\.2"
+    ):
+        cluster.apply(service(cluster.site))
+    assert not cluster.calls.exists()
+
+
+def test_files_that_the_same_call_writes_count(cluster: Cluster) -> None:
+    first = cluster.site.hosts[0]
+    with pytest.raises(ApplyFailed, match="service zookeeper"):
+        cluster.apply(*identity(cluster.site, first), settings(cluster.site, first)[0], service(cluster.site))
+    assert cluster.calls.read_text() == "start\n"
+
+
+@pytest.mark.parametrize("running", [True, False], ids=["restart", "stop"])
+def test_a_needed_member_is_not_stopped(
+    cluster: Cluster, process: int, running: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster.configure()
+    Path(pid_file(cluster.site)).write_text(str(process))
+    os.utime(myid_path(cluster.site), (time.time() + 0.5,) * 2)
+    step = replace(service(cluster.site), running=running)
+    for first, message in ((FOLLOWER, "1 members in sync remain"), (REFUSING, "its process runs")):
+        answer(monkeypatch, first, serving("leader", 1), WAITING)
+        with pytest.raises(CheckFailed, match=message):
+            cluster.apply(step)
+    assert not cluster.calls.exists()
+    answer(monkeypatch, FOLLOWER, serving("leader", 2), FOLLOWER)
+    with pytest.raises(ApplyFailed):
+        cluster.apply(step)
+    assert cluster.calls.read_text() == "stop\n"
