@@ -11,7 +11,8 @@ from asking import Ask, wait_for
 from chapters import Operate, changed, is_settled, sampled
 
 from rehearsal import Lab
-from runbook.errors import ApplyFailed, GateRefused, StepFailed
+from runbook.errors import ApplyFailed, CheckFailed, GateRefused, StepFailed
+from runbook.operations.drain import chapter
 from runbook.operations.drain.chapter import SIZES
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.deployments import follow
@@ -45,6 +46,9 @@ def test_no_app_lacks_a_task_while_a_slave_is_drained(operate: Operate, site: Si
     assert not any(lacking)
     moved = {step for step in drained.steps("changed") if step[0] != host}
     assert moved == {step for step in planned.steps("would change") if step[0] != host}
+    assert [gate["plan"] for gate in drained.having("gate")] == [
+        gate["plan"] for gate in planned.having("gate_expected")
+    ]
     assert sizes(marathon) == before
     assert host not in Registrations.ask(site).entries
     assert operate("drain_slaves", yes=False, hosts=host).outcome == "ok"
@@ -61,6 +65,22 @@ def test_mysql_is_not_stopped_without_its_own_approval(
     approved = changed(site.file, tmp_path, approvals=["drain-slave"])
     with pytest.raises(GateRefused, match=r"(?s)'interrupt-tasks'.*/mysql.*stops"):
         operate("drain_slaves", approved, yes=False, hosts="node1")
+    with masters_of(site) as masters:
+        assert not masters.leader().draining()
+
+
+def test_stopped_slave_is_not_drained_while_its_tasks_run(
+    operate: Operate, site: Site, marathon: Marathon, lab: Lab, ask: Ask
+) -> None:
+    host = busy_host(site, marathon)
+    ask(lab.node(host), "systemctl stop mesos-slave")
+    try:
+        wait_for(lambda: not Registrations.ask(site).registered([host]).holds)
+        with pytest.MonkeyPatch.context() as patch, pytest.raises(CheckFailed, match="the host still runs"):
+            patch.setattr(chapter, "REGISTRATION", 0.0)
+            operate("drain_slaves", hosts=host)
+    finally:
+        ask(lab.node(host), "systemctl start mesos-slave")
     with masters_of(site) as masters:
         assert not masters.leader().draining()
 

@@ -38,11 +38,16 @@ def leaves_no_trace(lab: Lab, ask: Ask, site: Site, operate: Operate) -> Iterato
     [("marathon-leader", "", {"Marathon"}), *(pytest.param(*case, marks=pytest.mark.operations) for case in SLOW)],
 )
 def test_cluster_takes_over_and_recovers(operate: Operate, drill: str, host: str, affected: set[str]) -> None:
-    assert not operate("failover_drill", mode="plan", drill=drill, host=host).steps()
+    planned = operate("failover_drill", mode="plan", drill=drill, host=host)
+    assert not planned.steps()
+    (expected,) = planned.having("gate_expected")
     journal = operate("failover_drill", drill=drill, host=host)
-    assert journal.having("gate", name=f"drill-{drill}", answer="approved")
+    assert journal.having("gate", name=f"drill-{drill}", answer="approved", plan=expected["plan"])
     rows = journal.check("the cluster is as before")["table"]
     assert affected <= {row["subject"] for row in rows if int(row["measured"]) and int(row["predicted at most"])}
+    if host:  # after a failover of the masters, the drill does not wait for the removal
+        removal = journal.check(f"Mesos removes the slave of {host}")
+        assert removal["holds"] or (drill != "slave" and "not rehearsed" in removal["evidence"])
     assert "/runbook-canary received an offer" in journal.check("Marathon works")["evidence"]
     assert operate("failover_drill", mode="verify", drill=drill, host=host).outcome == "ok"
 

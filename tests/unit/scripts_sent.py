@@ -365,6 +365,9 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
         "operations.members.chapter.ChangeMembers._remove_slave": lambda: SLAVE_RUNS,
         "operations.members.chapter._answering": lambda: ":",
         "operations.members.ensemble.EnsembleOperation._running_members": lambda: zookeeper.RunningMember.probe(site),
+        "operations.drills.faults.InjectedFault.undo": ask(
+            lambda hosts: faults.frozen(site, DRILLS["host"]).undo(hosts, host.name, "record")
+        ),
         "operations.members.masters.voters": lambda: logs.milestones_probe(directory, masters, VOTING),
         "operations.members.steps.require_empty": ask(lambda hosts: member_steps.require_empty(hosts, directory)),
         "remote.hosts.Hosts.read": ask(lambda hosts: Hosts.read(hosts, "/etc/x")),

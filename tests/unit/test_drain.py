@@ -49,7 +49,7 @@ def operation(*gates: str, mode: Mode = Mode.APPLY, meanwhile: Callable[[], obje
     """Return the operation with a person who approves these gates, or all. `meanwhile` happens at the first gate."""
     pending = [meanwhile]
 
-    def answer(request: GateRequest, needs_reason: bool) -> GateAnswer:
+    def answer(request: GateRequest, _: bool) -> GateAnswer:
         while pending:
             pending.pop()()
         return GateAnswer(not gates or request.name in gates, "terminal")

@@ -39,6 +39,13 @@ def test_lost_slave_costs_its_tasks_but_no_leader() -> None:
     assert (scenario.tasks, scenario.limit, any(map(scenario.outage, ELECTED))) == (2, 200, False)
 
 
+def test_slave_beside_the_leading_master_is_removed_only_after_the_patience_of_the_next() -> None:
+    scenario = Scenario.of(site(), "host", site().hosts[0], BEFORE)
+    effects = dict(scenario.table()[["subject", "effect"]].values)
+    assert (scenario.tasks, effects["tasks"]) == (0, "keep running")
+    assert effects["removal of the slave"] == "not rehearsed; after a real loss up to 622 s (slave_reregister_timeout)"
+
+
 def test_outage_lasts_from_a_failed_request_to_the_next_answer() -> None:
     samples = [Sample(0, "a"), Sample(1, None), Sample(3, None), Sample(5, "<b>"), Sample(8, None), Sample(9, "<b>")]
     lane = ServiceLane("Mesos", samples, predicted=20)

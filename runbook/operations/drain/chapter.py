@@ -42,6 +42,9 @@ from runbook.wording import plural
 
 __all__ = ["DRAIN", "INTERRUPT", "SIZES", "DrainSlaves", "ReturnSlaves", "SlaveOperation"]
 
+REGISTRATION = 60.0
+"""Seconds to wait for a slave that is not active. After a failover of the masters it registers again within seconds."""
+
 
 class SlaveOperation(Operation):
     """An operation that drains or returns slaves."""
@@ -67,8 +70,9 @@ class SlaveOperation(Operation):
         machine = MachineState.ask(masters.leader(), host)
         if machine.mode == "down":
             return DrainPlan(host.name, is_down=True)
-        if not machine.is_active:  # after a failover of the masters it registers again within seconds
-            self._require(Precondition(f"{host.name} can be drained", lambda: self._is_drainable(masters, host)))
+        if not machine.is_active:
+            probe = partial(self._is_drainable, masters, host)
+            self._require(Precondition(f"{host.name} can be drained", probe, REGISTRATION))
         forecast = DrainForecast.ask(site)
         surpluses = _surpluses(self._sizes(host), forecast, host)
         for earlier in self._before(host):

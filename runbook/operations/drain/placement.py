@@ -19,8 +19,9 @@ from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.diagnose import fit_table, host_ports
 from runbook.services.marathon.tables import Task, is_instance
 from runbook.services.mesos.checks import Registrations
+from runbook.services.mesos.client import State
 from runbook.services.mesos.maintenance import is_connected
-from runbook.services.mesos.tables import SCALARS, State, slaves_table, tasks_table
+from runbook.services.mesos.tables import SCALARS, slaves_table, tasks_table
 from runbook.site import Site
 from runbook.site.ports import PortRanges
 
@@ -182,7 +183,7 @@ class DrainForecast:
         storages = {volume.storage for volume in data_volumes(app)} - {Storage.EXTERNAL}
         if not storages or Storage.PERSISTENT in storages:
             return False
-        constrained = {"cpus": 0, "mem": 0, "ports": [], "constraints": app.get("constraints")}
+        constrained: App = {"cpus": 0, "mem": 0, "ports": [], "constraints": app.get("constraints")}
         others = self._slaves.drop(self._ids[host]).assign(active=True)
         return bool(fit_table(constrained, others)["fits"].fillna(True).any())
 

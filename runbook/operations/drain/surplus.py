@@ -77,8 +77,8 @@ class OriginalSizes:
         Without an entry in `raised`, a surplus counts only if a drain could have added it: one instance for each task
         on the host. An app that keeps data has no surplus, because Marathon would choose which of its tasks ends.
         """
-        before, now = self.sizes.get(app["id"], app["instances"]), app["instances"]
-        scaling = self.raised.get(app["id"])
+        now: int = app["instances"]
+        before, scaling = self.sizes.get(app["id"], now), self.raised.get(app["id"])
         is_ours = scaling.explains(app) if scaling else now - before <= tasks_here
         return Surplus(app["id"], before, now) if now > before and is_ours and not host_data(app) else None
 

@@ -2,6 +2,7 @@
 
 - `scenario`: which daemons each drill affects, and the predicted effect.
 - `faults`: the steps that begin and end a fault.
+- `removal`: whether Mesos has removed the slave of a victim.
 - `observer`: what clients see meanwhile.
 - `chapter`: the methods of the notebook `failover_drill`.
 """

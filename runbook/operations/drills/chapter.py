@@ -3,28 +3,35 @@
 from __future__ import annotations
 
 import math
+from collections import Counter
 from dataclasses import replace
+from functools import partial
 
 import pandas as pd
 
 from runbook.chapter import section
-from runbook.errors import GateRefused, StepFailed
+from runbook.concurrency import run_concurrently
+from runbook.errors import ApplyFailed, GateRefused
 from runbook.operations.arguments import Validation
+from runbook.operations.drain.placement import DrainForecast
 from runbook.operations.drills import faults
 from runbook.operations.drills.observer import INTERVAL, Observer
-from runbook.operations.drills.scenario import DRILLS, ELECTED, ON_A_HOST, ClusterSnapshot, Scenario, is_lab
+from runbook.operations.drills.removal import removal
+from runbook.operations.drills.scenario import DRILLS, ELECTED, ON_A_HOST, TAKEOVER, ClusterSnapshot, Scenario, is_lab
 from runbook.operations.operation import Operation, completeness
 from runbook.remote.checks import CheckOutcome, CheckResult
-from runbook.remote.modes import Mode
+from runbook.remote.hosts import Hosts
+from runbook.remote.modes import Mode, Status
+from runbook.remote.results import BAD, StepResult
 from runbook.services.marathon.client import Marathon
 from runbook.services.mesos.client import MesosMaster, master_url
-from runbook.services.mesos.maintenance import MachineState
 from runbook.services.zookeeper.marathon import canary
 from runbook.site import HostParameters, Role, Site
 from runbook.site.roles import ROLES
 from runbook.views.availability import Availability, ServiceLane
 from runbook.views.tables import Table
 
+HEALTHY, REACTS = "the cluster is healthy", "the cluster reacts"
 RECOVERY = 300.0
 """Seconds that the cluster may take to recover. systemd restarts a daemon 20 s after it exits."""
 WATCHDOG = 60
@@ -81,8 +88,11 @@ class FailoverDrill(Operation):
         In plan and verify mode, only check that the cluster is healthy. Raises GateRefused and ApplyFailed, and
         CheckFailed if the cluster is not healthy, does not react within the limit, or does not recover.
         """
-        healthy = self._check("the cluster is healthy", lambda: _health(self.site), deadline=30.0)
+        healthy = self._check(HEALTHY, lambda: _health(self.site), deadline=30.0)
         if self.mode is not Mode.APPLY:
+            if healthy.holds and self.mode is Mode.PLAN:
+                self._approved_scenario()
+            self._check(REACTS, lambda: CheckOutcome.not_evaluated(f"`{self.mode}` causes no fault"))
             return healthy
         scenario = self._approved_scenario()
         observer = Observer(self.site)
@@ -100,41 +110,68 @@ class FailoverDrill(Operation):
         return self._availability
 
     def _scenario(self) -> Scenario:
-        return Scenario.of(self.site, self._drill, self._host, ClusterSnapshot.ask(self.site))
+        scenario = Scenario.of(self.site, self._drill, self._host, ClusterSnapshot.ask(self.site))
+        return scenario.with_tasks(DrainForecast.ask(self.site)) if scenario.hosts("mesos_slave") else scenario
 
     def _approved_scenario(self) -> Scenario:
-        """Ask for approval of the drill, and return the approved scenario. `yes` approves it only on a lab."""
-        shown, gate, lab = self._scenario(), f"drill-{self._drill}", is_lab(self.site)
+        """Return the current scenario once it is approved, on a healthy cluster. `yes` approves it only on a lab."""
+        gate, lab, shown = f"drill-{self._drill}", is_lab(self.site), list[Scenario]()
+
+        def plan() -> Scenario:
+            if shown:  # the answer may have taken long
+                self._await(f"{HEALTHY} after the approval", lambda: _health(self.site), 30.0)
+            shown.append(self._scenario())
+            return shown[-1]
+
+        approval = self.hosts().approval
         try:
-            approval = replace(self.hosts().approval, yes=self.yes and lab)
-            approval.ask(gate, f"run the drill {self._drill} on {self.site.name}", shown.table())
+            return replace(approval, yes=approval.yes and lab).agree(
+                self.mode, plan, lambda it: [it.request(self.site)]
+            )
         except GateRefused as refused:
+            for host in shown[-1].victims:
+                StepResult(
+                    host, self._fault(shown[-1], host).name, Status.SKIPPED, f"gate '{gate}' was not approved"
+                ).record()
             if lab or "--yes" not in (refused.hint or ""):
                 raise
             hint = f"add '{gate}' to approvals in the parameters: --yes approves a drill only on a lab"
-            raise GateRefused(refused.message, hint) from None
-        scenario = self._scenario()
-        if not (scenario.table().equals(shown.table()) and _health(self.site).holds):
-            raise StepFailed("the cluster changed while waiting for approval; no fault was caused", "run it again")
-        return scenario
+            raise GateRefused(refused.message, f"run with --approve {gate}, or {hint}") from None
+
+    def _fault(self, scenario: Scenario, name: str) -> faults.InjectedFault:
+        if scenario.drill == "partition":
+            return faults.cut_off(self.site, _host(self.site, name))
+        return faults.frozen(self.site, scenario.victims[name])
 
     def _cause(self, scenario: Scenario, observer: Observer) -> tuple[float, float]:
         """Cause the fault until the cluster has reacted. Return its start and end times on the observer's clock."""
-
-        def fault(host: HostParameters) -> faults.InjectedFault:
-            if scenario.drill == "partition":
-                return faults.cut_off(self.site, host)
-            return faults.frozen(self.site, scenario.victims[host.name])
-
         hosts = self.hosts().only(*scenario.victims)
         try:
-            hosts.apply(lambda host: [fault(host).begun(hosts.record, scenario.limit + WATCHDOG)])
+            hosts.apply(lambda host: [self._fault(scenario, host.name).begun(hosts.record, scenario.limit + WATCHDOG)])
             began, observer.hidden = observer.now, scenario.victims
-            self._check("the cluster reacts", lambda: _reaction(self.site, scenario, observer), scenario.limit)
+            self._check(REACTS, lambda: _reaction(self.site, scenario, observer), scenario.limit)
+            for host in scenario.hosts("mesos_slave"):
+                removed = partial(_removal, self.site, scenario, observer, host)
+                self._check(f"Mesos removes the slave of {host}", removed, TAKEOVER)
             return began, observer.now
         finally:
-            hosts.apply(lambda host: [fault(host).ended(hosts.record)])
+            self._undo(scenario, hosts)
             observer.hidden = {}
+
+    def _undo(self, scenario: Scenario, hosts: Hosts) -> None:
+        """End the fault on all victims, and only then record it. Raises ApplyFailed."""
+
+        def undo(host: str) -> StepResult:
+            return self._fault(scenario, host).undo(hosts, host, hosts.record)
+
+        results = [result.record() for result in run_concurrently(undo, scenario.victims)]
+        if failed := [f"{result.host}: {result.step}: {result.summary}" for result in results if result.status in BAD]:
+            hint = f"wait: the host ends the fault by itself, {scenario.limit + WATCHDOG} s after it began"
+            raise ApplyFailed("\n".join(failed), hint)
+
+
+def _host(site: Site, name: str) -> HostParameters:
+    return next(host for host in site.hosts if host.name == name)
 
 
 def _reaction(site: Site, scenario: Scenario, observer: Observer) -> CheckOutcome:
@@ -147,14 +184,19 @@ def _reaction(site: Site, scenario: Scenario, observer: Observer) -> CheckOutcom
         return CheckOutcome(observed and not leaders["zookeeper"] and not leaders["mesos_master"], text, hint=hint)
     if any(leader in (None, *scenario.hosts(role)) for role, leader in leaders.items()):
         return CheckOutcome(False, text, hint=hint)
-    hosts = {host.name: host for host in site.hosts}
     for host in scenario.hosts("mesos_slave"):
-        leader = hosts[str(leaders["mesos_master"])]  # asked directly: a frozen master would delay the answer
-        with MesosMaster(master_url(site, leader)) as master:
-            if MachineState.ask(master, hosts[host]).slave is not None:
-                return CheckOutcome(False, f"{text}; the slave of {host} is still registered", hint=hint)
-        text += f"; the slave of {host} is no longer registered"
+        outcome = _removal(site, scenario, observer, host)
+        if outcome.evaluated and not outcome.holds:
+            return CheckOutcome(False, f"{text}; {outcome.text}", hint=hint)
     return CheckOutcome(True, text)
+
+
+def _removal(site: Site, scenario: Scenario, observer: Observer, host: str) -> CheckOutcome:
+    if (leader := observer.leader("mesos_master")) is None:
+        return CheckOutcome(False, "no master leads")
+    # The leader is asked directly: a frozen master would delay the answer.
+    with MesosMaster(master_url(site, _host(site, leader))) as master:
+        return removal(master, _host(site, host), scenario.before.removals, scenario.before.reregistration)
 
 
 def _health(site: Site) -> CheckOutcome:
@@ -181,11 +223,27 @@ def _recovery(site: Site, observer: Observer) -> CheckOutcome:
     return completeness(site)
 
 
+def _stranded(site: Site, scenario: Scenario) -> list[str]:
+    """Describe each app that has fewer tasks than before on the host of its data."""
+    before = Counter((move.app, move.host, move.data) for move in scenario.moves if move.leaves_data)
+    if not before:
+        return []
+    now = DrainForecast.ask(site)
+    return [
+        f"{app} runs elsewhere, without {', '.join(data)} of {host}"
+        for (app, host, data), tasks in before.items()
+        if app in now.apps and now.count(app, host) < tasks
+    ]
+
+
 def _comparison(site: Site, scenario: Scenario, lanes: list[ServiceLane]) -> CheckOutcome:
     """Check that the cluster is healthy again, with prediction and measurement as the evidence."""
     health = _health(site)
     if not health.holds:
         return health
+    if stranded := _stranded(site, scenario):
+        hint = "stop the app before it writes more, and start it again on the host that has its data"
+        return CheckOutcome(False, "; ".join(stranded), hint=hint, final=True)
     rows: list[tuple[str, str, int, int]] = []
     for lane in lanes:
         requests = f"failed requests, of {len(lane.samples)}"

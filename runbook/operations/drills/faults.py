@@ -6,11 +6,16 @@ so the cluster must notice the fault by its time-outs. Nothing is written to dis
 
 from __future__ import annotations
 
+import time
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from runbook.remote.hosts import Hosts
+from runbook.remote.modes import Status
+from runbook.remote.results import StepResult
 from runbook.remote.shell import quote
 from runbook.remote.step import Step
+from runbook.secrets import mask
 from runbook.services.common.addresses import ip_of
 from runbook.services.zookeeper.steps import service
 from runbook.site import HostParameters, Role, Site
@@ -31,6 +36,17 @@ _BEGIN = """\
 ) >/dev/null 2>&1 </dev/null &
 {begin} || exit 1
 for try in 1 2 3 4 5 6 7 8 9; do {present} && break; sleep 0.2; done
+"""
+_UNDO = """\
+absent() {{ (
+{absent}
+) >/dev/null 2>&1; }}
+absent && exit 0
+(
+{end}
+) >/dev/null
+absent || {{ echo "the fault is still there" >&2; exit 1; }}
+echo removed
 """
 
 
@@ -53,11 +69,25 @@ class InjectedFault:
         script = _BEGIN.format(token=_token(record), seconds=seconds, begin=self.begin, end=self.end, present=present)
         return Command(self.name, self.functions + present, self.functions + script)
 
-    def ended(self, record: str) -> Step:
+    def ended(self, record: str) -> Command:
         """Return the step that removes the fault and its watchdog."""
         absent = " && ".join(f"! {sign}" for sign in (f"[ -e {_token(record)} ]", *self.signs))
         script = f"{self.end}\nrm -f {_token(record)}"
         return Command(f"undo: {self.name}", self.functions + absent, self.functions + script)
+
+    def undo(self, hosts: Hosts, host: str, record: str) -> StepResult:
+        """Remove the fault from one of `hosts`, and return the result without recording it.
+
+        `Hosts.apply` would first check the lock and write to the journal. A fault can cost the lock, which is kept in
+        ZooKeeper, and nothing must keep it in place.
+        """
+        step, began = self.ended(record), time.monotonic()
+        output = hosts.only(host).run(_UNDO.format(absent=step.probe_script, end=step.command))[host]
+        if output.ok:
+            status, summary = (Status.CHANGED, "run") if output.stdout.strip() else (Status.OK, "")
+        else:
+            status, summary = Status.UNREACHABLE if output.error else Status.FAILED, mask(output.failure())
+        return StepResult(host, step.label, status, summary, "", time.monotonic() - began)
 
 
 def _token(record: str) -> str:

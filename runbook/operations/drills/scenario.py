@@ -8,21 +8,26 @@ its clients give up theirs. Sources: ZooKeeper's Administrator's Guide; the time
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from ipaddress import ip_address, ip_network
 
 import pandas as pd
 
 from runbook.errors import NoLeader
+from runbook.operations.drain.placement import DrainForecast, TaskMove, consequences_table, data_at_stake
+from runbook.operations.drills.removal import Removals
+from runbook.remote.gate_request import GateRequest
 from runbook.services.common.addresses import ip_of
 from runbook.services.marathon.checks import Instances
 from runbook.services.marathon.client import Marathon
 from runbook.services.mesos.checks import MasterEnsemble, Registrations
+from runbook.services.mesos.client import MesosMaster, master_url
 from runbook.services.mesos.diagnose import duration
 from runbook.services.mesos.tables import tasks_table
 from runbook.services.zookeeper.checks import Ensemble
 from runbook.site import HostParameters, Role, Site
 from runbook.site.roles import ROLES
+from runbook.wording import plural
 
 ELECTED: tuple[Role, ...] = ("zookeeper", "mesos_master", "marathon")
 """The roles that elect a leader."""
@@ -54,12 +59,15 @@ class ClusterSnapshot:
     """The cluster before a drill.
 
     `leaders`: the leading host of each role. `detection`: for each role, the seconds until a silent daemon is
-    considered dead. `tasks`: the host of each task, by its id.
+    considered dead. `tasks`: the host of each task, by its id. `reregistration`: the seconds for which a new leader of
+    Mesos waits for a slave. `removals`: those of the current leader.
     """
 
     leaders: Mapping[Role, str]
     detection: Mapping[Role, float]
     tasks: Mapping[str, str]
+    reregistration: float = 600.0
+    removals: Removals = field(default_factory=Removals)
 
     @classmethod
     def ask(cls, site: Site) -> ClusterSnapshot:
@@ -87,16 +95,24 @@ class ClusterSnapshot:
         hosts = {entry["id"]: host for host, entry in registrations.entries.items()}
         live = tasks_table(registrations.state).query("live")
         tasks = {task: hosts.get(slave, slave) for task, slave in zip(live["id"], live["slave_id"], strict=True)}
-        return cls({"zookeeper": zookeeper, "mesos_master": master, "marathon": marathon}, detection, tasks)
+        with MesosMaster(master_url(site, next(host for host in site.hosts if host.name == master))) as leader:
+            removals = Removals.ask(leader)
+        leaders: dict[Role, str] = {"zookeeper": zookeeper, "mesos_master": master, "marathon": marathon}
+        return cls(leaders, detection, tasks, duration(flags[f"{noun}_reregister_timeout"]).total_seconds(), removals)
 
 
 @dataclass(frozen=True)
 class Scenario:
-    """A drill on a cluster. `victims`: the affected roles of each host, by its name."""
+    """A drill on a cluster.
+
+    `victims`: the affected roles of each host, by its name. `moves`: what becomes of their tasks if Mesos removes their
+    slaves.
+    """
 
     drill: str
     victims: Mapping[str, tuple[Role, ...]]
     before: ClusterSnapshot
+    moves: tuple[TaskMove, ...] = ()
 
     @classmethod
     def of(cls, site: Site, drill: str, host: HostParameters | None, before: ClusterSnapshot) -> Scenario:
@@ -111,6 +127,10 @@ class Scenario:
             ]
             names += followers[: len(followers) // 2]
         return cls(drill, dict.fromkeys(names, roles), before)
+
+    def with_tasks(self, forecast: DrainForecast) -> Scenario:
+        """Return the scenario with the prediction for each task on an affected slave."""
+        return replace(self, moves=tuple(move for host in self.hosts("mesos_slave") for move in forecast.lose(host)))
 
     def hosts(self, role: Role) -> list[str]:
         """Return the hosts on which a role is affected."""
@@ -127,18 +147,23 @@ class Scenario:
         return inherited + detection[role] + TAKEOVER if exposed or self.before.leaders[role] in self.hosts(role) else 0
 
     @property
+    def awaits_removal(self) -> bool:
+        """Whether the fault lasts until Mesos has removed a slave. It does not wait for a new leader to do so."""
+        return bool(self.hosts("mesos_slave")) and self.before.leaders["mesos_master"] not in self.hosts("mesos_master")
+
+    @property
     def tasks(self) -> int:
         """The maximum number of tasks that are lost with their slave."""
-        return sum(host in self.hosts("mesos_slave") for host in self.before.tasks.values())
+        return sum(host in self.hosts("mesos_slave") for host in self.before.tasks.values()) * self.awaits_removal
 
     @property
     def limit(self) -> int:
         """The seconds after which the fault is ended even if the cluster has not reacted: twice the prediction."""
-        removal = self.before.detection["mesos_slave"] + TAKEOVER if self.hosts("mesos_slave") else 0
+        removal = self.before.detection["mesos_slave"] + TAKEOVER if self.awaits_removal else 0
         return round(2 * max(removal, *map(self.outage, ELECTED), TAKEOVER))
 
     def table(self) -> pd.DataFrame:
-        """Return the affected daemons of each host, and the predicted effects."""
+        """Return the affected daemons of each host, the predicted effects, and the tasks at stake."""
         fault = "cut off from the other hosts" if self.drill == "partition" else "frozen"
         rows = [
             (host, ROLES[role].title + " (leader)" * (self.before.leaders.get(role) == host), fault)
@@ -149,4 +174,22 @@ class Scenario:
             effect = f"up to {self.outage(role):.0f} s without a leader" if self.outage(role) else "keeps its leader"
             rows.append(("", ROLES[role].title, effect))
         rows.append(("", "tasks", f"up to {self.tasks} lost and started again" if self.tasks else "keep running"))
-        return pd.DataFrame(rows, columns=["host", "subject", "effect"])
+        if self.hosts("mesos_slave") and not self.awaits_removal:
+            seconds = self.outage("mesos_master") + self.before.reregistration
+            effect = f"not rehearsed; after a real loss up to {seconds:.0f} s (slave_reregister_timeout)"
+            rows.append(("", "removal of the slave", effect))
+        table = pd.DataFrame(rows, columns=["host", "subject", "effect"])
+        if not self.moves:
+            return table
+        tasks = consequences_table(self.moves)
+        tasks["subject"] = tasks.pop("app") + ": " + tasks.pop("task")
+        tasks["effect"] += "" if self.awaits_removal else ", if Mesos removes the slave"
+        return pd.concat([table, tasks], ignore_index=True).fillna("")
+
+    def request(self, site: Site) -> GateRequest:
+        """Return the gate of the drill."""
+        clauses = [f"run the drill {self.drill} on {site.name}"]
+        if self.moves:
+            ending = "ends" if self.awaits_removal else "would end"
+            clauses += [f"the removal of the slave {ending} {plural(len(self.moves), 'task')}"]
+        return GateRequest(f"drill-{self.drill}", "; ".join([*clauses, *data_at_stake(self.moves)]), self.table())

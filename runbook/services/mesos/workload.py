@@ -23,7 +23,7 @@ for f in $(grep -lzE '^MESOS_(SLAVE_ID|CONTAINER_NAME)=' /proc/[0-9]*/environ 2>
   p=${f%/environ}
   name=$(cat "$p/comm" 2>/dev/null) && echo "process=${p#/proc/} $name"
 done
-case $(systemctl is-active docker 2>/dev/null) in inactive|failed|unknown) exit 0;; esac
+if systemctl is-active docker 2>/dev/null | grep -qxE 'inactive|failed|unknown'; then exit 0; fi
 names=$(timeout 20 docker ps --format '{{.Names}}') || { echo "Docker does not list its containers" >&2; exit 1; }
 printf '%s\\n' "$names" | sed -n 's/^mesos-/container=mesos-/p'
 """
