@@ -44,12 +44,14 @@ from runbook.records import record
 from runbook.records.history import ChapterHistory, SectionHistory
 from runbook.records.process import ProcessIdentity
 from runbook.records.summary import Summary
+from runbook.remote import changing
 from runbook.remote.checks import CheckOutcome, CheckResult, check
 from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult
 from runbook.rollout.progress import Channel
 from runbook.rollout.recording import Recording
 from runbook.rollout.scope import Scope
+from runbook.rollout.supervision import Supervisor, Terms
 from runbook.site import Role, Site
 from runbook.stdio import print_note
 from runbook.workspace import chapters
@@ -157,6 +159,8 @@ class Chapter:
         self._hosts: Hosts | None = None
         self._scope = Scope.of_environment()
         self._completed = list(self._scope.completed)  # each entry skips one call
+        self._supervisor = Supervisor.of_environment()
+        self._terms = Terms()
         self._values: dict[str, Any] = {}
         self._is_included = False
         self._reachable = site  # an operation adds the hosts that leave the site
@@ -238,6 +242,9 @@ class Chapter:
         try:
             if workspace and (note := workspace.missing_before(self.number, self.mode)):
                 self._recording.note(note)
+            if self._supervisor is not None:
+                self._terms = self._supervisor.terms(self.number)
+                self._terms.refuse_edits()
             self._examine()
         except Exception as error:
             if isinstance(error, RunbookError):
@@ -268,7 +275,9 @@ class Chapter:
             from runbook.remote.hosts import Hosts  # a chapter that only uses HTTP need not load SSH
 
             hosts = Hosts.of(self._reachable, mode=self.mode, yes=self.yes)
-            approval, targets = hosts.approval, self._scope.targets
+            terminal = self._supervisor.ask if self._supervisor and self._terms.terminal else None
+            approval = replace(hosts.approval, consent=self._terms.consent, terminal=terminal)
+            targets = self._scope.targets
             if self.site.allowed_signers is not None:
                 from runbook.records.approvals import SecondApproval
 
@@ -433,6 +442,8 @@ class Chapter:
         if event["event"] == "progress":
             self._channel.send(event)
             return
+        if event["event"] == changing.EVENT:
+            self._recording.check_lock()
         if section is not None:
             with self._adding:  # hosts emit from several threads
                 section.add(event)

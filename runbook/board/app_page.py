@@ -24,7 +24,7 @@ from runbook.board.table import DataTable, Row
 from runbook.pages.markup import badge, definitions, mono, quiet
 from runbook.pages.markup import error as error_message
 from runbook.pages.widgets import button, row, set_visible
-from runbook.secrets import MASK
+from runbook.secrets import MASK, mask_data
 from runbook.services.marathon.apps import field_values
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.diagnose import fit_table
@@ -232,8 +232,8 @@ def _title_of(name: str, state: str) -> str:
 
 
 def _definition(app: Mapping[str, Any]) -> str:
-    """Return the fields of an app. The values of its environment are masked, because they may be secrets."""
-    values = {path: MASK if path.startswith("env.") else value for path, value in field_values(dict(app)).items()}
+    """Return the fields of an app. Secrets are masked, and so are all values of its environment."""
+    values = {path: MASK if path.startswith("env.") else value for path, value in field_values(mask_data(app)).items()}
     shown = {path: value for path, value in values.items() if value not in ("nothing", "null", "[]", "{}", '""')}
     items = definitions((path, mono(value)) for path, value in sorted(shown.items()))
     return Markup('<dl class="bd-definition">{}</dl>').format(items)

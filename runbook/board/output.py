@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Literal
 
 from runbook.errors import StepFailed
 from runbook.remote.shell import decoded, facts, quote
+from runbook.secrets import mask
 from runbook.services.docker.client import failure
 
 if TYPE_CHECKING:
@@ -34,7 +35,7 @@ echo "output=$(tail -c {count} "$f" | base64 | tr -d '\\n')"
 
 
 def tail(hosts: Hosts, host: str, task: str, stream: Stream) -> str:
-    """Return the end of what a task has printed. Raises StepFailed, and HostUnreachable."""
+    """Return the end of what a task has printed, without secrets. Raises StepFailed, and HostUnreachable."""
     work_dir = quote(hosts.site.mesos.slave.work_dir)
     script = _TAIL.format(work_dir=work_dir, task=quote(task), stream=stream, count=BYTES)
     output = hosts.only(host).run(script, deadline=20.0)[host]
@@ -42,4 +43,4 @@ def tail(hosts: Hosts, host: str, task: str, stream: Stream) -> str:
         raise output.error
     if not output.ok:
         raise StepFailed(f"{host}: no output of {task}: {failure(output)}", "select a running task")
-    return decoded(facts(output.stdout).get("output", ""))
+    return mask(decoded(facts(output.stdout).get("output", "")))

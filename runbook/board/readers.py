@@ -28,6 +28,7 @@ from runbook.board.state import (
 from runbook.concurrency import run_concurrently
 from runbook.errors import RunbookError, ServiceError, UnexpectedAnswer
 from runbook.pages.workers import Throttle
+from runbook.secrets import mask
 from runbook.services.common.zookeeper_session import session
 from runbook.services.marathon.client import Marathon
 from runbook.services.mesos.client import Masters
@@ -155,7 +156,7 @@ def event_of(content: Mapping[str, Any]) -> MarathonEvent:
         for name in ("taskStatus", "reason", "alive", "groupId", "remoteAddress")
         if content.get(name) not in (None, "")
     ]
-    details += [str(content[name]) for name in ("host", "taskId", "message") if content.get(name)]
+    details += [mask(str(content[name])) for name in ("host", "taskId", "message") if content.get(name)]
     details.append(str(plan.get("id") or ("" if app else content.get("id", ""))))
     moment = content.get("timestamp")
     return MarathonEvent(

@@ -14,6 +14,7 @@ from typing import Any
 from runbook.board.labels import Labels
 from runbook.board.state import Containers, MarathonEvent, MarathonState, MesosState, RegistryState, SlaveRecord
 from runbook.board.table import Column, Row, Share
+from runbook.secrets import mask
 from runbook.services.marathon.apps import app_of_task
 from runbook.services.marathon.tables import task_place, task_state
 from runbook.site.ports import PortRanges
@@ -177,7 +178,7 @@ def _failure(failure: Mapping[str, Any] | None) -> str:
         return ""
     when = _iso(failure.get("timestamp"))
     state = str(failure.get("state", "")).removeprefix("TASK_").lower()
-    return f"{when} {state}: {failure.get('message') or '–'}"
+    return f"{when} {state}: {mask(failure.get('message') or '–')}"
 
 
 def instance_columns(labels: Labels) -> Sequence[Column]:

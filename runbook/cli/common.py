@@ -54,6 +54,13 @@ def point_in_time(text: str) -> datetime:
 DIRECTORY = click.Path(path_type=Path, file_okay=False)
 FILE = click.Path(path_type=Path, dir_okay=False)
 site_argument = click.argument("site", type=FILE)
+cell_timeout_option = click.option(
+    "--cell-timeout",
+    type=click.IntRange(min=1),
+    metavar="SECONDS",
+    help="End a cell that gives no sign of life for this long. Work that reports progress is not limited.  "
+    "[default: 3600]",
+)
 
 
 def mode_option(help: str, *modes: str) -> Decorator:

@@ -9,7 +9,8 @@ from typing import Any
 
 import click
 
-from runbook.cli.common import DIRECTORY, mode_option, site_argument
+from runbook.cli.common import DIRECTORY, cell_timeout_option, mode_option, site_argument
+from runbook.cli.gates import gate_options, with_plan
 
 OPTIONS = {"site_file": "the argument SITE", "mode": "--mode", "yes": "--yes"}
 """The parameters that every notebook has, and how the command sets them."""
@@ -74,19 +75,24 @@ def _validated(name: str, site_file: Path, notebooks: Path, texts: dict[str, str
     help="A parameter of the operation's notebook, for instance -p hosts=node3 or -p disk_days=30; may be repeated.",
 )
 @mode_option("plan shows what would happen; apply does it; verify reports problems.", "apply", "verify")
-@click.option("--yes", is_flag=True, help="Approve all gates.")
+@gate_options
 @click.option("--outputs", type=DIRECTORY, help="Directory for the record.  [default: outputs]")
 @click.option("--notebooks", type=DIRECTORY, help="Directory of the notebooks.  [default: notebooks]")
+@cell_timeout_option
 @click.pass_context
 def operate(ctx: click.Context, /, name: str, site: Path, parameters: dict[str, str], **options: Any) -> None:
     """Run the operation NAME on SITE and write a record.
 
     NAME is a notebook in notebooks/operations/, for instance cluster_check. Its text describes the operation, its
-    parameters, and how to undo it. Exit statuses are those of `runbook rollout`.
+    parameters, and how to undo it. Exit statuses are those of `runbook rollout`. With --plan, the parameters are
+    those of the plan.
     """
     from runbook.rollout import start
 
-    values = _validated(name, site, options["notebooks"] or Path("notebooks"), parameters)
+    options = with_plan(options)
+    values = {}
+    if parameters or "plan" not in options:  # otherwise those of the plan, which were validated then
+        values = _validated(name, site, options["notebooks"] or Path("notebooks"), parameters)
     finished = start.start(site, {**options, "operation": name, "parameters": values})
     for line in finished.lines():
         click.echo(line)

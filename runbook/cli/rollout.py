@@ -8,7 +8,16 @@ from typing import Any
 import click
 from click.core import ParameterSource
 
-from runbook.cli.common import DIRECTORY, FILE, mode_option, print_table, record_path, site_argument
+from runbook.cli.common import (
+    DIRECTORY,
+    FILE,
+    cell_timeout_option,
+    mode_option,
+    print_table,
+    record_path,
+    site_argument,
+)
+from runbook.cli.gates import gate_options, with_plan
 
 
 @click.command()
@@ -43,7 +52,7 @@ FIXED = ("chapters", "mode", "from", "to", "hosts", "outputs", "active_checks", 
 @mode_option(
     "plan shows differences and changes nothing; apply removes them; verify reports them as drift.", "apply", "verify"
 )
-@click.option("--yes", is_flag=True, help="Approve all gates.")
+@gate_options
 @click.option(
     "--active-checks", is_flag=True, help="Allow verify to run checks that write something temporary, such as a znode."
 )
@@ -63,7 +72,7 @@ FIXED = ("chapters", "mode", "from", "to", "hosts", "outputs", "active_checks", 
     "--resume",
     metavar="RECORD",
     help="Continue the rollout that left RECORD, with its options, in the same record. Completed sections are not run "
-    "again. Give --yes again if it is needed.",
+    "again. Give approvals (--yes, --approve, --plan) again if they are needed.",
 )
 @click.option(
     "--accept-changes", is_flag=True, help="Resume even if the parameters or notebooks changed; this is recorded."
@@ -76,12 +85,7 @@ FIXED = ("chapters", "mode", "from", "to", "hosts", "outputs", "active_checks", 
 )
 @click.option("--outputs", type=DIRECTORY, help="Directory for the record.  [default: outputs]")
 @click.option("--notebooks", type=DIRECTORY, help="Directory of the notebooks.  [default: notebooks]")
-@click.option(
-    "--cell-timeout",
-    type=click.IntRange(min=1),
-    metavar="SECONDS",
-    help="Time after which a running cell is ended.  [default: 3600]",
-)
+@cell_timeout_option
 @click.option(
     "--sign",
     metavar="KEY",
@@ -108,7 +112,7 @@ def rollout(
     Mode apply stops at the first chapter that fails; plan and verify run all chapters. The last line printed is the
     record's directory. The exit status is that of the worst chapter: died, then failed, then drift.
 
-    With --resume and --retry-failed, SITE is the parameter file of that rollout unless another one is given.
+    With --resume, --retry-failed and --plan, SITE is the parameter file of that rollout unless another one is given.
     """
     from runbook import settings
     from runbook.records import notification, signatures
@@ -121,11 +125,16 @@ def rollout(
     if accept_changes and not resumed:
         raise click.UsageError("--accept-changes needs --resume")
     retried = given.pop("retry_failed", None)
+    if retried and "plan" in given:
+        raise click.UsageError("--retry-failed runs other hosts and sections than a plan showed: remove --plan")
+    given = with_plan(given, resumed=bool(resumed))
     with signatures.signing_with(sign), settings.override(notification.VARIABLE, notify):
         if resumed:
             finished = start.resume(record_path(resumed), site, given, accept_changes=accept_changes)
         elif retried:
             finished = start.retry_failed(record_path(retried), site, given)
+        elif "plan" in given:
+            finished = start.apply_plan(site, given)
         elif site is not None:
             finished = start.start(site, given)
         else:

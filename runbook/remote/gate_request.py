@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from runbook.hashing import sha256
 from runbook.secrets import redact_data
-from runbook.views.tables import text_rows
+from runbook.views.tables import folded, text_rows
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -33,6 +33,13 @@ class GateRequest:
         """The table as the journal stores it, with secrets masked."""
         rows: list[dict[str, str]] = redact_data([] if self.evidence is None else text_rows(self.evidence))
         return rows
+
+    @property
+    def text(self) -> str:
+        """The question and the table, for a terminal."""
+        if self.evidence is None or self.evidence.empty:
+            return self.question
+        return f"{self.question}\n{folded(self.evidence)}"
 
     @property
     def hosts(self) -> list[str]:

@@ -19,7 +19,6 @@ from runbook.remote.consent import Consent
 from runbook.remote.gate_request import RECORDED, GateAnswer, GateRequest
 from runbook.remote.modes import Mode
 from runbook.site import ApprovalParameters, Site
-from runbook.views.tables import folded
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -145,9 +144,7 @@ class Approval:
         )
 
     def _refusal(self, request: GateRequest, problem: SigningError | None) -> GateRefused:
-        lines = [f"gate '{request.name}' was not approved: {request.question}"]
-        if request.evidence is not None and not request.evidence.empty:
-            lines.append(folded(request.evidence))
+        lines = [f"gate '{request.name}' was not approved: {request.text}"]
         if problem is not None:
             return GateRefused("\n".join([*lines, f"this gate needs two persons: {problem.message}"]), problem.hint)
         lines += self._ignored(request)

@@ -23,6 +23,7 @@ from runbook.output import OUTPUT
 from runbook.records import files, record
 from runbook.rollout.kernel import NotebookKernel
 from runbook.rollout.masking import redact_outputs, serialize
+from runbook.rollout.pulse import Pulse
 from runbook.secrets import redact, redact_data
 
 logger.addHandler(logging.NullHandler())  # the notebook contains what papermill logs
@@ -94,11 +95,22 @@ class NotebookState(NotebookExecutionManager):  # type: ignore[misc]
 
 
 class NotebookClient(PapermillNotebookClient):  # type: ignore[misc]
-    """Runs the cells of one notebook in its own kernel."""
+    """Runs the cells of one notebook in its own kernel.
 
-    def __init__(self, state: NotebookState, kernel: NotebookKernel, **options: Any) -> None:
+    With a `pulse`, `timeout` limits the seconds for which a cell gives no sign of life; otherwise its whole run time.
+    """
+
+    def __init__(
+        self,
+        state: NotebookState,
+        kernel: NotebookKernel,
+        timeout: int | None,
+        pulse: Pulse | None = None,
+        **options: Any,
+    ) -> None:
         super().__init__(
             state,
+            timeout=None if pulse else timeout,
             iopub_timeout=OUTPUT_TIMEOUT,
             raise_on_iopub_timeout=True,  # otherwise output would be lost silently
             coalesce_streams=True,  # a secret printed in pieces is only found in joined text
@@ -106,6 +118,8 @@ class NotebookClient(PapermillNotebookClient):  # type: ignore[misc]
             **options,
         )
         self._kernel = kernel
+        self._pulse, self._patience = pulse or Pulse(), timeout if pulse else None
+        self._silent = False
         self._kept = self._cut = self._messages = 0  # characters kept and cut of the current cell, and messages cut
 
     def create_kernel_manager(self) -> Any:
@@ -126,6 +140,7 @@ class NotebookClient(PapermillNotebookClient):  # type: ignore[misc]
         for index, cell in enumerate(self.nb.cells):
             try:
                 self.nb_man.cell_start(cell, index)
+                self._pulse.beat()
                 with _interruptible():
                     self.execute_cell(cell, index)
             except CellExecutionError as error:
@@ -140,6 +155,10 @@ class NotebookClient(PapermillNotebookClient):  # type: ignore[misc]
                 self.nb_man.stopped(cell, index, reason)
                 raise
             except DeadKernelError:
+                if self._silent:
+                    reason = f"cell timeout: no sign of life for {self._patience} s"
+                    self.nb_man.stopped(cell, index, reason)
+                    raise CellTimeoutError(reason) from None
                 self.nb_man.stopped(cell, index, self._end_of_kernel())
                 raise
             except BaseException as error:
@@ -149,9 +168,17 @@ class NotebookClient(PapermillNotebookClient):  # type: ignore[misc]
                 self._report_cut(cell)
                 self.nb_man.cell_complete(cell, index)
 
+    async def _async_check_alive(self) -> None:
+        """End a cell that was silent for too long. nbclient calls this every second while a cell runs."""
+        await super()._async_check_alive()
+        if self._patience is not None and self._pulse.silence > self._patience:
+            self._silent = True
+            raise DeadKernelError("silent")  # the only error upon which nbclient stops waiting for the cell
+
     def process_message(self, msg: dict[str, Any], cell: NotebookNode, cell_index: int) -> NotebookNode | None:
         """Add a message of the kernel to the cell. Output beyond `LARGEST_OUTPUT` is counted, not kept."""
         if msg["msg_type"] in OUTPUT:
+            self._pulse.beat()
             content = msg["content"]
             size = len(content.get("text", "")) + sum(len(str(value)) for value in content.get("data", {}).values())
             if self._kept + size > LARGEST_OUTPUT:

@@ -11,12 +11,14 @@ from __future__ import annotations
 
 import json
 import os
+import threading
+import time
 from collections.abc import Callable
 from pathlib import Path
 from types import TracebackType
 from typing import Self
 
-from runbook.rollout.ensemble_lock import EnsembleLock
+from runbook.rollout.ensemble_lock import SESSION, EnsembleLock
 from runbook.rollout.holder import Holder
 from runbook.rollout.lock_files import LockFiles, addresses, lock_file, read_holder
 from runbook.site import Site
@@ -38,6 +40,8 @@ class SiteLock:
         self.holder = holder
         self.note = note or print_note
         self._last_note = ""
+        self._checking = threading.Lock()
+        self._retry_at = 0.0
         self._files = LockFiles(site, holder)
         self.ensemble = EnsembleLock(site, holder, self._note_once)
 
@@ -58,7 +62,7 @@ class SiteLock:
             raise
 
     def renew(self) -> bool:
-        """Take the lock in ZooKeeper again if its session was lost; to be called between chapters.
+        """Take the lock in ZooKeeper again if its session was lost.
 
         Returns False, after a note with the reason, if no ensemble is available to hold the lock.
         """
@@ -68,6 +72,16 @@ class SiteLock:
         if reason is not None:
             self._note_once(f"no lock in ZooKeeper: {reason}; rollouts on other machines are not locked out")
         return reason is None
+
+    def check(self) -> None:
+        """Make sure, before a change, that no one else has the lock. Any thread may call this.
+
+        A lost lock is taken again. If the ensemble does not answer, the next attempt is `SESSION` seconds later: each
+        takes seconds, and the change may be the repair. Raises LockHeld and LockUnavailable.
+        """
+        with self._checking:
+            if time.monotonic() >= self._retry_at and not self.renew():
+                self._retry_at = time.monotonic() + SESSION
 
     def is_held(self) -> bool:
         return self.ensemble.is_held()

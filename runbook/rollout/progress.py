@@ -25,6 +25,7 @@ from runbook import outcomes, sockets
 from runbook.outcomes import Outcome
 from runbook.records.journal import Entry, Tail
 from runbook.remote.modes import Status, Verdict
+from runbook.rollout.pulse import Pulse
 from runbook.views.marks import MARKS
 from runbook.wording import clock, duration
 
@@ -87,10 +88,13 @@ class ProgressServer:
     """The receiving end of the socket, in the rollout; a context manager.
 
     A thread passes progress events and new entries of the journal to `view`. `address` is the value of `VARIABLE` for
-    the kernels.
+    the kernels. `pulse` beats with each datagram.
     """
 
-    def __init__(self, journal: Path, view: View) -> None:
+    def __init__(self, journal: Path, view: View, live: Live | None = None) -> None:
+        self.pulse = Pulse()
+        self._live = live
+        self._showing = threading.Lock()
         self._tail = Tail(journal)
         self._tail.read()
         self._view = view
@@ -118,11 +122,32 @@ class ProgressServer:
         ended = False
         while not ended:
             datagram = self._socket.recv(65536)
+            self.pulse.beat()
             ended = self._ended.is_set()
             if datagram:
                 self._view.progress(json.loads(datagram))
-            for entry in self._tail.read():
-                self._view.entry(entry)
+            with self._showing:
+                self._show_entries()
+
+    def _show_entries(self) -> None:
+        for entry in self._tail.read():
+            self._view.entry(entry)
+
+    @contextlib.contextmanager
+    def paused(self) -> Iterator[None]:
+        """Show what has happened so far, then leave the terminal to the `with` block."""
+        with self._showing:
+            self._show_entries()
+            if self._live is None:
+                yield
+                return
+            self._live.transient = True  # so that `stop` erases the board
+            self._live.stop()
+            try:
+                yield
+            finally:
+                self._live.transient = False
+                self._live.start()
 
 
 @contextlib.contextmanager
@@ -133,7 +158,7 @@ def shown(journal: Path, console: Console) -> Iterator[ProgressServer]:
             yield listener
         return
     board = Board(console)
-    with Live(board, console=console, refresh_per_second=8), ProgressServer(journal, board) as listener:
+    with Live(board, console=console, refresh_per_second=8) as live, ProgressServer(journal, board, live) as listener:
         yield listener
 
 

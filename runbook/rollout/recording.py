@@ -17,6 +17,7 @@ from runbook.rollout import anchors, notebook_copy
 from runbook.rollout.holder import Holder
 from runbook.rollout.lock import SiteLock, is_inherited
 from runbook.rollout.lock_files import holder_of
+from runbook.rollout.supervision import Supervisor
 from runbook.site import Site
 
 
@@ -110,6 +111,16 @@ class Recording:
         if self.lock is not None and time.monotonic() - self._renewed_at >= interval:
             self._renewed_at = time.monotonic()
             self.lock.renew()
+
+    def check_lock(self) -> None:
+        """Raise LockHeld or LockUnavailable unless a change may be made now (`SiteLock.check`).
+
+        In the kernel of a rollout, that rollout is asked.
+        """
+        if self.lock is not None:
+            self.lock.check()
+        elif not self._owned and (supervisor := Supervisor.of_environment()):
+            supervisor.check_lock()
 
     def close(self, chapter: str | None = None) -> None:
         """Close the journal, and also the record if it was begun here; release the lock; run the operator's command.

@@ -12,6 +12,7 @@ import html
 import itertools
 import os
 import signal
+import sys
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -30,20 +31,24 @@ from runbook.paths import upwards
 from runbook.records import files, journal, record
 from runbook.records.history import ChapterHistory, History
 from runbook.remote.modes import Mode
-from runbook.rollout import anchors, progress, signals
+from runbook.rollout import anchors, progress, signals, terminal
+from runbook.rollout.approving import NOTHING, Approving
 from runbook.rollout.engine import RunbookEngine
 from runbook.rollout.fork_server import ForkServer
 from runbook.rollout.kernel import NotebookKernel
 from runbook.rollout.masking import serialize
 from runbook.rollout.notebooks import KERNEL, Notebook, choose, hashes, needs, notebook_of, notebooks_in, sources
+from runbook.rollout.pulse import Pulse
 from runbook.rollout.recording import Recording
 from runbook.rollout.resuming import Resumption
+from runbook.rollout.reviewed_plan import gate_lines
 from runbook.rollout.scope import EVERYTHING, Scope
+from runbook.rollout.supervision import Terms, supervising
 from runbook.secrets import redact_data, references
 from runbook.site import Site
 
 CELL_TIMEOUT = 3600
-"""Maximum run time of a cell in seconds. Operations on hosts have shorter deadlines: only a hanging cell exceeds it."""
+"""Seconds for which a cell may give no sign of life (`Pulse`). Work that reports its progress may take any time."""
 EXIT_STATUSES = {Outcome.FAILED: 1, Outcome.DRIFT: 3, Outcome.DIED: 4}
 """Exit statuses of the command by outcome; 0 for other outcomes."""
 
@@ -71,10 +76,11 @@ class Finished:
     status: int
 
     def lines(self) -> list[str]:
-        """Return what the command prints: differences, failures, the outcome with counts, and the directory."""
+        """Return what the command prints: differences, failures, gates, the outcome with counts, the directory."""
         failures = [f"{chapter.number} {chapter.outcome}: {reason}" for chapter, reason in self.history.failures]
         counts = ", ".join(f"{count} {name.replace('_', ' ')}" for name, count in self.history.counts.items())
-        return [*self.history.differences, *failures, f"{self.history.outcome}: {counts}", str(self.directory)]
+        gates = gate_lines(self.directory) if self.history.mode is Mode.PLAN else ()
+        return [*self.history.differences, *failures, *gates, f"{self.history.outcome}: {counts}", str(self.directory)]
 
 
 def rollout(
@@ -93,18 +99,20 @@ def rollout(
     resumed: Resumption | None = None,
     server: ForkServer | None = None,
     console: Console | None = None,
+    approving: Approving = NOTHING,
 ) -> Finished:
     """Run chapters on a site and leave a closed record. Must be called in the main thread.
 
     `chapters` is a list as in `notebooks.choose`. Without it, chapters about a role that no host has are left out.
     `operation` is the name of an operation to run instead, with its own `parameters`.
-    `yes` approves all gates in advance. `active_checks` allows `verify` to run checks that write something temporary.
-    `cell_timeout` is in seconds. `scope` limits sections and hosts. `resumed` has the earlier attempts if the rollout
-    is being resumed. `server` forks the kernels if it can. Progress is shown on `console`, by default on standard
-    error.
+    `yes` approves all gates in advance, `approving` some. `active_checks` allows `verify` to run checks that write
+    something temporary. `cell_timeout` is the seconds for which a cell may be silent. `scope` limits sections and
+    hosts. `resumed` has the earlier attempts if the rollout is being resumed. `server` forks the kernels if it can.
+    Progress is shown on `console`, by default on standard error.
 
     Raises, before anything is changed, ParameterError (parameter file, chapters, a notebook without a cell for the
-    parameters, a secret that cannot be resolved), LockHeld and LockUnavailable. A failed chapter raises nothing: see
+    parameters, a secret that cannot be resolved, files that changed since the reviewed plan),
+    LockHeld and LockUnavailable. A failed chapter raises nothing: see
     `Finished`. SIGINT, SIGTERM and SIGHUP end the kernel and close the record; the status is then 128 plus the signal's
     number.
     """
@@ -121,26 +129,36 @@ def rollout(
     if idle and resumed is None and (chapters is not None or len(idle) == len(prepared)):
         raise ParameterError(itertools.chain.from_iterable(idle.values()))
     prepared = {notebook: nb for notebook, nb in prepared.items() if notebook not in idle}
+    approving.validate(prepared.values())
     site.check_secrets({notebook.number for notebook in prepared})
     _register_secrets(site)
 
-    terminal = console or Console(stderr=True)
+    console = console or Console(stderr=True)
 
     def show(text: str) -> None:
-        terminal.print(text, markup=False, highlight=False, soft_wrap=True)
+        console.print(text, markup=False, highlight=False, soft_wrap=True)
 
     options: dict[str, Any] = {
         "chapters": chapters,
         "yes": yes,
         "active_checks": active_checks,
         "cell_timeout": cell_timeout,
+        **approving.options(),
     }
     if operation is not None:
         options |= {"operation": operation, "parameters": dict(parameters or {})}
-    inputs = {
+    paths = sources(upwards(site_file), in_scope, parameters or {})
+    digests = hashes(paths)
+    inputs: dict[str, Any] = {
         "site_file": str(upwards(site_file).absolute()),
         "options": {**options, "notebooks": str(upwards(notebooks).absolute()), **scope.options()},
-        "sources": hashes(sources(upwards(site_file), in_scope, parameters or {})),
+        "sources": digests,
+    }
+    if approving.plan is not None:
+        approving.plan.refuse_changes(paths, digests)
+        inputs["plan"] = approving.plan.link()
+    read_again = {
+        str(paths[name].absolute()): digest for name, digest in digests.items() if paths[name].suffix != ".ipynb"
     }
     notes = anchors.compare(site, outputs)
     if resumed is None:
@@ -151,12 +169,13 @@ def rollout(
     with _signals():
         directory = resumed.directory if resumed else None
         recording = Recording.open(site, mode, outputs, show, resumed=directory, inputs=inputs)
-        return _Rollout(recording, mode, cell_timeout, terminal, scope, resumed, server).run(prepared, notes)
+        running = _Rollout(recording, mode, cell_timeout, console, scope, resumed, server, approving, read_again)
+        return running.run(prepared, notes)
 
 
 @dataclass(frozen=True)
 class _Rollout:
-    """A running rollout."""
+    """A running rollout. `parameter_files` has the SHA-256 of each by its path."""
 
     recording: Recording
     mode: Mode
@@ -165,6 +184,8 @@ class _Rollout:
     scope: Scope
     resumed: Resumption | None
     server: ForkServer | None
+    approving: Approving
+    parameter_files: Mapping[str, str]
 
     @property
     def directory(self) -> Path:
@@ -175,19 +196,35 @@ class _Rollout:
         try:
             for note in notes:
                 self.recording.note(note)
-            with progress.shown(self.directory / journal.NAME, self.console) as listener:
+            with (
+                progress.shown(self.directory / journal.NAME, self.console) as listener,
+                self._supervising(listener) as variables,
+            ):
                 self.recording.show = lambda text: None  # the display shows new entries of the journal
-                status = self._run_until_stopped(prepared, listener.address)
+                status = self._run_until_stopped(prepared, listener, variables)
         finally:
             _hold_signals()  # closing the record must not be interrupted
             self.recording.close()
         history = self.recording.history
         return Finished(self.directory, history, status or EXIT_STATUSES.get(history.outcome, 0))
 
-    def _run_until_stopped(self, prepared: Mapping[Notebook, NotebookNode], address: str) -> int:
+    def _supervising(self, listener: progress.ProgressServer) -> contextlib.AbstractContextManager[dict[str, str]]:
+        """Answer the questions of the kernels: for their terms, for the lock, and at gates."""
+        person = None
+        if self.approving.asked and terminal.is_present():
+            person = terminal.Terminal(self.console, sys.stdin.fileno(), listener.paused, listener.pulse.beat)
+
+        def terms(chapter: str) -> Terms:
+            return Terms(self.approving.consent(chapter), person is not None, self.parameter_files)
+
+        return supervising(terms, self.recording.check_lock, person)
+
+    def _run_until_stopped(
+        self, prepared: Mapping[Notebook, NotebookNode], listener: progress.ProgressServer, variables: Mapping[str, str]
+    ) -> int:
         """Run the notebooks, and record what stops them. Return the exit status for a signal, otherwise 0."""
         try:
-            self._run_chapters(prepared, address)
+            self._run_chapters(prepared, listener, {**variables, progress.VARIABLE: listener.address})
         except Interrupted as interrupted:
             self._record(event="stopped", reason=str(interrupted))
             return 128 + interrupted.signal
@@ -198,9 +235,11 @@ class _Rollout:
             raise
         return 0
 
-    def _run_chapters(self, prepared: Mapping[Notebook, NotebookNode], address: str) -> None:
-        with contextlib.closing(progress.Channel(address)) as channel, contextlib.ExitStack() as stack:
-            kernels = (stack.enter_context(contextlib.closing(self._kernel(chapter, address))) for chapter in prepared)
+    def _run_chapters(
+        self, prepared: Mapping[Notebook, NotebookNode], listener: progress.ProgressServer, variables: Mapping[str, str]
+    ) -> None:
+        with contextlib.closing(progress.Channel(listener.address)) as channel, contextlib.ExitStack() as stack:
+            kernels = (stack.enter_context(contextlib.closing(self._kernel(item, variables))) for item in prepared)
             following = None
             for position, (notebook, nb) in enumerate(prepared.items()):
                 if position:
@@ -209,20 +248,20 @@ class _Rollout:
                 kernel = following or next(kernels)
                 kernel.wait()
                 following = next(kernels, None)  # starts while this chapter runs
-                outcome = self._run_chapter(notebook, nb, kernel)
+                outcome = self._run_chapter(notebook, nb, kernel, listener.pulse)
                 if self.mode is Mode.APPLY and outcome.is_failure:
                     break
 
-    def _kernel(self, notebook: Notebook, address: str) -> NotebookKernel:
-        """Start the kernel of a chapter. `address` is where it reports its progress."""
+    def _kernel(self, notebook: Notebook, variables: Mapping[str, str]) -> NotebookKernel:
+        """Start the kernel of a chapter. `variables` are the addresses at which it reaches this process."""
         scope = self.resumed.scope(self.scope, notebook.number) if self.resumed else self.scope
-        environment = {**os.environ, progress.VARIABLE: address, record.VARIABLE: str(self.directory.absolute())}
+        environment = {**os.environ, **variables, record.VARIABLE: str(self.directory.absolute())}
         environment |= scope.environment()
         if self.recording.lock is not None:
             environment |= self.recording.lock.environment()
         return NotebookKernel(KERNEL, environment, str(self.directory / notebook.path.name), self.server)
 
-    def _run_chapter(self, notebook: Notebook, nb: NotebookNode, kernel: NotebookKernel) -> Outcome:
+    def _run_chapter(self, notebook: Notebook, nb: NotebookNode, kernel: NotebookKernel, pulse: Pulse) -> Outcome:
         output = self.directory / notebook.path.name
         if self.resumed is not None:
             self.resumed.set_aside(output.name)
@@ -237,6 +276,7 @@ class _Rollout:
                 progress_bar=False,
                 execution_timeout=self.cell_timeout,
                 kernel=kernel,
+                pulse=pulse,
             )
         except (CellTimeoutError, RuntimeError, NoSuchKernel) as error:
             reason = str(error)  # the notebook's metadata are more precise if a cell was run

@@ -19,15 +19,24 @@ from runbook.rollout.scope import Scope
 
 if TYPE_CHECKING:  # these import papermill, which must not delay the start of the fork server
     from runbook.rollout.resuming import Resumption
+    from runbook.rollout.reviewed_plan import ReviewedPlan
     from runbook.rollout.run import Finished
 
 Options = Mapping[str, Any]
+APPROVING = ("yes", "approve", "reason")
 
 
 def start(site_file: Path, options: Options, resumed: Resumption | None = None) -> Finished:
-    """Run the chapters on a site. See `run.rollout` for the options and errors."""
+    """Run the chapters on a site. See `run.rollout` for the options and errors.
+
+    `plan` is a `ReviewedPlan`, whose options are added. The terminal is asked at gates unless `no_input` is set.
+    """
+    plan: ReviewedPlan | None = options.get("plan")
+    options = plan.options(options, resumed=resumed is not None) if plan else options
+    asked = not options.get("no_input", False)
     with fork_server.started() as server:  # it imports at the same time as this process
         from runbook.rollout import run
+        from runbook.rollout.approving import Approving
 
         return run.rollout(
             site_file,
@@ -43,6 +52,7 @@ def start(site_file: Path, options: Options, resumed: Resumption | None = None) 
             scope=Scope.of_options(options),
             resumed=resumed,
             server=server,
+            approving=Approving(tuple(options.get("approve", ())), plan, options.get("reason") or "", asked),
         )
 
 
@@ -54,7 +64,7 @@ def resume(directory: Path, site_file: Path | None, given: Options, *, accept_ch
     from runbook.rollout.resuming import Resumption
 
     history = _history(directory)
-    options = {**history.inputs["options"], "yes": False, **given, "mode": history.mode, "outputs": directory.parent}
+    options = {**_inherited(history), **given, "mode": history.mode, "outputs": directory.parent}
     site_file = site_file or _site_file(history)
     notebooks = upwards(options["notebooks"])
     resumed = Resumption.of(directory, upwards(site_file), notebooks, accept_changes=accept_changes)
@@ -70,8 +80,18 @@ def retry_failed(directory: Path, site_file: Path | None, given: Options) -> Fin
 
     history = _history(directory)
     scope = resuming.failed_part(directory, history)
-    options = {**history.inputs["options"], "yes": False, "mode": history.mode, **scope.options(), **given}
+    options = {**_inherited(history), "mode": history.mode, **scope.options(), **given}
     return start(site_file or _site_file(history), options)
+
+
+def apply_plan(site_file: Path | None, given: Options) -> Finished:
+    """Apply the reviewed plan `given["plan"]`, by default with its own parameter file."""
+    return start(site_file or _site_file(given["plan"].history), given)
+
+
+def _inherited(history: History) -> dict[str, Any]:
+    """Return the options of an earlier rollout without its approvals, which are valid for one attempt."""
+    return {name: value for name, value in history.inputs["options"].items() if name not in APPROVING}
 
 
 def _history(directory: Path) -> History:

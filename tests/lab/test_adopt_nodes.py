@@ -10,6 +10,7 @@ from chapters import run_notebook
 from rehearsal import Lab
 from runbook.findings import Severity
 from runbook.operations.adopt import Access, Adoption, adopt
+from runbook.services.mysql.steps import data_host
 from runbook.site import Site
 
 pytestmark = [pytest.mark.operations, pytest.mark.usefixtures("rolled_out")]
@@ -31,6 +32,7 @@ def test_parameters_are_those_of_the_cluster(site: Site, adoption: Adoption) -> 
     assert adoption.site.hosts == site.hosts
     for section in ("zookeeper", "mesos", "syslog", "marathon", "docker", "registry", "registry_web", "open_ports"):
         assert getattr(adoption.site, section) == getattr(site, section)
+    assert adoption.site.mysql.host == data_host(site).name
     assert site.apps.keys() <= adoption.site.apps.keys()
 
 

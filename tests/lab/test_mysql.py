@@ -10,9 +10,18 @@ from asking import Ask, wait_for
 from chapters import Open, Rollouts, changed, is_settled
 
 from rehearsal import Lab
-from runbook.errors import ApplyFailed, EndpointUnreachable, LoginRefused, NotFound, RunbookError, StatementRefused
+from runbook.errors import (
+    ApplyFailed,
+    CheckFailed,
+    EndpointUnreachable,
+    GateRefused,
+    LoginRefused,
+    NotFound,
+    RunbookError,
+    StatementRefused,
+)
 from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Mode
+from runbook.remote.modes import Mode, Status
 from runbook.secrets import Secret
 from runbook.services.marathon.deployments import AbsentApp
 from runbook.services.mysql.chapter import MySql
@@ -85,6 +94,27 @@ def test_a_container_that_ends_at_once_is_explained_by_its_log(
             AbsentApp(site, site.mysql.app, force=True).run(Mode.APPLY, hosts.approval)
         ask(node, f"rm -rf {site.mysql.volume} {directory}")
     wait_for(lambda: is_settled(site))
+
+
+def test_the_deployment_alone_moves_the_server_neither_without_its_data_nor_unasked(
+    open_chapter: Open, lab: Lab, site: Site, site_file: Path, tmp_path: Path, ask: Ask
+) -> None:
+    """As with `--from 6 --to 6.2`, section 6.3 does not run."""
+    task = Placement.find(site).task
+    other = next(host.name for host in site.having("mesos_slave") if host != data_host(site))
+    file = changed(site_file, tmp_path, mysql={"host": other})
+    try:
+        chapter = open_chapter(MySql, "apply", file, yes=True)
+        chapter.prepare()
+        with pytest.raises(CheckFailed, match="would start empty"):
+            chapter.deploy()
+        ask(lab.node(other), f"mkdir {site.mysql.volume}/mysql")  # stands for older data
+        with pytest.raises(GateRefused, match=rf"(?s)move-app-data.*on {data_host(site).name}.*on {other}"):
+            open_chapter(MySql, "apply", file).deploy()
+    finally:
+        ask(lab.node(other), f"rm -rf {site.mysql.volume} {secrets_directory(site)}")
+    assert [result.status for result in open_chapter(MySql, "apply").deploy()] == [Status.OK]
+    assert Placement.find(site).task == task
 
 
 def test_refusals_of_a_server_are_named(site: Site) -> None:

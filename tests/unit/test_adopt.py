@@ -202,7 +202,10 @@ def test_secrets_in_apps_become_references() -> None:
     assert "hunter22" not in str(result)
 
 
-@pytest.mark.parametrize("place", [{"cmd": "./shop --password hunter22"}, {"labels": {"TOKEN": "hunter22"}}])
+@pytest.mark.parametrize(
+    "place",
+    [{"cmd": "./shop --password hunter22"}, {"args": ["--password", "hunter22"]}, {"labels": {"TOKEN": "hunter22"}}],
+)
 def test_apps_with_secrets_elsewhere_are_left_out(place: dict[str, Any]) -> None:
     result = adopted([SHOP | place], {})
     assert "group/shop" not in result.apps
@@ -216,6 +219,31 @@ def test_apps_with_secrets_elsewhere_are_left_out(place: dict[str, Any]) -> None
 def test_host_of_mysql_is_named_unless_default_or_unknown(slaves: dict[str, str], host: str | None) -> None:
     app = SHOP | {"id": "/mysql", "container": {"docker": {"image": "mysql:5"}}}
     assert adopted([app | {"constraints": [["hostname", "CLUSTER", "b"]]}], slaves).mysql["host"] == host
+
+
+UNTIED = "6.2: MySQL is not tied to the host of its data"
+UNKNOWN_HOST = "6.2: the host of MySQL's data is not known"
+
+
+@pytest.mark.parametrize(
+    ("running_on", "tied", "host", "doubts"),
+    [
+        (["c"], "", "node3", [UNTIED]),
+        (["a"], "", "node1", [UNTIED]),  # also the first slave: another order of the hosts must not move it
+        (["node3.example.org"], "", "node3", [UNTIED]),
+        (["c"], "a", "node3", []),  # a deployment that has not ended
+        ([], "", None, [UNTIED, UNKNOWN_HOST]),
+        (["a", "c"], "", None, [UNTIED, UNKNOWN_HOST]),
+    ],
+)
+def test_host_of_mysql_is_where_its_task_runs(
+    running_on: list[str], tied: str, host: str | None, doubts: list[str]
+) -> None:
+    docker = {"image": "mysql:5", "parameters": [{"key": "volume", "value": "/data/db:/var/lib/mysql"}]}
+    app = SHOP | {"id": "/mysql", "container": {"docker": docker}, "tasks": [{"host": name} for name in running_on]}
+    result = adopted([app | {"constraints": [["hostname", "CLUSTER", tied]]}], {"a": "node1", "c": "node3"})
+    assert (result.mysql["host"], result.mysql["volume"]) == (host, "/data/db")
+    assert [finding.cause for finding in result.findings if finding.cause in (UNTIED, UNKNOWN_HOST)] == doubts
 
 
 def test_mysql_as_in_the_document() -> None:

@@ -180,6 +180,20 @@ OWN: Json = {
 """An app with a secret of Marathon's own store, as app.json of the documentation of 1.4, and one of the runbook's."""
 
 
+@pytest.mark.parametrize(
+    ("current", "desired"),
+    [
+        ({"cmd": "run --password hunter22"}, {"cmd": "run"}),
+        ({"args": ["--password", "hunter22"]}, {"args": ["-v"]}),
+        ({"labels": {"API_TOKEN": "hunter22"}}, {}),
+        ({"env": {"URL": "mysql://me:hunter22@db/x"}}, {"env": {"URL": "none"}}),
+    ],
+)
+def test_secrets_of_the_current_definition_are_not_shown(current: dict[str, Any], desired: dict[str, Any]) -> None:
+    (difference,) = differences({"id": "a", **desired}, in_11({"id": "a", **current}))
+    assert "hunter22" not in f"{difference} {difference.diff}"
+
+
 def test_secrets_of_marathon_itself_are_sent_unchanged_and_compared(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("DB_PASSWORD", "correct-horse")
     sent = {"A": {"secret": "secret0"}, "B": "correct-horse"}

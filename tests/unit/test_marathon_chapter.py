@@ -127,6 +127,24 @@ def test_the_drill_runs_in_apply_mode_only(opened: Opener, mode: str) -> None:
     assert chapter.finish().outcome is Outcome.OK
 
 
+def test_a_plan_shows_the_gate_of_the_drill_as_apply_asks_it(opened: Opener) -> None:
+    opened.fake.put(HELLO)
+    opened("plan").crash()
+    (expected,) = opened.recorded("gate_expected")
+    opened("apply").crash()
+    assert expected["table"] == [{"task": "hello.0", "host": "node1"}]
+    assert opened.recorded("gate")[-1]["plan"] == expected["plan"]
+
+
+def test_a_plan_names_no_task_that_its_apply_may_replace(opened: Opener) -> None:
+    opened.fake.put(HELLO)
+    chapter = opened("plan")
+    chapter.scale(instances=4)
+    chapter.crash()
+    (expected,) = opened.recorded("gate_expected")
+    assert (expected["name"], expected["table"]) == ("kill-task", [])
+
+
 def test_a_refused_gate_skips_the_drill_and_the_chapter_continues(opened: Opener) -> None:
     opened.fake.put(HELLO)
     chapter = opened("apply")

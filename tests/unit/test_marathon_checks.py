@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from dataclasses import replace
 from itertools import chain, repeat
 from typing import Any
 
@@ -140,6 +141,12 @@ def test_an_instance_is_restarted_only_while_another_one_answers() -> None:
     assert alone.can_spare("node2").holds, "it does not answer anyway"
     assert Instances({"node1": view("node1")}, members("node1")).can_spare("node1").holds, "the only one of the site"
     assert instances().is_back("node2").holds
+    assert instances().are_back(site(more="").hosts).holds
+    assert not instances(down("node2")).are_back(site(more="").hosts).holds
+    silent = replace(down("node1"), silent=True)
+    assert not instances(silent, down("node2"), down("node3")).can_spare("node1").holds, "it may serve others"
+    assert instances(silent).can_spare("node1").holds
+    assert instances(silent).order(site(more="").hosts)[-1].name == "node1", "it leads"
     assert instances(down("node2")).is_back("node2").text == REFUSED
 
 

@@ -16,6 +16,7 @@ from runbook.errors import EndpointUnreachable, HostUnreachable
 from runbook.findings import Severity
 from runbook.services.mesos.tables import slaves_table
 from runbook.services.mysql.host import DataHost, MySqlContainer
+from runbook.services.mysql.places import DataPlace, DataPlaces
 from runbook.services.mysql.prerequisites import Prerequisites
 from runbook.services.mysql.steps import mysql_app
 from runbook.site import MySqlParameters, Site
@@ -214,6 +215,39 @@ def test_data_does_not_move_with_the_host_or_the_directory() -> None:
     moved = with_mysql(host="node1")
     assert judge(deployed(host=EMPTY, site=moved), "the data stays")[0] is Severity.PROBLEM
     assert judge(deployed(host=INITIALISED, site=moved), "the data stays")[0] is Severity.WARNING
+
+
+ELSEWHERE = DataPlaces((DataPlace("node3", "/opt/mysql"),))
+
+
+def test_server_never_starts_empty_while_another_host_has_data() -> None:
+    suspended = deployed(host=EMPTY, places=ELSEWHERE, apps=[in_11(mysql_app(SITE), instances=0, tasks=[])])
+    for cluster in (before(places=ELSEWHERE), suspended):
+        assert judge(cluster, "the data stays")[:2] == (
+            Severity.PROBLEM,
+            "the data is at node3:/opt/mysql, but the server would start empty at 198.51.100.12:/opt/mysql",
+        )
+    assert judge(before(host=INITIALISED, places=ELSEWHERE), "the data stays")[0] is Severity.WARNING
+    assert judge(deployed(places=ELSEWHERE), "the data stays")[0] is Severity.OK
+
+
+def test_silent_host_refuses_a_start_or_a_move_but_no_upgrade_in_place() -> None:
+    silent = DataPlaces(silent=("node3",))
+    for cluster in (before(places=silent), deployed(site=with_mysql(host="node1"), places=silent)):
+        assert judge(cluster, "the data stays")[0] is Severity.UNKNOWN
+    outcome = before(places=silent).outcome()
+    assert not outcome.holds
+    assert "node3 does not answer" in outcome.text
+    assert deployed(places=silent).outcome().holds
+
+
+def test_data_of_an_app_without_a_constraint_is_where_its_task_runs() -> None:
+    cluster = deployed()
+    (app,) = cluster.apps or ()
+    app["constraints"] = []
+    assert judge(cluster, "the data stays")[0] is Severity.OK
+    app["tasks"][0]["host"] = "198.51.100.13"
+    assert "moves from 198.51.100.13:/opt/mysql" in judge(cluster, "the data stays")[1]
 
 
 def test_data_inside_the_documents_container_would_be_lost() -> None:

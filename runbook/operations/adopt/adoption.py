@@ -10,6 +10,7 @@ from typing import Any
 from runbook.errors import HostUnreachable, ParameterError, Problem, RunbookError
 from runbook.findings import Finding, Findings, Severity
 from runbook.operations.adopt import writing
+from runbook.operations.adopt.apps import MYSQL
 from runbook.operations.adopt.differences import differences
 from runbook.operations.adopt.discovery import Access, Discovery, discover
 from runbook.operations.adopt.draft import Draft, Section
@@ -123,7 +124,8 @@ def _apps(discovery: Discovery) -> tuple[Sequence[App], list[str]]:
         return (), []
     try:
         with Marathon(instances) as marathon:
-            return marathon.apps(), []
+            # the list has no tasks, and MySQL's data is where its task runs
+            return [marathon.app(MYSQL) if app["id"] == f"/{MYSQL}" else app for app in marathon.apps()], []
     except RunbookError as error:
         return (), [error.message]
 

@@ -12,8 +12,9 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from runbook.findings import Finding, Severity
-from runbook.secrets import is_reference, mask_arguments
-from runbook.services.marathon.apps import STATE, App, docker_of, image_of, port_mappings_of, tied_to, volumes_of
+from runbook.secrets import is_reference, mask, mask_data
+from runbook.services.common.host_data import Storage, data_volumes, host_data
+from runbook.services.marathon.apps import STATE, App, docker_of, hosts_of, image_of, port_mappings_of, tied_to
 from runbook.services.mysql.steps import DATA
 from runbook.site.rules import is_secret
 from runbook.site.schema import SiteParameters
@@ -55,7 +56,7 @@ def adopted(running: Sequence[App], slaves: Mapping[str, str]) -> AdoptedApps:
         if name == MYSQL and docker_of(app):
             result.mysql = _mysql(app, slaves)
             result.images[MYSQL] = familiar(image_of(app))
-            result.findings += _mistakes_of_mysql(app)
+            result.findings += [*_mistakes_of_mysql(app), *_doubts_about_its_host(app, slaves)]
             continue
         definition = definition_of(app)
         environment = {**definition.get("env", {})}
@@ -64,7 +65,8 @@ def adopted(running: Sequence[App], slaves: Mapping[str, str]) -> AdoptedApps:
                 environment[variable] = {"secret": f"env:{reference(name, variable)}"}
                 result.findings.append(_readable(name, f"env.{variable}", f"put it in {reference(name, variable)}"))
         others = {key: value for key, value in definition.items() if key != "env"}
-        if any(_shows_secret(key, text) for key, text in _texts("", others)):
+        arguments = others.get("args")
+        if mask_data(arguments) != arguments or any(_shows_secret(key, text) for key, text in _texts("", others)):
             hint = "add the app to the parameters with the secret in a variable of `env`"
             result.findings.append(_readable(name, "a command, label or URL; the app is not in the parameters", hint))
             continue
@@ -139,7 +141,7 @@ def _texts(name: str, value: Any) -> Iterator[tuple[str, str]]:
 
 def _shows_secret(name: str, text: str) -> bool:
     line = f"{name}={text}"
-    return mask_arguments(line) != line
+    return mask(line) != line
 
 
 def _readable(app: str, place: str, hint: str) -> Finding:
@@ -153,7 +155,7 @@ def _readable(app: str, place: str, hint: str) -> Finding:
 def _mysql(app: App, slaves: Mapping[str, str]) -> dict[str, Any]:
     environment = app.get("env") or {}
     mapping: App = next(iter(port_mappings_of(app) or ()), {})
-    host, default = slaves.get(tied_to(app)), next(iter(slaves.values()), None)
+    host, default = _host(app, slaves), next(iter(slaves.values()), None)
     return {
         "cpus": app["cpus"],
         "mem": app["mem"],
@@ -163,12 +165,32 @@ def _mysql(app: App, slaves: Mapping[str, str]) -> dict[str, Any]:
         "user": environment.get("MYSQL_USER"),
         "database": environment.get("MYSQL_DATABASE") or environment.get("MYSQL_DB"),
         "volume": _volume(app),
-        "host": None if host == default else host,
+        "host": None if host == default and not app.get("tasks") else host,
     }
 
 
 def _volume(app: App) -> str | None:
-    return next((volume.get("hostPath") for volume in volumes_of(app) if volume["containerPath"] == DATA), None)
+    paths = (volume for volume in data_volumes(app) if volume.storage is Storage.PATH)
+    return next((volume.name for volume in paths if volume.mounted_at.rstrip("/") == DATA), None)
+
+
+def _host(app: App, slaves: Mapping[str, str]) -> str | None:
+    """Return the name of the one slave that has the data; None if it is not known. A slave may announce its name."""
+    by_name = {name: name for name in slaves.values()}
+    names = {slaves.get(host) or by_name.get(host.partition(".")[0]) for host in hosts_of(app)}
+    return names.pop() if len(names) == 1 else None
+
+
+def _doubts_about_its_host(app: App, slaves: Mapping[str, str]) -> Iterator[Finding]:
+    if not host_data(app):
+        return
+    place = f"{', '.join(host_data(app))} on {', '.join(hosts_of(app)) or 'an unknown host: no task runs'}"
+    if not tied_to(app):
+        hint = "let chapter 6 tie it to mysql.host; until then, any restart may start it on other data"
+        yield Finding("", "6.2: MySQL is not tied to the host of its data", place, hint)
+    if _host(app, slaves) is None:
+        hint = "set mysql.host to the host with the current data before you run chapter 6"
+        yield Finding("", "6.2: the host of MySQL's data is not known", place, hint)
 
 
 def _mistakes_of_mysql(app: App) -> Iterator[Finding]:
@@ -181,4 +203,7 @@ def _mistakes_of_mysql(app: App) -> Iterator[Finding]:
         yield Finding("", "6.2: MYSQL_DB instead of MYSQL_DATABASE", evidence, "let chapter 6 correct the app")
     if _volume(app) is None:
         hint = "save the data (mysqldump) before chapter 6 replaces the app"
-        yield Finding("", "6.2: MySQL without a volume", "its data is lost with its container", hint)
+        evidence = "its data is lost with its container"
+        if volumes := ", ".join(host_data(app)):
+            evidence = f"{DATA} is not a directory of the host; the app has {volumes}"
+        yield Finding("", "6.2: MySQL without a volume", evidence, hint)

@@ -18,7 +18,7 @@ import pandas as pd
 from runbook.hashing import sha256
 from runbook.remote.step import Change
 from runbook.services.common.host_data import DataVolume, Storage, data_volumes, host_data
-from runbook.services.marathon.apps import App, differences, tied_to
+from runbook.services.marathon.apps import App, differences, hosts_of, tied_to
 from runbook.site import Site
 from runbook.wording import plural
 
@@ -143,7 +143,7 @@ class AppTransition:
     @property
     def _hosts(self) -> set[str]:
         """The hosts that have the data; empty if the app has no task and is not tied to a host."""
-        return {task["host"] for task in self._tasks} or {tied_to(self.current)} - {""}
+        return set(hosts_of({**self.current, "tasks": self._tasks}))
 
     @property
     def _instances(self) -> int:

@@ -158,6 +158,11 @@ def tied_to(app: App) -> str:
     return ""
 
 
+def hosts_of(app: App) -> list[str]:
+    """Return the slaves on which the tasks of an app run; without a task, the slave that it is tied to, if any."""
+    return sorted({task["host"] for task in app.get("tasks") or ()} or {tied_to(app)} - {""})
+
+
 # differences
 
 
@@ -173,13 +178,24 @@ class AppDifference:
     desired: Any
 
     def __str__(self) -> str:
-        return f"{self.field}: {_shown(self.current)} -> {_shown(self.desired)}"
+        return f"{self.field}: {_shown(self._masked)} -> {_shown(self.desired)}"
 
     @property
     def diff(self) -> str:
         """The difference as diff lines: `-` for the current and `+` for the desired value, if there is one."""
-        sides = (("-", self.current), ("+", self.desired))
+        sides = (("-", self._masked), ("+", self.desired))
         return "".join(f"{sign}{self.field}: {_shown(value)}\n" for sign, value in sides if value is not None)
+
+    @property
+    def _masked(self) -> Any:
+        """The current value, which may contain secrets that the parameters do not know."""
+        if isinstance(self.current, Secret) or re.fullmatch(r"env\..+\.secret|secrets\..+\.source", self.field):
+            return self.current  # never shown, or only the name of a secret
+        name = self.field.rpartition(".")[2]
+        if self.field.startswith("container.docker.parameters[") and "=" in str(self.current):
+            name = "env"  # the key of this value is not known here, and may be `env`
+        (value,) = secrets.mask_data({name: self.current}).values()
+        return value
 
 
 _OMITTED: Mapping[str, Any] = {

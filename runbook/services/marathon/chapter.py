@@ -10,16 +10,19 @@ import pandas as pd
 from IPython.display import display
 
 from runbook.chapter import Chapter, section
-from runbook.errors import ApplyFailed, CheckFailed, DeploymentFailed, GateRefused, ServiceError
+from runbook.errors import ApplyFailed, CheckFailed, DeploymentFailed, GateRefused, ServiceError, StepFailed
+from runbook.events import emit
 from runbook.findings import Findings
 from runbook.remote.checks import CheckOutcome, CheckResult
+from runbook.remote.gate_request import GateRequest
 from runbook.remote.hosts import UPLOAD_DEADLINE, Hosts
-from runbook.remote.modes import Mode
+from runbook.remote.modes import Mode, Status
 from runbook.remote.results import ApplyResult
 from runbook.remote.shell import facts, quote
 from runbook.remote.step import Step
 from runbook.remote.targets import NOT_SELECTED
 from runbook.services.common import logs
+from runbook.services.common.host_data import host_data
 from runbook.services.common.sections import if_available, skipped, unavailable
 from runbook.services.marathon import checks, steps
 from runbook.services.marathon.apps import App, app_from_file, app_id, app_of
@@ -27,7 +30,7 @@ from runbook.services.marathon.checks import Instances, MarathonFramework, Store
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.deployments import AbsentApp, DeployedApp, ScaledApp
 from runbook.services.marathon.diagnose import KNOWN, REGISTRATION
-from runbook.services.marathon.recovery import KILL, CrashDrill, HostLosses
+from runbook.services.marathon.recovery import CrashDrill, HostLosses, as_reviewed
 from runbook.services.marathon.tables import apps_table, tasks_of, tasks_table
 from runbook.services.mesos.checks import Registrations
 from runbook.site import HostParameters
@@ -57,6 +60,9 @@ class MarathonChapter(Chapter):
     number = "4"
     title = "Marathon"
     needs = ("marathon",)
+
+    _pending: frozenset[str] = frozenset()
+    """The apps that this plan would change. Their future tasks are not known."""
 
     @property
     def members(self) -> Hosts:
@@ -100,13 +106,14 @@ class MarathonChapter(Chapter):
         """4.2: write the configuration of each instance and (re)start Marathon with it, one instance at a time.
 
         Standbys are restarted before the leader. If there are several instances, a working instance is restarted only
-        while another one answers. The next restart begins when the restarted instance answers again. Raises ApplyFailed
+        while another one answers. The next restart begins when all earlier instances answer. Raises ApplyFailed
         or CheckFailed, with findings from the logs.
         """
         return self.members.rolling(
             self._start_steps,
             before=lambda host: self._instances().can_spare(host.name),
             until=lambda host: self._instances().is_back(host.name),
+            all_well=lambda hosts: self._instances().are_back(hosts),
             order=lambda hosts: self._instances().order(hosts),
             name="service marathon start",
             patience=90.0,
@@ -152,8 +159,11 @@ class MarathonChapter(Chapter):
         """4.3: create or change an app that the parameters define, and wait until its instances run.
 
         If the app `hello` exists, its number of instances is kept: `scale` sets it later. Any other app gets the number
-        in its definition; without one, operators may scale it freely. Raises ApplyFailed, with an explanation,
-        if the deployment does not succeed, and AppLocked, AppInvalid, … if Marathon refuses the change.
+        in its definition; without one, operators may scale it freely. An app with data outside its sandbox is restarted
+        only behind the gate `restart-stateful-app`, and moved only behind `move-app-data`.
+
+        Raises GateRefused; ApplyFailed, with an explanation, if the deployment does not succeed; and AppLocked,
+        AppInvalid, … if Marathon refuses the change.
         """
         return self._deploy(app_of(self.site, name))
 
@@ -212,22 +222,21 @@ class MarathonChapter(Chapter):
         skipped and the chapter continues. The result is that of a check, not of a change, because Marathon restores the
         previous state. Raises CheckFailed if Marathon does not replace the task.
         """
+        if self.mode is Mode.PLAN:
+            self._foresee_crash(name)
         if self.mode is not Mode.APPLY:
             return self._skipped(name, "the drill kills a task and runs in mode apply only")
+        try:
+            drill = self.hosts().approval.agree(self.mode, lambda: self._drill(name), self._crash_requests)
+        except GateRefused as refused:
+            return self._skipped(name, f"{refused.message.partition(':')[0]}: {refused.hint}")
+        if drill is None:
+            return self._skipped(name, "no task of the app is running")
+        if not self.hosts().targets.include(drill.host):
+            return self._skipped(name, f"{drill.host}: {NOT_SELECTED}")
+        pid = drill.kill(self.hosts())
+        claim = f"a task of {app_id(name)} that crashes comes back"
         with Marathon.of(self.site) as marathon:
-            app = marathon.app(name)
-            drill = CrashDrill.of(app, self.site.names)
-            if drill is None:
-                return self._skipped(name, "no task of the app is running")
-            if not self.hosts().targets.include(drill.host):
-                return self._skipped(name, f"{drill.host}: {NOT_SELECTED}")
-            evidence = pd.DataFrame([(drill.task["id"], drill.host)], columns=["task", "host"])
-            try:
-                self.hosts().approval.ask(KILL, f"kill the process of one task of {app['id']}", evidence)
-            except GateRefused as refused:
-                return self._skipped(name, f"gate '{KILL}' was not approved: {refused.hint}")
-            pid = drill.kill(self.hosts())
-            claim = f"a task of {app['id']} that crashes comes back"
             return self._check(claim, lambda: drill.replaced(marathon.app(name), pid), deadline=120.0)
 
     @section("4.3 hosts", "Lost hosts and their tasks")
@@ -267,11 +276,39 @@ class MarathonChapter(Chapter):
     def _run(self, step: DeployedApp | ScaledApp | AbsentApp) -> ApplyResult:
         """Run a step that changes an app. If the deployment fails, also display its findings as a table."""
         try:
-            return step.run(self.mode, self.hosts().approval)
+            result = step.run(self.mode, self.hosts().approval)
         except ApplyFailed as error:
             if isinstance(error.__cause__, DeploymentFailed):
                 display(error.__cause__.result)
             raise
+        if result.having(Status.WOULD_CHANGE):
+            self._pending |= {step.name}
+        return result
+
+    def _drill(self, name: str) -> CrashDrill | None:
+        with Marathon.of(self.site) as marathon:
+            return CrashDrill.of(marathon.app(name), self.site.names)
+
+    def _crash_requests(self, drill: CrashDrill | None) -> list[GateRequest]:
+        if drill is None or not self.hosts().targets.include(drill.host):
+            return []
+        request = drill.request(self.site)
+        if host_data(drill.app):
+            return [request]
+        return [as_reviewed(self.hosts().approval, request, CrashDrill.request_before_deployment(drill.app["id"]))]
+
+    def _foresee_crash(self, name: str) -> None:
+        """Record the gate that the drill will meet in apply mode."""
+        if app_id(name) in self._pending:
+            requests = [CrashDrill.request_before_deployment(name)]
+        else:
+            try:
+                requests = self._crash_requests(self._drill(name))
+            except (ServiceError, StepFailed) as error:
+                emit(event="note", text=f"the drill of {app_id(name)} cannot be planned: {error.message}")
+                return
+        for request in requests:
+            self.hosts().approval.foresee(request.name, request.question, request.evidence)
 
     def _tasks(self, name: str) -> pd.DataFrame:
         try:

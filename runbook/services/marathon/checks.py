@@ -14,7 +14,7 @@ import re
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, NamedTuple
 
 import pandas as pd
 from kazoo.client import KazooClient
@@ -23,7 +23,7 @@ from kazoo.exceptions import NoNodeError
 from runbook.errors import ServiceError
 from runbook.findings import Finding, Findings
 from runbook.remote.checks import CheckOutcome
-from runbook.secrets import mask_arguments
+from runbook.secrets import mask
 from runbook.services.common.http import Endpoint, Timeouts
 from runbook.services.common.zookeeper_session import read_children, session
 from runbook.services.marathon.apps import app_id
@@ -129,13 +129,18 @@ class Instances:
     def can_spare(self, host: str) -> CheckOutcome:
         """Check that the instance on `host` may be restarted.
 
-        A restart is allowed if another instance answers, if this one does not answer, or if it is the only instance.
+        A restart is allowed if another instance answers, if this is the only instance, or if it does not serve: it
+        refuses connections, or answers with an error. An instance that is silent may serve other machines.
         """
-        others = sorted(self.answering.keys() - {host})
-        if host not in self.answering or len(self.views) == 1:
+        view, others = self.views[host], sorted(self.answering.keys() - {host})
+        if len(self.views) == 1 or (view.problem is not None and not view.silent):
             return CheckOutcome(True, f"no other instance depends on {host}")
         if others:
             return CheckOutcome(True, f"{', '.join(others)} answer")
+        if view.silent:
+            hint = f"check the network; if the instance hangs, run systemctl stop marathon on {host}"
+            text = f"unknown whether {host} serves, and no other instance answers: {view.problem}"
+            return CheckOutcome(False, text, self._frame, hint, evaluated=False)
         return CheckOutcome(False, f"only {host} answers", self._frame, "start the other instances first")
 
     def is_back(self, host: str) -> CheckOutcome:
@@ -145,11 +150,16 @@ class Instances:
             return CheckOutcome(False, view.problem, hint="read its log: journalctl -t marathon")
         return CheckOutcome(True, f"{host} answers, {view.leader} leads")
 
+    def are_back(self, hosts: Sequence[HostParameters]) -> CheckOutcome:
+        """4.2: `is_back` holds for each of these hosts."""
+        failed = (outcome for outcome in (self.is_back(host.name) for host in hosts) if not outcome.holds)
+        return next(failed, CheckOutcome(True, f"{', '.join(host.name for host in hosts)} answer"))
+
     def order(self, hosts: Sequence[HostParameters]) -> list[HostParameters]:
-        """Sort hosts for a rolling restart: instances that do not answer, then the standbys, then the leader."""
+        """Sort hosts for a rolling restart: instances that do not serve, then the standbys, then the leader."""
 
         def rank(host: HostParameters) -> int:
-            if host.name not in self.answering:
+            if host.name not in self.answering and not self.views[host.name].silent:
                 return 0
             return 2 if self.views[host.name].address == self.elected else 1
 
@@ -259,7 +269,7 @@ def other_settings(site: Site, info: Mapping[str, Any]) -> list[str]:
     }
     current = {(section, name): (info.get(section) or {}).get(name) for section, name in desired}
     return [
-        f"--{name} is {mask_arguments(str(current[section, name]))}, expected {mask_arguments(str(value))}"
+        f"--{name} is {mask(str(current[section, name]))}, expected {mask(str(value))}"
         for (section, name), value in desired.items()
         if current[section, name] is not None and str(current[section, name]) != str(value)
     ]
@@ -401,14 +411,14 @@ def answers(site: Site, name: str, text: str) -> CheckOutcome:
         replies = [_reply(task, text, site.names) for task in app["tasks"] if is_instance(task)]
         missing = len(replies) < app["instances"]
         findings = explain_app(marathon, name, lambda: slaves_of(site)) if missing else Findings(name, ())
-    wrong = [place for place, reply in replies if text not in reply]
+    wrong = [place for place, reply in replies if not reply.matches]
     parts = [f"{len(replies)} of {plural(app['instances'], 'instance')} running"] if missing else []
     parts += [finding.summary for finding in findings]
     if wrong:
         parts.append(f"{', '.join(wrong)} did not answer '{text}'")
     elif replies:
         parts.append(f"{', '.join(place for place, _ in replies)} answered '{text}'")
-    rows = [(place, f"{'✓' if text in reply else '✗'} {reply}") for place, reply in replies]
+    rows = [(place, f"{'✓' if reply.matches else '✗'} {reply.excerpt}") for place, reply in replies]
     hints = [finding.hint for finding in findings] or ["read the task's output in its sandbox (Mesos web UI)"]
     return CheckOutcome(
         not (missing or wrong),
@@ -418,14 +428,21 @@ def answers(site: Site, name: str, text: str) -> CheckOutcome:
     )
 
 
-def _reply(task: Task, text: str, names: Mapping[str, str]) -> tuple[str, str]:
-    """Return the `host:port` of a task, and an excerpt of its answer over HTTP, or the error.
+class _Reply(NamedTuple):
+    """Whether an answer contains the expected text, and an excerpt of the answer, or the error."""
+
+    matches: bool
+    excerpt: str
+
+
+def _reply(task: Task, text: str, names: Mapping[str, str]) -> tuple[str, _Reply]:
+    """Return the `host:port` of a task, and its answer over HTTP.
 
     The excerpt begins with `text` if the beginning of the answer does not contain it.
     `names` maps the addresses of hosts to their names.
     """
     if not task.get("ports"):
-        return task["id"], "it has no port"
+        return task["id"], _Reply(False, "it has no port")
     host, port = task["host"], task["ports"][0]
     place = f"{names.get(host, host)}:{port}"
     content = b""
@@ -438,9 +455,10 @@ def _reply(task: Task, text: str, names: Mapping[str, str]) -> tuple[str, str]:
                     if text.encode() in content or len(content) > LONGEST_ANSWER or time.monotonic() > deadline:
                         break
         except ServiceError as error:
-            return place, error.message
-    reply = " ".join(content.decode("utf-8", "replace").splitlines()).strip() or "(nothing)"
+            return place, _Reply(False, error.message)
+    whole = " ".join(content.decode("utf-8", "replace").splitlines()).strip()
+    reply = mask(whole) or "(nothing)"
     length = max(EXCERPT, len(text) + 1)
     if text in reply and text not in reply[:length]:
         reply = f"…{reply[reply.index(text) :]}"
-    return place, f"{reply[:length]}…" if len(reply) > length else reply
+    return place, _Reply(text in whole, f"{reply[:length]}…" if len(reply) > length else reply)

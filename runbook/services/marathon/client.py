@@ -45,7 +45,8 @@ from runbook.errors import (
     ServiceError,
     UnexpectedAnswer,
 )
-from runbook.secrets import redact
+from runbook.remote.presence import Presence, presence_of
+from runbook.secrets import mask
 from runbook.services.common.http import SUCCESS, Answer, Endpoint, HttpClient, Timeouts
 from runbook.services.marathon.apps import (
     App,
@@ -108,6 +109,8 @@ class InstanceView:
     elected: bool | None = None
     """Whether the leader reports that it is elected; None if it does not report this."""
     problem: str | None = None
+    silent: bool = False
+    """Whether it neither answered nor refused the connection. It may still serve others."""
 
 
 def instance_url(site: Site, host: HostParameters) -> str:
@@ -349,7 +352,8 @@ class Marathon(HttpClient):
         try:
             info = self._object(_ask(endpoint, "GET", "/v2/info", None, {}), "version", "leader")
         except ServiceError as error:
-            return InstanceView(name, endpoint.address, problem=error.message)
+            silent = error.answer is None and presence_of(error) is not Presence.ABSENT
+            return InstanceView(name, endpoint.address, problem=error.message, silent=silent)
         framework = info.get("frameworkId")
         return InstanceView(name, endpoint.address, info["version"], info["leader"], framework, info.get("elected"))
 
@@ -477,7 +481,7 @@ def _reason(endpoint: Endpoint, method: str, path: str, answer: Answer) -> str:
         if isinstance(details, list):
             details = "; ".join(map(_detail, details))
         reason = str(content.get("message", json.dumps(content))) + (f": {details}" if details else "")
-    return redact(f"{endpoint.name} ({endpoint.url}): {method} {path}: {reason}")
+    return mask(f"{endpoint.name} ({endpoint.url}): {method} {path}: {reason}")
 
 
 def _detail(detail: Any) -> str:

@@ -28,7 +28,7 @@ from runbook.remote.gates import Approval
 from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult
 from runbook.remote.step import Change
-from runbook.secrets import names_of_secrets, redact, references
+from runbook.secrets import mask, names_of_secrets, references
 from runbook.services.marathon.app_data import AppTransition, fingerprint, guarded
 from runbook.services.marathon.apps import App, AppDifference, app_id, body_of, field_values, update_of, without_fields
 from runbook.services.marathon.client import ELECTING, AppChange, Marathon
@@ -153,7 +153,7 @@ class AppStep(ApiStep[Marathon, State]):
         try:
             follow(client, applied, deadline=self.deadline, slaves=lambda: slaves_of(self.site), report=report)
         except DeploymentFailed as error:
-            raise ApplyFailed(redact(error.message), error.hint) from error
+            raise ApplyFailed(mask(error.message), error.hint) from error
 
     def _report(self, text: str, done: int, total: int) -> None:
         emit(event="progress", host=self.service, step=f"{self.label}: {text}", done=done, total=total)

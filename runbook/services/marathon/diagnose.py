@@ -22,6 +22,7 @@ import pandas as pd
 
 from runbook.errors import AppLocked, ServiceError
 from runbook.findings import Finding, Findings
+from runbook.secrets import mask
 from runbook.services.common.known_failures import FailureKey, KnownFailure, find_failures, select
 from runbook.services.common.typed_table import Schema, typed_table
 from runbook.services.marathon.apps import App, app_id, docker_of, port_mappings_of
@@ -161,7 +162,7 @@ def explain(
 
 
 def _explain_failure(failure: Mapping[str, Any], delay: float) -> Finding:
-    message = failure.get("message") or "(no message)"
+    message = mask(failure.get("message") or "(no message)")
     evidence = f"{failure['state']}: {message} ({failure['taskId']})"
     if delay:
         evidence += f"; next attempt in {delay} s"

@@ -23,10 +23,16 @@ import pandas as pd
 
 from runbook.errors import StepFailed
 from runbook.hashing import sha256
+from runbook.remote.changing import begin_change
 from runbook.remote.checks import CheckOutcome
+from runbook.remote.gate_request import GateRequest
+from runbook.remote.gates import Approval
 from runbook.remote.hosts import Hosts
 from runbook.remote.shell import facts, quote
-from runbook.services.marathon.apps import App, app_of_task, docker_of
+from runbook.remote.step import Change
+from runbook.secrets import mask
+from runbook.services.marathon.app_data import AppTransition, guarded
+from runbook.services.marathon.apps import App, app_id, app_of_task, docker_of
 from runbook.services.marathon.tables import Task, is_instance, runs, seconds, task_place, task_state
 from runbook.services.mesos.checks import Registrations
 from runbook.services.mesos.client import State
@@ -38,6 +44,14 @@ from runbook.wording import plural
 
 KILL = "kill-task"
 """The gate before the processes of a task are killed."""
+
+
+def as_reviewed(approval: Approval, request: GateRequest, before_deployment: GateRequest) -> GateRequest:
+    """Return `before_deployment` if a reviewed plan showed it, otherwise `request`.
+
+    A plan cannot name a task that its own apply will start. It names the app instead, and the apply asks the same.
+    """
+    return before_deployment if before_deployment.consequences <= approval.consent.consequences else request
 
 
 @dataclass(frozen=True)
@@ -59,7 +73,7 @@ class CrashDrill:
         running = [task for task in app["tasks"] if runs(task)]
         if not running:
             return None
-        task = max(running, key=lambda task: str(task["startedAt"]))
+        task = max(running, key=lambda task: (str(task["startedAt"]), task["id"]))
         if not app.get("cmd") or docker_of(app):
             raise StepFailed(f"{app['id']} runs in a container", "choose an app that runs a command on its host")
         if task["host"] not in names:
@@ -71,11 +85,24 @@ class CrashDrill:
         """The name of the task's host."""
         return self.names[self.task["host"]]
 
+    def request(self, site: Site) -> GateRequest:
+        """Return the question at the gate of the drill. It names the data of the app, if there is any."""
+        evidence = pd.DataFrame([(self.task["id"], self.host)], columns=["task", "host"])
+        change = Change(f"kill the process of one task of {self.app['id']}", gate=KILL, evidence=evidence)
+        change = guarded(change, site, AppTransition.killing(self.app, self.task["id"]))
+        return GateRequest(change.gate or KILL, change.consequence or change.summary, change.evidence)
+
+    @staticmethod
+    def request_before_deployment(name: str) -> GateRequest:
+        """Return the question for an app without data whose tasks are not known yet."""
+        return GateRequest(KILL, f"kill the process of the newest task of {app_id(name)} after its deployment")
+
     def kill(self, hosts: Hosts) -> int:
         """Kill the task's process group, and return the process id of its shell. Raises StepFailed and HostUnreachable.
 
         This is not a `Step`, because there is no desired state: Marathon replaces the task.
         """
+        begin_change(self.host, f"crash of {self.app['id']}")
         output = hosts.only(self.host).run(self.script(), deadline=30.0)[self.host]
         if output.error is not None:
             raise output.error
@@ -109,7 +136,7 @@ class CrashDrill:
         if crashed in after:
             parts.append("Marathon still lists it as running")
         elif failure.get("taskId") == crashed:
-            parts.append(f"it ended ({failure['state']}: {failure.get('message')})")
+            parts.append(f"it ended ({failure['state']}: {mask(str(failure.get('message')))})")
         if new:
             places = (f"{task['id']} on {task_place(task, self.names)}" for task in new)
             parts.append(f"Marathon started {', '.join(places)}")

@@ -13,6 +13,7 @@ from typing import Any
 import pandas as pd
 
 from runbook.errors import NotFound
+from runbook.secrets import mask, mask_data
 from runbook.services.common.typed_table import TIME, Schema, typed_table
 from runbook.services.marathon.apps import image_of
 from runbook.services.marathon.client import Marathon
@@ -55,7 +56,7 @@ def apps_table(apps: Iterable[Mapping[str, Any]]) -> pd.DataFrame:
             "cpus": app.get("cpus"),
             "mem": app.get("mem"),
             "image": image_of(app) or None,
-            "cmd": app.get("cmd"),
+            "cmd": mask_data(app.get("cmd")),
             "deployment": ", ".join(deployment["id"] for deployment in app.get("deployments", ())) or None,
             "last_failure": _failure(app.get("lastTaskFailure")),
         }
@@ -154,5 +155,5 @@ def seconds(time: str | None) -> float | None:
 def _failure(failure: Mapping[str, Any] | None) -> str | None:
     if not failure:
         return None
-    message = failure.get("message") or "no reason given"
+    message = mask(failure.get("message") or "no reason given")
     return f"{failure.get('state', 'TASK_FAILED')} on {failure.get('host', '?')}: {message}"

@@ -2,37 +2,31 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable
-from dataclasses import replace
-from datetime import UTC, datetime
 
-import pandas as pd
 from IPython.display import display
 
 from runbook.chapter import Chapter, section
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused, RunbookError
 from runbook.findings import Findings
-from runbook.remote.checks import CheckOutcome, CheckResult, check
+from runbook.remote.checks import CheckResult, check
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult
-from runbook.remote.shell import quote
 from runbook.remote.targets import NOT_SELECTED
 from runbook.services.common.sections import if_available, skipped
-from runbook.services.marathon.deployments import DeployedApp
 from runbook.services.marathon.recovery import KILL
 from runbook.services.mysql import checks, diagnose, steps, tables
 from runbook.services.mysql.checks import SYSTEM, ClientAnswer, Placement
 from runbook.services.mysql.client import Account, MySqlCatalog, exec_script, read_catalog
+from runbook.services.mysql.deployment import DeployedMySql
+from runbook.services.mysql.durability import DURABILITY, RECOVERY, STEP, DurabilityTest, rows_at
 from runbook.services.mysql.host import DataHost
-from runbook.services.mysql.prerequisites import Prerequisites
+from runbook.services.mysql.prerequisites import PATIENCE, Prerequisites
 from runbook.steps.images import apply_images
 from runbook.views.tables import Table
 
-DURABILITY = "a row outlives the container in which it was written"
-RECOVERY = 180.0
-"""Seconds within which a killed server must serve again: Marathon restarts it, and InnoDB recovers a small database."""
+__all__ = ["DURABILITY", "RECOVERY", "MySql"]
 
 
 class MySql(Chapter):
@@ -56,9 +50,9 @@ class MySql(Chapter):
 
     @section("6.3", "Prerequisites")
     def nothing_is_in_the_way(self) -> CheckResult:
-        """6.3, check before the deployment: memory, port, resources, image, data directory."""
+        """6.3, check: memory, port, resources, image, data directory. The deployment itself requires the same."""
         name = f"nothing keeps MySQL from starting on {self._host_name}"
-        return self._check(name, lambda: Prerequisites.ask(self.hosts()).outcome(), deadline=20.0)
+        return self._check(name, lambda: Prerequisites.ask(self.hosts()).outcome(), deadline=PATIENCE)
 
     @section("6.2 definition", "The app")
     def definition(self) -> Table:
@@ -69,15 +63,19 @@ class MySql(Chapter):
     def deploy(self, deadline: float = 300.0) -> ApplyResult:
         """6.2: deploy the app, and wait up to `deadline` seconds until its task is healthy.
 
-        Raises ApplyFailed with the causes found in Marathon, Mesos and the log of an exited container.
+        A restart needs the gate `restart-stateful-app`, a move to other data `move-app-data`. Raises GateRefused;
+        CheckFailed if a prerequisite of 6.3 is not met; and ApplyFailed with the causes found in Marathon, Mesos and
+        the log of an exited container.
         """
-        return DeployedApp(self.site, steps.mysql_app(self.site), deadline=deadline).run(self.mode)
+        step = DeployedMySql(self.site, steps.mysql_app(self.site), self.hosts(), deadline=deadline)
+        return step.run(self.mode, self.hosts().approval)
 
     @section("6.2 passwords", "Exposed passwords")
     def retire(self) -> ApplyResult:
         """6.2: remove the password file left by earlier versions of the runbook; no task needs it now.
 
-        Also shows where else a current password is readable. Raises ApplyFailed.
+        Also shows where else a current password is readable. Raises ApplyFailed, and CheckFailed if the app as deployed
+        still reads the file.
         """
         result = self._data_host.apply((steps.retired_secrets(self.site),), name="passwords")
         display(diagnose.exposed_passwords(self.hosts()))
@@ -118,29 +116,26 @@ class MySql(Chapter):
         """6.4: write a row, kill the container behind the gate `kill-task`, and read the row from the next container.
 
         If a row of an earlier rollout proves this for the app as configured, nothing is killed unless `again` is set. A
-        refused gate skips the test. Modes `plan` and `verify` only show the rows. Raises CheckFailed.
+        refused gate skips the test. Modes `plan` and `verify` only show the rows. Raises CheckFailed, also if the
+        server might not restart on its data.
         """
+        test = DurabilityTest(self.hosts(), again)
+        if self.mode is Mode.PLAN:
+            test.foresee()
         if self.mode is not Mode.APPLY:
-            return if_available(self.mode, lambda: tables.proofs_table(self._rows(Placement.find(self.site))))
+            return if_available(self.mode, lambda: tables.proofs_table(rows_at(self.site, Placement.find(self.site))))
         place = Placement.find(self.site)
-        if not again:
-            row = checks.earlier_proof(self._rows(place), place.task, checks.configured_at(self.site))
-            if row is not None:
-                return check(DURABILITY, lambda: checks.proved_earlier(row, place))
-        container = DataHost.ask(self.hosts()).of_task(place.task)
-        evidence = pd.DataFrame(
-            [(place.host, place.task, container.short, container.status)],
-            columns=["host", "task", "container", "status"],
-        )
+        if (row := test.earlier_proof(place)) is not None:
+            return check(DURABILITY, lambda: checks.proved_earlier(row, place))
         if not self.hosts().targets.include(place.host):
-            return skipped(self.mode, place.host, "docker kill of MySQL", NOT_SELECTED)
-        question = f"docker kill on {place.host}: MySQL is unavailable until Marathon has restarted it"
+            return skipped(self.mode, place.host, STEP, NOT_SELECTED)
         try:
-            self.hosts().approval.ask(KILL, question, evidence)
+            approved = test.approved_place()
         except GateRefused:
-            summary = f"gate '{KILL}' was not approved: nothing was written or killed"
-            return skipped(self.mode, place.host, "docker kill of MySQL", summary)
-        return self._kill(replace(place, container=container.short), container.id)
+            return skipped(
+                self.mode, place.host, STEP, f"gate '{KILL}' was not approved: nothing was written or killed"
+            )
+        return test.run(approved, self.directory.name)
 
     @section("6.4 diagnosis", "Why it does not run or refuses clients")
     def diagnose(self) -> Findings:
@@ -186,32 +181,3 @@ class MySql(Chapter):
         script = exec_script(container.id, self.site.mysql.container_port, account, schemas)
         output = self.hosts().only(place.host).run(script)[place.host]
         return read_catalog(output, f"the client in container {container.short}")
-
-    def _rows(self, place: Placement) -> list[checks.ProofRow]:
-        """Read the rows that prove durability from the server at `place`."""
-        with place.server(self.site).session(Account.of_app(self.site), self.site.mysql.database) as session:
-            return checks.read_rows(session)
-
-    def _kill(self, place: Placement, container: str) -> CheckResult:
-        """Write a row, kill the container, and check that the next container has the row."""
-        with place.server(self.site).session(Account.of_app(self.site), self.site.mysql.database) as session:
-            written = checks.write_row(session, self.directory.name, place.task)
-        began = time.monotonic()
-        event = f"docker kill {place.container} on {place.host} at {datetime.now(UTC):%H:%M:%S} UTC"
-        output = self.hosts().only(place.host).run(f"docker kill {quote(container)}")[place.host]
-        if output.error is not None:
-            event += f" (unknown whether it was executed: {output.error.message})"
-
-        def probe() -> CheckOutcome:
-            if output.error is None and not output.ok:
-                return CheckOutcome(False, f"{event} failed: {output.stderr.strip()}", final=True)
-            current = Placement.find(self.site)
-            if current.task == place.task:
-                return CheckOutcome(
-                    False, f"{event}; Marathon has not started another task yet", hint="see the diagnosis"
-                )
-            rows = self._rows(current)
-            after = replace(current, container=DataHost.ask(self.hosts()).of_task(current.task).short)
-            return checks.outlived(f"{event}; {time.monotonic() - began:.0f} s later", written, place, after, rows)
-
-        return check(DURABILITY, probe, deadline=RECOVERY, interval=1.0)

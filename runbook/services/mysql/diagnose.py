@@ -19,6 +19,7 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.probes import values
 from runbook.remote.shell import quote
 from runbook.remote.step import state_path
+from runbook.secrets import mask
 from runbook.services.common.known_failures import KnownFailure, find_failures
 from runbook.services.marathon.apps import app_id
 from runbook.services.marathon.client import Marathon
@@ -221,7 +222,7 @@ def of_log(host: str, ended: MySqlContainer, lines: Sequence[str]) -> Iterator[F
         )
         yield Finding(host, "the server was killed", name, hint)
     else:
-        last = "\n".join(lines[-8:]) or "it printed nothing"
+        last = mask("\n".join(lines[-8:])) or "it printed nothing"
         yield Finding(host, "the server ended for an unknown reason", f"{name}\n{last}", "read its log: docker logs")
 
 

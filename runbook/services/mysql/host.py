@@ -14,6 +14,7 @@ from runbook.errors import NotFound, RunbookError, StepFailed
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.probes import INSPECT_EACH, values
 from runbook.remote.shell import facts, quote
+from runbook.secrets import mask
 from runbook.services.marathon.apps import app_id
 from runbook.services.mysql.steps import data_host
 from runbook.site import Site
@@ -106,7 +107,7 @@ class DataHost:
         if not output.ok:
             return cls(
                 problem=output.error
-                or StepFailed(f"could not determine the state of the host: {output.stderr.strip()}")
+                or StepFailed(f"could not determine the state of the host: {mask(output.stderr.strip())}")
             )
         try:
             present = facts(output.stdout)

@@ -1,4 +1,4 @@
-"""What MySQL needs to start (document 6.3), checked before it is deployed.
+"""What MySQL needs to start (document 6.3), checked by the step that deploys it.
 
 The document warns of too little memory and of a fixed port. Other causes leave a deployment waiting without a message:
 no slave has enough resources, a port is outside the slaves' ranges, or the slave runs no Docker tasks. Two servers on
@@ -10,8 +10,8 @@ Sources: the document's 6.3; offers and flags of Mesos 0.28.0; MySQL's documenta
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
 import pandas as pd
@@ -20,13 +20,15 @@ from runbook.errors import RunbookError, ServiceError
 from runbook.findings import Finding, Severity
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
-from runbook.services.marathon.apps import App, app_id, image_of, tied_to, volumes_of
+from runbook.services.common.host_data import host_data
+from runbook.services.marathon.apps import App, app_id, hosts_of, image_of, tied_to
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.diagnose import fit_table, slaves_of
 from runbook.services.mesos.flags import runs_docker
 from runbook.services.mesos.forecast import slave_states
 from runbook.services.mesos.tables import SCALARS
 from runbook.services.mysql.host import DataHost, MySqlContainer, overlap
+from runbook.services.mysql.places import DataPlace, DataPlaces, directories_of
 from runbook.services.mysql.steps import data_host, mysql_app
 from runbook.site import MYSQL_DOES_NOT_START, Site
 from runbook.site.ports import PortRanges
@@ -36,7 +38,11 @@ T = TypeVar("T")
 COMFORTABLE = 512
 """Memory in MB that the server's defaults need: a buffer pool of 128 MB, the performance schema, its threads."""
 
-TEMPORARY = frozenset({"port on the host", "slave", "runs Docker tasks"})
+PATIENCE = 20.0
+"""Seconds to wait for prerequisites that are temporary or unknown."""
+
+_PORT, _SLAVE, _CONTAINERIZER = "port on the host", "slave", "runs Docker tasks"
+TEMPORARY = frozenset({_PORT, _SLAVE, _CONTAINERIZER})
 """Prerequisites that may be met after waiting: a restarted slave registers again, and tasks end."""
 
 _Result = tuple[Severity, str, str]
@@ -63,7 +69,7 @@ class Prerequisites:
 
     `host`: the host with the data; `slaves`: the `slaves_table` of Mesos; `flags`: flags of the slave on that host;
     `apps`: Marathon's apps (MySQL's includes its tasks). `slaves`, `flags` and `apps` are None if they could not be
-    determined; `errors` explains why.
+    determined; `errors` explains why. `places`: the initialised directories on all hosts.
     """
 
     site: Site
@@ -72,10 +78,11 @@ class Prerequisites:
     flags: Mapping[str, str] | None = None
     apps: Sequence[App] | None = None
     errors: tuple[RunbookError, ...] = ()
+    places: DataPlaces = field(default_factory=DataPlaces)
 
     @classmethod
     def ask(cls, hosts: Hosts) -> Prerequisites:
-        """Query the host with the data, Mesos and Marathon. Raises nothing: errors are kept in `errors`."""
+        """Query the hosts, Mesos and Marathon. Raises nothing: errors are kept in `errors`."""
         site, host = hosts.site, DataHost.ask(hosts)
         errors: list[RunbookError] = [host.problem] if host.problem else []
         slaves = apps = None
@@ -91,20 +98,21 @@ class Prerequisites:
         except ServiceError as error:
             errors.append(error)
         state = slave_states(site, [data_host(site)]).get(data_host(site).name)
-        return cls(site, host, slaves, state and state["flags"], apps, tuple(errors))
+        places = DataPlaces() if apps is None else DataPlaces.ask(hosts, host, apps)
+        return cls(site, host, slaves, state and state["flags"], apps, tuple(errors), places)
 
     def findings(self) -> tuple[Finding, ...]:
         """Return a finding for each prerequisite, with its name as the subject; severity `ok` if it is met."""
         rules = {
             "memory": self._memory,
-            "port on the host": self._port,
+            _PORT: self._port,
             "one server per directory": self._single_server,
             "data directory": self._directory,
             "the data stays": self._data_stays,
             "database": self._database,
             "image": self._image,
-            "slave": self._slave,
-            "runs Docker tasks": self._containerizer,
+            _SLAVE: self._slave,
+            _CONTAINERIZER: self._containerizer,
             "how tasks are stopped": self._stop_timeout,
         }
         findings = []
@@ -133,8 +141,10 @@ class Prerequisites:
         if unknown:
             # an error that covers several instances is long: keep only its beginning, which names the service
             why = [e.message if len(e.message) < 100 else e.message.partition(": ")[0] for e in self.errors]
-            text = f"unknown: {', '.join(finding.subject for finding in unknown)} ({'; '.join(why) or 'no answer'})"
-            hint = next((error.hint for error in self.errors if error.hint), "run the chapters before this one")
+            why = why or [finding.cause.removeprefix("unknown: ") for finding in unknown]
+            text = f"unknown: {', '.join(finding.subject for finding in unknown)} ({'; '.join(why)})"
+            hints = (item.hint for item in (*self.errors, *unknown) if item.hint)
+            hint = next(hints, "run the chapters before this one")
             return CheckOutcome(False, text, table, hint, evaluated=False)
         names = ", ".join(finding.subject for finding in warnings)
         text = f"nothing keeps it from starting on {self._host_name}{names and f'; warnings: {names}'}"
@@ -178,7 +188,7 @@ class Prerequisites:
             for app in self.apps or ()
             if app["id"] != own
             and tied_to(app) in ("", address)
-            and any(overlap(path, mysql.volume) for path in _writable(app))
+            and any(overlap(path, mysql.volume) for path in directories_of(app))
         ]
         if others:
             return (
@@ -224,32 +234,50 @@ class Prerequisites:
                 )
 
     def _data_stays(self) -> _Result:
-        """Check that the server finds its current data after a change of host, directory or image."""
+        """Check that the server finds its current data, also if its app is suspended, has no task, or was deleted."""
         _answer(self.apps, "Marathon")
-        if self._deployed is None:
-            return _ok("nothing is deployed yet")
-        desired = mysql_app(self.site)
-        before, after = map(_place_of_data, (self._deployed, desired))
-        if before != after and not self.host.problem and self.host.directory != "initialised":
-            if not before:
-                return (
-                    Severity.PROBLEM,
-                    f"the data is lost with the running container, and the server would start empty at {after}",
-                    "dump it (mysqldump --all-databases), delete the app, deploy it again, and load the dump",
-                )
+        deployed, desired = self._deployed, mysql_app(self.site)
+        before, after = _place_of_data(deployed or desired), _place_of_data(desired)
+        has_data = self._data_host.directory == "initialised"
+        others = ", ".join(map(str, self.places.other_than(DataPlace(self._host_name, self.site.mysql.volume))))
+        if not has_data and not before:
             return (
                 Severity.PROBLEM,
-                f"the data is at {before}, but the server would start empty at {after}",
-                "restore mysql.host and mysql.volume; or delete the app, copy the directory, and deploy it again",
+                f"the data is lost with the running container, and the server would start empty at {after}",
+                "dump it (mysqldump --all-databases), delete the app, deploy it again, and load the dump",
             )
+        if not has_data and (before != after or others):
+            return (
+                Severity.PROBLEM,
+                f"the data is at {before if before != after else others}, but the server would start empty at {after}",
+                "restore mysql.host and mysql.volume; or suspend the app and copy the directory first; to start empty, "
+                "delete the app and rename the old directory",
+            )
+        settled = deployed is not None and before == after and has_data
+        if not settled and (silent := ", ".join(self._silent_hosts())):
+            hint = f"start {silent}; if it is lost for good, remove it from the parameters (change_members)"
+            return Severity.UNKNOWN, f"unknown: {silent} does not answer, and may have the data", hint
         if before != after:
             text = f"the server moves from {before or 'the data inside its container'} to the data at {after}"
             return Severity.WARNING, text, "compare the two first"
-        old, new = image_of(self._deployed), image_of(desired)
+        if deployed is None and others:
+            return Severity.WARNING, f"the server starts at {after}, but {others} has data too", "compare them first"
+        if deployed is None:
+            return _ok("nothing is deployed yet")
+        old, new = image_of(deployed), image_of(desired)
         if old != new:
             text = f"{new} takes over the data of {old}, and {old} may not be able to read it afterwards"
             return Severity.WARNING, text, "make a backup first (mysqldump --all-databases)"
         return _ok(f"the app stays at {before}")
+
+    def _silent_hosts(self) -> list[str]:
+        """Return the hosts that gave no answer and may have data: the slaves, and those on which the app last ran."""
+        former = hosts_of(self._deployed) if self._deployed else []
+        return [
+            host.name
+            for host in self.site.hosts
+            if host.name in self.places.silent and ("mesos_slave" in host.roles or host.address in former)
+        ]
 
     def _database(self) -> _Result:
         name = self.site.mysql.database
@@ -344,14 +372,7 @@ class Prerequisites:
         return slaves
 
 
-def _writable(app: App) -> Iterator[str]:
-    """Return the directories of the host that an app may write to."""
-    for volume in volumes_of(app):
-        if volume.get("hostPath") and volume.get("mode", "RW") == "RW":
-            yield str(volume["hostPath"])
-
-
 def _place_of_data(app: App) -> str:
-    """Return an app's writable host directories as `SLAVE:DIRECTORIES`; empty if all data is in its container."""
-    paths = ":".join(_writable(app))
-    return paths and f"{tied_to(app) or 'any slave'}:{paths}"
+    """Return the place of an app's data as `SLAVE:VOLUMES`; empty if all data is in its container."""
+    data = ":".join(host_data(app))
+    return data and f"{','.join(hosts_of(app)) or 'any slave'}:{data}"

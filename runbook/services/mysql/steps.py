@@ -24,13 +24,16 @@ directory is empty, and runs a command other than mysqld unchanged.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Sequence
+from dataclasses import dataclass, field
 
 from runbook.errors import ParameterError, Problem
+from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.probes import values
 from runbook.remote.shell import facts, quote
 from runbook.remote.step import Change, Step, state_path
-from runbook.services.marathon.apps import App
+from runbook.services.marathon.apps import App, docker_of
+from runbook.services.marathon.client import Marathon
 from runbook.site import HostParameters, Site
 from runbook.steps import Directory, File
 from runbook.steps.images import Image
@@ -142,9 +145,13 @@ def preparation(site: Site) -> tuple[Step, ...]:
 
 @dataclass(frozen=True)
 class RetiredSecrets(Step):
-    """Remove a file with secrets that is no longer used, and its backups on the host."""
+    """Remove a file with secrets that is no longer used, and its backups on the host.
+
+    With `site`, it is kept while MySQL's app in Marathon names it: that app could not start another task.
+    """
 
     path: str
+    site: Site | None = field(default=None, compare=False, repr=False)
 
     @property
     def touches(self) -> frozenset[str]:
@@ -168,10 +175,21 @@ class RetiredSecrets(Step):
             return None
         return Change(f"remove {plural(len(present), 'file')}", "".join(f"-{path}\n" for path in present))
 
+    def preconditions(self, host: str, change: Change) -> Sequence[Precondition]:
+        site = self.site
+        return () if site is None else (Precondition(f"MySQL does not need {self.path}", lambda: self._unused(site)),)
+
+    def _unused(self, site: Site) -> CheckOutcome:
+        with Marathon.of(site) as marathon:
+            parameters = docker_of(marathon.find(site.mysql.app) or {}).get("parameters") or ()
+        if any(parameter["value"] == self.path for parameter in parameters):
+            return CheckOutcome(False, "its app names the file", hint="deploy the app first (section 6.2)", final=True)
+        return CheckOutcome(True, "its app does not name the file")
+
     def script(self, change: Change) -> str:
         return f"rm -f {self._copies}\n"
 
 
 def retired_secrets(site: Site) -> RetiredSecrets:
     """Return the step that removes the `docker run --env-file` file left by earlier runbook versions."""
-    return RetiredSecrets(f"{secrets_directory(site)}.env")
+    return RetiredSecrets(f"{secrets_directory(site)}.env", site)

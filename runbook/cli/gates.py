@@ -1,0 +1,56 @@
+"""The options with which `runbook rollout` and `runbook operate` answer gates."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Any
+
+import click
+
+from runbook.cli.common import record_path
+
+_OPTIONS = (
+    click.option("--approve", metavar="GATE", multiple=True, help="Approve this gate; may be repeated."),
+    click.option(
+        "--plan",
+        metavar="RECORD",
+        help="With --mode apply: run what the plan in RECORD showed, and approve exactly its gates and consequences. "
+        "Refused if the parameters or notebooks changed since.",
+    ),
+    click.option("--yes", is_flag=True, help="Approve all gates."),
+    click.option("--reason", metavar="TEXT", help="The reason that is recorded with --approve, --plan or --yes."),
+    click.option("--no-input", is_flag=True, help="Do not ask on the terminal: refuse gates that are not approved."),
+)
+
+
+def gate_options(command: Callable[..., None]) -> Callable[..., None]:
+    """Add the options to a command."""
+    for option in reversed(_OPTIONS):
+        command = option(command)
+    return command
+
+
+def with_plan(options: Mapping[str, Any], *, resumed: bool = False) -> dict[str, Any]:
+    """Return the options with the `ReviewedPlan` that `--plan` names, or without the key `plan`.
+
+    `resumed`: the mode is that of a record. Raises UsageError for options that contradict each other, and the errors
+    of `ReviewedPlan.of`.
+    """
+    others = {name: value for name, value in options.items() if name != "plan"}
+    reference = options.get("plan")
+    if (reason := options.get("reason")) is not None:
+        if not reason.strip():
+            raise click.UsageError("--reason is empty")
+        if not (options.get("approve") or options.get("yes") or reference):
+            raise click.UsageError("--reason needs --approve, --plan or --yes")
+    if reference is None:
+        return others
+    if not reference.strip():
+        raise click.UsageError("--plan is empty: name the record of a plan")
+    if options.get("yes"):
+        raise click.UsageError("--plan approves only what the plan showed, --yes everything: remove one of them")
+    if not resumed and options.get("mode") != "apply":
+        raise click.UsageError("--plan needs --mode apply")
+    from runbook.rollout.reviewed_plan import ReviewedPlan
+
+    return {**others, "plan": ReviewedPlan.of(record_path(reference))}

@@ -1,0 +1,110 @@
+"""The record of a plan as the approval of its apply: `--mode apply --plan RECORD`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Self
+
+from runbook.errors import COMMAND_LINE, ParameterError, Problem
+from runbook.hashing import file_sha256
+from runbook.records import journal, record, verification
+from runbook.records.history import History
+from runbook.records.journal import Entry
+from runbook.remote.modes import Mode
+
+FIXED = ("chapters", "from", "to", "hosts", "operation", "parameters")
+"""The options that determine what a plan showed. Its apply has the same."""
+AGAIN = "make a new plan, review it, and apply that"
+
+
+@dataclass(frozen=True)
+class ReviewedPlan:
+    """An intact, closed record of mode `plan`, and the gates that it showed."""
+
+    directory: Path
+    history: History
+    gates: Sequence[Entry]
+
+    @classmethod
+    def of(cls, directory: Path) -> Self:
+        """Read the record in `directory`. Raises ParameterError if it cannot approve an apply, and RecordError."""
+        verified = verification.verify(directory)
+        if not verified.ok or not verified.closed:
+            raise _refusal(f"{directory}: {verified.verdict}", f"run: runbook record verify {directory}")
+        history = record.history_of(directory)
+        if history.mode is not Mode.PLAN or not history.inputs.get("options"):
+            message = f"{directory} is not the record of a command with --mode plan"
+            raise _refusal(message, "find the plan with: runbook record list")
+        if history.stopped or not all(chapter.finished for chapter in history.chapters):
+            raise _refusal(f"{directory}: the plan did not run to its end", AGAIN)
+        return cls(directory, history, expected_gates(directory))
+
+    @property
+    def name(self) -> str:
+        return record.name_of(self.directory)
+
+    def link(self) -> dict[str, str]:
+        """Return what the record of the apply states about this plan."""
+        return {"record": self.name, "sha256": file_sha256(self.directory / record.RECORD)}
+
+    def options(self, given: Mapping[str, Any], *, resumed: bool = False) -> dict[str, Any]:
+        """Return the options of the apply: those of the plan, and those `given`.
+
+        Raises ParameterError for a conflict. A rollout that is `resumed` must have all options of the plan already.
+        """
+        planned = self.history.inputs["options"]
+        if given.get("operation") != planned.get("operation"):
+            command = f"operate {planned['operation']}" if planned.get("operation") else "rollout"
+            raise _refusal(f"{self.name} is a plan of `runbook {command}`", "apply it with that command")
+        for name in FIXED:
+            if given.get(name) != planned.get(name) and (resumed or given.get(name) not in (None, {})):
+                option = "-p" if name == "parameters" else f"--{name}"
+                message = f"{self.name} was made with {option} {planned[name]}" if planned.get(name) else ""
+                raise _refusal(message or f"{self.name} was made without {option}", f"remove {option}, or {AGAIN}")
+        kept = {
+            name: planned[name] for name in (*FIXED, "notebooks", "max_errors", "max_concurrency") if name in planned
+        }
+        return kept | {name: value for name, value in given.items() if value is not None and name not in FIXED}
+
+    def refuse_changes(self, sources: Mapping[str, Path], hashes: Mapping[str, str]) -> None:
+        """Raise ParameterError unless the parameter files and notebooks, with these hashes, are those of the plan."""
+        planned = self.history.inputs["sources"]
+        if changed := [name for name in planned | hashes if planned.get(name) != hashes.get(name)]:
+            message = f"not as in the plan {self.name}"
+            raise ParameterError(Problem(sources.get(name, Path(name)), 0, "", message, AGAIN) for name in changed)
+
+    def consequences(self, chapter: str) -> frozenset[str]:
+        """Return what the plan approves in the chapter with this number (`Consent.consequences`)."""
+        return frozenset(part for gate in self.gates if gate["chapter"] == chapter for part in gate["consequences"])
+
+
+def expected_gates(directory: Path) -> list[Entry]:
+    """Return the entries `gate_expected` of a plan's journal: outages first, otherwise in order, and each once."""
+    gates: list[Entry] = []
+    seen: set[tuple[str, str]] = set()
+    for entry in journal.read(directory / journal.NAME):
+        if entry["event"] == "gate_expected":
+            consequences = {(entry["chapter"], part) for part in entry["consequences"]}
+            if not consequences <= seen:  # a plan repeats a change in later sections that depend on it
+                gates.append(entry)
+                seen |= consequences
+    return sorted(gates, key=lambda gate: not gate["outage"])
+
+
+def gate_lines(directory: Path) -> Iterator[str]:
+    """Yield the end of a plan: the gates that its apply will meet, if any, with their consequences."""
+    if not (gates := expected_gates(directory)):
+        return
+    yield f"gates that the apply will meet (--mode apply --plan {directory} approves exactly these):"
+    for gate in gates:
+        yield f"  {gate['name']} in {gate['section']}{', OUTAGE' if gate['outage'] else ''}: {gate['question']}"
+        for row in gate["table"]:
+            yield f"    {' | '.join(filter(None, row.values()))}"
+        if "rows" in gate:
+            yield f"    and {gate['rows'] - len(gate['table']):,} more"
+
+
+def _refusal(message: str, hint: str) -> ParameterError:
+    return ParameterError([Problem(COMMAND_LINE, 0, "--plan", message, hint)])

@@ -1,0 +1,138 @@
+"""What the kernel of a chapter asks of the rollout that started it, which has the lock, the options and the terminal.
+
+Each question is a line of JSON on a connection of its own to a Unix socket in a private directory; so is its answer.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import socket
+import socketserver
+import threading
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, TypeVar
+
+import msgspec
+
+from runbook import sockets
+from runbook.errors import LockHeld, LockUnavailable, RecordError, RunbookError
+from runbook.hashing import file_sha256
+from runbook.remote.consent import Consent
+from runbook.remote.gate_request import GateAnswer, GateRequest
+from runbook.secrets import redact
+
+if TYPE_CHECKING:
+    from runbook.rollout.terminal import Terminal
+
+VARIABLE = "RUNBOOK_SUPERVISOR"
+"""Environment variable that passes the path of the socket to the Jupyter kernels of a rollout."""
+ERRORS = {kind.__name__: kind for kind in (LockHeld, LockUnavailable, RecordError)}
+"""The errors that an answer can carry."""
+
+Answer = TypeVar("Answer")
+
+
+@dataclass(frozen=True)
+class Terms:
+    """What a rollout fixed for one of its chapters.
+
+    terminal: whether a person can be asked. sources: the SHA-256 of the parameter files by their absolute paths.
+    """
+
+    consent: Consent = field(default_factory=Consent)
+    terminal: bool = False
+    sources: Mapping[str, str] = field(default_factory=dict)
+
+    def refuse_edits(self) -> None:
+        """Raise RecordError if a parameter file changed: each kernel reads it again, and the record has the first."""
+        for name, digest in self.sources.items():
+            if not Path(name).is_file() or file_sha256(Path(name)) != digest:
+                hint = "start a new rollout, or resume this one with --accept-changes"
+                raise RecordError(f"{name}: changed while the rollout was running", hint)
+
+
+@dataclass(frozen=True)
+class Supervisor:
+    """The rollout, as one of its kernels sees it. Each method raises LockUnavailable if the rollout has ended."""
+
+    address: str
+
+    @classmethod
+    def of_environment(cls) -> Supervisor | None:
+        """Return the rollout that started this kernel; None if there is none."""
+        return cls(os.environ[VARIABLE]) if os.environ.get(VARIABLE) else None
+
+    def terms(self, chapter: str) -> Terms:
+        """Return the terms for the chapter with this number."""
+        return self._call(Terms, "terms", chapter)
+
+    def check_lock(self) -> None:
+        """Raise LockHeld or LockUnavailable if the rollout lost the lock of the cluster and cannot take it again."""
+        self._call(object, "lock")
+
+    def ask(self, request: GateRequest, require_reason: bool) -> GateAnswer:
+        """Return the answer of the person at the terminal."""
+        return self._call(GateAnswer, "gate", request.name, redact(request.text), require_reason)
+
+    def _call(self, kind: type[Answer], *question: object) -> Answer:
+        try:
+            with socket.socket(socket.AF_UNIX) as connection:
+                connection.connect(self.address)
+                connection.sendall(msgspec.json.encode(question) + b"\n")
+                with connection.makefile("rb") as stream:
+                    answer, error = msgspec.json.decode(stream.readline())
+        except (OSError, msgspec.DecodeError) as silence:
+            message = "the rollout that started this chapter has ended, and its lock with it"
+            raise LockUnavailable(message, "resume the rollout") from silence
+        if error:
+            name, message, hint = error
+            raise ERRORS.get(name, RunbookError)(message, hint)
+        return msgspec.convert(answer, kind)
+
+
+class _Server(socketserver.ThreadingUnixStreamServer):
+    request_queue_size = socket.SOMAXCONN  # all hosts of a wave ask for the lock at once
+
+
+@contextlib.contextmanager
+def supervising(
+    terms: Callable[[str], Terms], check_lock: Callable[[], None], terminal: Terminal | None
+) -> Iterator[dict[str, str]]:
+    """Answer the questions of kernels while the `with` block runs. Yields the environment variable for them."""
+    answers: dict[str, Callable[..., Any]] = {"terms": terms, "lock": check_lock}
+    if terminal is not None:
+        answers["gate"] = terminal.ask
+
+    class Handler(socketserver.StreamRequestHandler):
+        def handle(self) -> None:
+            if not (line := self.rfile.readline()):  # the connection that ends `serve`, or a kernel that was killed
+                return
+            name, *arguments = msgspec.json.decode(line)
+            try:
+                reply = [answers[name](*arguments), None]
+            except RunbookError as error:
+                reply = [None, [type(error).__name__, error.message, error.hint]]
+            with contextlib.suppress(ConnectionError):  # the kernel has ended, which the rollout records
+                self.wfile.write(msgspec.json.encode(reply) + b"\n")
+
+    ended = threading.Event()
+
+    def serve() -> None:  # `serve_forever` would notice its shutdown only at its next poll
+        while not ended.is_set():
+            server.handle_request()
+
+    with sockets.directory("supervisor") as directory, _Server(f"{directory}/supervisor", Handler) as server:
+        thread = threading.Thread(target=serve, name="supervisor", daemon=True)
+        thread.start()
+        try:
+            yield {VARIABLE: f"{directory}/supervisor"}
+        finally:
+            ended.set()
+            if terminal is not None:
+                terminal.close()
+            with socket.socket(socket.AF_UNIX) as connection:
+                connection.connect(f"{directory}/supervisor")
+            thread.join()

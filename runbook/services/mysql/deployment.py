@@ -1,0 +1,61 @@
+"""The step that deploys MySQL (document 6.2). It refuses to start the server without its data."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+
+import pandas as pd
+
+from runbook.remote.checks import Precondition
+from runbook.remote.hosts import Hosts
+from runbook.remote.step import Change
+from runbook.services.common.host_data import host_data
+from runbook.services.marathon.app_data import MOVE_DATA, AppTransition
+from runbook.services.marathon.apps import App, AppDifference
+from runbook.services.marathon.client import Marathon
+from runbook.services.marathon.deployments import DeployedApp
+from runbook.services.mysql.host import DataHost
+from runbook.services.mysql.places import DataPlace, DataPlaces
+from runbook.services.mysql.prerequisites import PATIENCE, Prerequisites
+from runbook.services.mysql.steps import data_host
+
+
+@dataclass(frozen=True)
+class DeployedMySql(DeployedApp):
+    """MySQL's app. Every change requires the `Prerequisites`, whatever is approved. `hosts`: all hosts of the site.
+
+    If the app does not exist and several directories are initialised, the one in the parameters may have older data.
+    The creation then needs the gate `move-app-data`.
+    """
+
+    hosts: Hosts
+
+    def plan(self, state: tuple[App | None, list[AppDifference]]) -> Change | None:
+        current, _ = state
+        return self._creation() if current is None else super().plan(state)
+
+    def transition(self, current: App) -> AppTransition:
+        """Without a volume, the data is in the container: the first volume leaves it behind."""
+        return replace(super().transition(current), relocates=not host_data(current))
+
+    def preconditions(self, client: Marathon, change: Change) -> Sequence[Precondition]:
+        claim = f"nothing keeps MySQL from starting on {data_host(self.site).name}"
+        met = Precondition(claim, lambda: Prerequisites.ask(self.hosts).outcome(), PATIENCE)
+        return met, *super().preconditions(client, change)
+
+    def _creation(self) -> Change:
+        target = DataPlace(data_host(self.site).name, self.site.mysql.volume)
+        with Marathon.of(self.site) as marathon:
+            places = DataPlaces.ask(self.hosts, DataHost.ask(self.hosts), marathon.apps())
+        others = places.other_than(target)
+        if target not in places.initialised or not others:  # the prerequisites refuse an empty target beside data
+            return self.foreseen()
+        names = ", ".join(map(str, others))
+        rows = [(place.host, place.directory, f"{target.directory} on {target.host}") for place in others]
+        return replace(
+            self.foreseen(),
+            gate=MOVE_DATA,
+            consequence=f"create {self.name} on the data at {target}; newer data may be at {names}",
+            evidence=pd.DataFrame(rows, columns=["host", "data", "afterwards"]),
+        )

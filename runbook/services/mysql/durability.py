@@ -1,0 +1,143 @@
+"""The test that a row outlives MySQL's container: its gate, its precondition, and the kill.
+
+`checks` has the rows and judges them.
+"""
+
+from __future__ import annotations
+
+import time
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
+
+import pandas as pd
+
+from runbook.errors import RunbookError
+from runbook.remote.changing import begin_change
+from runbook.remote.checks import CheckOutcome, CheckResult, Precondition, check, require
+from runbook.remote.gate_request import GateRequest
+from runbook.remote.hosts import Hosts
+from runbook.remote.modes import Mode
+from runbook.remote.shell import quote
+from runbook.secrets import mask
+from runbook.services.common.host_data import data_volumes, host_data
+from runbook.services.marathon.app_data import AppTransition
+from runbook.services.marathon.apps import app_id
+from runbook.services.marathon.client import Marathon
+from runbook.services.marathon.recovery import KILL, as_reviewed
+from runbook.services.mysql import checks
+from runbook.services.mysql.checks import Placement, ProofRow
+from runbook.services.mysql.client import Account
+from runbook.services.mysql.host import DataHost
+from runbook.services.mysql.steps import DATA, data_host, mysql_app
+from runbook.site import Site
+
+DURABILITY = "a row outlives the container in which it was written"
+RECOVERY = 180.0
+"""Seconds within which a killed server must serve again: Marathon restarts it, and InnoDB recovers a small database."""
+STEP = "docker kill of MySQL"
+
+
+def rows_at(site: Site, place: Placement) -> list[ProofRow]:
+    """Read the rows that prove durability from the server at `place`."""
+    with place.server(site).session(Account.of_app(site), site.mysql.database) as session:
+        return checks.read_rows(session)
+
+
+@dataclass(frozen=True)
+class DurabilityTest:
+    """The test on the site of `hosts`. With `again`, the row of an earlier rollout does not count as a proof."""
+
+    hosts: Hosts
+    again: bool = False
+
+    def earlier_proof(self, place: Placement) -> ProofRow | None:
+        """Return the row that makes a kill unnecessary, or None."""
+        if self.again:
+            return None
+        return checks.earlier_proof(rows_at(self._site, place), place.task, checks.configured_at(self._site))
+
+    def foresee(self) -> None:
+        """Record the gate that an apply will meet, if any. It names no task if the server is still to be deployed."""
+        try:
+            with Marathon.of(self._site) as marathon:
+                _, differences = marathon.compare(mysql_app(self._site))
+            place = None if differences else Placement.find(self._site)
+            if place and self.earlier_proof(place):
+                return
+        except RunbookError:
+            place = None
+        if self.hosts.targets.include(data_host(self._site).name):
+            request = self._request(place) if place else self._request_before_deployment()
+            self.hosts.approval.foresee(request.name, request.question, request.evidence)
+
+    def approved_place(self) -> Placement:
+        """Return the server's place, once the kill there is approved. Raises GateRefused and CheckFailed."""
+        approval = self.hosts.approval
+
+        def find() -> Placement:
+            require([Precondition("MySQL restarts on its data", self._restarts_on_its_data)])
+            return Placement.find(self._site)
+
+        def requests(place: Placement) -> list[GateRequest]:
+            expected = place.host == data_host(self._site).name and self._data() == (self._site.mysql.volume,)
+            request = self._request(place)
+            return [as_reviewed(approval, request, self._request_before_deployment()) if expected else request]
+
+        return approval.agree(Mode.APPLY, find, requests)
+
+    def run(self, place: Placement, record: str) -> CheckResult:
+        """Write the row of `record`, kill the container at `place`, and check that the next container has the row."""
+        container = DataHost.ask(self.hosts).of_task(place.task)
+        place = replace(place, container=container.short)
+        begin_change(place.host, STEP)
+        with place.server(self._site).session(Account.of_app(self._site), self._site.mysql.database) as session:
+            written = checks.write_row(session, record, place.task)
+        began = time.monotonic()
+        event = f"docker kill {place.container} on {place.host} at {datetime.now(UTC):%H:%M:%S} UTC"
+        output = self.hosts.only(place.host).run(f"docker kill {quote(container.id)}")[place.host]
+        if output.error is not None:
+            event += f" (unknown whether it was executed: {output.error.message})"
+
+        def probe() -> CheckOutcome:
+            if output.error is None and not output.ok:
+                return CheckOutcome(False, f"{event} failed: {mask(output.stderr.strip())}", final=True)
+            current = Placement.find(self._site)
+            if current.task == place.task:
+                text = f"{event}; Marathon has not started another task yet"
+                return CheckOutcome(False, text, hint="see the diagnosis")
+            rows = rows_at(self._site, current)
+            after = replace(current, container=DataHost.ask(self.hosts).of_task(current.task).short)
+            return checks.outlived(f"{event}; {time.monotonic() - began:.0f} s later", written, place, after, rows)
+
+        return check(DURABILITY, probe, deadline=RECOVERY, interval=1.0)
+
+    def _restarts_on_its_data(self) -> CheckOutcome:
+        """Check the app as Marathon has it: without a volume or a constraint, the test itself would lose the data."""
+        with Marathon.of(self._site) as marathon:
+            app = marathon.app(self._site.mysql.app)
+        hint = "deploy the app first (section 6.2)"
+        if all(volume.mounted_at.rstrip("/") != DATA for volume in data_volumes(app)):
+            text = f"{app['id']} has no volume at {DATA}: its data is lost with its container"
+            return CheckOutcome(False, text, hint=hint, final=True)
+        restart = AppTransition.killing(app, *(task["id"] for task in app["tasks"]))
+        return CheckOutcome(not restart.leaves_data, restart.describe(self._site.names), hint=hint, final=True)
+
+    def _data(self) -> tuple[str, ...]:
+        with Marathon.of(self._site) as marathon:
+            return host_data(marathon.app(self._site.mysql.app))
+
+    def _request(self, place: Placement) -> GateRequest:
+        return _request(place.host, place.task, ", ".join(self._data()))
+
+    def _request_before_deployment(self) -> GateRequest:
+        task = f"the task of {app_id(self._site.mysql.app)} after its deployment"
+        return _request(data_host(self._site).name, task, self._site.mysql.volume)
+
+    @property
+    def _site(self) -> Site:
+        return self.hosts.site
+
+
+def _request(host: str, task: str, data: str) -> GateRequest:
+    question = f"docker kill on {host}: MySQL is unavailable until Marathon has restarted it on its data in {data}"
+    return GateRequest(KILL, question, pd.DataFrame([(host, task, data)], columns=["host", "task", "data"]))

@@ -1,0 +1,75 @@
+"""Where the hosts of a site have the data of a MySQL server. Marathon forgets that when the app is deleted.
+
+A directory counts as initialised if it contains `mysql`, the test of docker-entrypoint.sh in docker-library/mysql.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+
+from runbook.remote.hosts import Hosts
+from runbook.remote.probes import values
+from runbook.remote.shell import quote
+from runbook.services.common.host_data import Storage, data_volumes
+from runbook.services.marathon.apps import App, app_id, tied_to
+from runbook.services.mysql.host import DataHost
+from runbook.site import Site
+
+_PROBE = """\
+for d in {directories}; do
+  if [ -d "$d/mysql" ]; then printf 'initialised=%s\\n' "$d"; fi
+done
+"""
+
+
+@dataclass(frozen=True, order=True)
+class DataPlace:
+    """A directory on the host with this name."""
+
+    host: str
+    directory: str
+
+    def __str__(self) -> str:
+        return f"{self.host}:{self.directory}"
+
+
+@dataclass(frozen=True)
+class DataPlaces:
+    """The `initialised` directories that no other app owns, and the names of the hosts that gave no answer."""
+
+    initialised: tuple[DataPlace, ...] = ()
+    silent: tuple[str, ...] = ()
+
+    @classmethod
+    def ask(cls, hosts: Hosts, host: DataHost, apps: Iterable[App]) -> DataPlaces:
+        """Search all hosts in `mysql.volume`, and in the directories of the app and of its containers on `host`.
+
+        `apps`: all apps of Marathon. Raises nothing.
+        """
+        site, apps = hosts.site, list(apps)
+        own = app_id(site.mysql.app)
+        directories = {site.mysql.volume, *(path for app in apps if app["id"] == own for path in directories_of(app))}
+        directories |= {path for container in host.of_app(site) for path in container.volumes}
+        outputs = hosts.run(_PROBE.format(directories=" ".join(map(quote, sorted(directories)))))
+        places = {
+            DataPlace(name, directory)
+            for name, output in outputs.items()
+            for directory in values(output.stdout, "initialised")
+        }
+        places -= {place for app in apps if app["id"] != own for place in _owned_by(app, site)}
+        return cls(tuple(sorted(places)), tuple(name for name, output in outputs.items() if not output.ok))
+
+    def other_than(self, place: DataPlace) -> list[DataPlace]:
+        """Return the initialised directories except `place`."""
+        return [other for other in self.initialised if other != place]
+
+
+def directories_of(app: App) -> list[str]:
+    """Return the directories of the host that an app may write to."""
+    return [volume.name for volume in data_volumes(app) if volume.storage is Storage.PATH]
+
+
+def _owned_by(app: App, site: Site) -> Iterator[DataPlace]:
+    if host := site.names.get(tied_to(app)):
+        yield from (DataPlace(host, directory) for directory in directories_of(app))

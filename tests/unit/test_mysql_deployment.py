@@ -1,0 +1,154 @@
+"""The deployment of MySQL and its durability test guard the data themselves, whichever sections ran before them."""
+
+from __future__ import annotations
+
+import subprocess
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+from fake_marathon import FakeMarathon, marathon_site, parameters
+
+from runbook.errors import CheckFailed, GateRefused, HostUnreachable
+from runbook.remote.gates import Approval
+from runbook.remote.hosts import Hosts, Output
+from runbook.remote.modes import Mode, Status
+from runbook.remote.step import Change
+from runbook.services.marathon.apps import App
+from runbook.services.mysql import deployment, prerequisites
+from runbook.services.mysql.deployment import DeployedMySql
+from runbook.services.mysql.durability import DurabilityTest
+from runbook.services.mysql.host import DataHost
+from runbook.services.mysql.prerequisites import Prerequisites
+from runbook.services.mysql.steps import data_host, mysql_app, retired_secrets
+from runbook.site import Site
+
+SECOND = ", {name: node2, address: 127.0.0.2, roles: [mesos_slave, docker]}]\n"
+IMAGE = f'images: {{mysql: {{tag: "mysql:5.7.13", file: mysql.tar, sha256: "{"0" * 64}"}}}}\n'
+
+
+@dataclass
+class Cluster:
+    """Two slaves whose file systems are directories below `root`. A host without a directory does not answer."""
+
+    root: Path
+    port: int
+    marathon: FakeMarathon
+
+    def site(self, mysql: str = "") -> Site:
+        text = parameters(self.port).replace("}]\n", "}" + SECOND, 1) + IMAGE + f"mysql: {{{mysql}}}\n"
+        return Site.parse(text, Path("test.yml"))
+
+    def initialise(self, host: str) -> None:
+        (self.root / host / "opt/mysql/mysql").mkdir(parents=True)
+
+    def deploy(self, mysql: str = "", *, yes: bool = True) -> Status:
+        site = self.site(mysql)
+        with Hosts.of(site) as hosts:
+            return DeployedMySql(site, mysql_app(site), hosts).run(Mode.APPLY, Approval(yes)).results[0].status
+
+    def run(self, host: str, script: str) -> Output:
+        root = self.root / host
+        if not root.exists():
+            return Output(error=HostUnreachable(f"{host}: no route"))
+        command = ["sh", "-c", script.replace("/opt/", f"{root}/opt/")]
+        done = subprocess.run(command, capture_output=True, text=True, check=False)
+        return Output(done.stdout.replace(str(root), ""), done.stderr, done.returncode)
+
+    def data_host(self, site: Site) -> DataHost:
+        has_data = (self.root / data_host(site).name / site.mysql.volume[1:] / "mysql").exists()
+        return DataHost(docker=True, image=True, directory="initialised" if has_data else "empty", database=True)
+
+    @property
+    def changes(self) -> list[str]:
+        return [request for request in self.marathon.asked if not request.startswith("GET")]
+
+
+@pytest.fixture
+def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Cluster]:
+    """MySQL runs on node1, which has its data. The prerequisites that concern Mesos are met."""
+    with marathon_site() as (site, marathon):
+        cluster = Cluster(tmp_path, site.marathon.http_port, marathon)
+        cluster.initialise("node1")
+        (tmp_path / "node2").mkdir()
+        put = marathon.put
+        monkeypatch.setattr(marathon, "put", lambda app: put({**app, "healthChecks": []}))  # tasks need no results
+        marathon.put(mysql_app(cluster.site()))
+        monkeypatch.setattr(Hosts, "run", lambda hosts, script: {h.name: cluster.run(h.name, script) for h in hosts})
+        monkeypatch.setattr(DataHost, "ask", lambda hosts: cluster.data_host(hosts.site))
+        monkeypatch.setattr(prerequisites, "slaves_of", lambda site: None)
+        monkeypatch.setattr(prerequisites, "slave_states", lambda site, hosts: {})
+        for rule in ("_slave", "_containerizer", "_stop_timeout"):
+            monkeypatch.setattr(Prerequisites, rule, lambda self: prerequisites._ok("met"))
+        monkeypatch.setattr(deployment, "PATIENCE", 0.0)
+        yield cluster
+
+
+@pytest.mark.parametrize("app", ["running", "suspended", "deleted"])
+def test_server_does_not_start_empty_on_another_host_even_with_yes(cluster: Cluster, app: str) -> None:
+    if app == "suspended":
+        cluster.marathon.put(mysql_app(cluster.site()) | {"instances": 0})
+    if app == "deleted":
+        cluster.marathon.apps.clear()
+    with pytest.raises(CheckFailed, match=r"would start empty at 127\.0\.0\.2:/opt/mysql"):
+        cluster.deploy("host: node2")
+    assert cluster.changes == []
+
+
+def test_server_does_not_start_empty_in_another_directory(cluster: Cluster) -> None:
+    with pytest.raises(CheckFailed, match="would start empty"):
+        cluster.deploy("volume: /opt/other")
+    assert cluster.changes == []
+
+
+@pytest.mark.parametrize("deleted", [False, True])
+def test_move_to_other_data_needs_a_gate_that_shows_both_places(cluster: Cluster, deleted: bool) -> None:
+    cluster.initialise("node2")
+    if deleted:
+        cluster.marathon.apps.clear()
+    with pytest.raises(GateRefused, match=r"(?s)move-app-data.*node1 +/opt/mysql +/opt/mysql on node2"):
+        cluster.deploy("host: node2", yes=False)
+    assert cluster.changes == []
+    assert cluster.deploy("host: node2") is Status.CHANGED
+
+
+def test_move_from_a_host_that_does_not_answer_is_refused(cluster: Cluster) -> None:
+    cluster.initialise("node2")
+    (cluster.root / "node1").rename(cluster.root / "away")
+    with pytest.raises(CheckFailed, match="node1 does not answer"):
+        cluster.deploy("host: node2")
+    assert cluster.changes == []
+
+
+def test_restart_in_place_needs_its_gate(cluster: Cluster) -> None:
+    with pytest.raises(GateRefused, match=r"restart-stateful-app.*/opt/mysql on node1"):
+        cluster.deploy("mem: 2048", yes=False)
+
+
+def test_first_deployment_asks_nothing_and_ignores_the_data_of_other_apps(cluster: Cluster) -> None:
+    assert cluster.deploy("host: node2, app: second", yes=False) is Status.CHANGED
+
+
+@pytest.mark.parametrize(
+    ("change", "reason"),
+    [({"constraints": []}, "on any slave"), ({"container": {"docker": {"image": "mysql"}}}, "has no volume")],
+)
+def test_durability_test_kills_no_server_that_may_lose_its_data(cluster: Cluster, change: App, reason: str) -> None:
+    site = cluster.site()
+    cluster.marathon.put(mysql_app(site) | change)
+    with Hosts.of(site, yes=True) as hosts, pytest.raises(CheckFailed, match=reason):
+        DurabilityTest(hosts).approved_place()
+
+
+def test_gate_of_the_durability_test_names_task_host_and_data(cluster: Cluster) -> None:
+    with Hosts.of(cluster.site()) as hosts, pytest.raises(GateRefused, match=r"node1 +mysql\.0 +/opt/mysql"):
+        DurabilityTest(hosts).approved_place()
+
+
+def test_password_file_is_kept_while_the_app_names_it(cluster: Cluster) -> None:
+    step = retired_secrets(cluster.site())
+    (unused,) = step.preconditions("node1", Change("remove"))
+    assert unused.probe().holds
+    cluster.marathon.apps["/mysql"]["container"]["docker"]["parameters"] = [{"key": "env-file", "value": step.path}]
+    assert not unused.probe().holds
