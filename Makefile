@@ -9,6 +9,11 @@ BIN := $(VENV)/bin
 SITE ?= parameters/lab.yml
 MODE ?= apply
 NODES ?= 3
+MINUTES ?= 30
+SCENARIOS ?= 100000
+ifndef SEED
+SEED := $(shell echo $$RANDOM)
+endif
 OLDEST := 3.11.0
 
 # Chromium without its user interface needs a third less processor time. Ubuntu has no package of it.
@@ -83,7 +88,7 @@ test: environment ## everything: checks, unit, contract, lab and browser tests
 	@$(MAKE) --no-print-directory -j 2 lab check $(VENV)/.third-party
 	$(call need,$(CHROMIUM) shellcheck busybox:busybox-static dash jq ssh-agent:openssh-client)
 	$(BIN)/pytest --rerun-show-tracebacks -rfEsR --durations 15 -n 2 --no-loadscope-reorder \
-		tests/lab tests/unit rehearsal/tests/unit tests/browser tests/contract rehearsal/tests/contract
+		tests/lab tests/unit tests/simulation rehearsal/tests/unit tests/browser tests/contract rehearsal/tests/contract
 
 .PHONY: docs
 docs: environment ## the documentation site, in build/docs
@@ -110,6 +115,18 @@ test-operations: environment ## the tests of operations that take minutes on the
 .PHONY: sweep
 sweep: environment ## kill rollouts on the lab at many moments, and resume them (half an hour)
 	$(BIN)/pytest -m sweep tests/lab/test_resume.py
+
+.PHONY: soak
+soak: soak-simulation soak-lab ## search for violations of the three promises: the two targets below, with one SEED
+
+.PHONY: soak-simulation
+soak-simulation: environment ## run SCENARIOS scenarios of the simulation, and check that it finds old defects
+	$(BIN)/python -m tests.simulation --scenarios $(SCENARIOS) --seed $(SEED)
+	$(BIN)/python -m tests.simulation --defects
+
+.PHONY: soak-lab
+soak-lab: lab ## random commands and faults on the lab for MINUTES, judged by an independent observer
+	$(BIN)/python -m tests.soak --seed $(SEED) --minutes $(MINUTES)
 
 # One lock for every supported Python and system: markers choose where a release wants a newer Python.
 .PHONY: lock

@@ -1,0 +1,11 @@
+"""The soak: random real commands and faults on the lab, watched by an observer that shares no code with the product.
+
+- `schedule`: the rounds that follow from a seed
+- `driver`: performs them, with `commands` and `faults`, on the `cluster`
+- `observer`: writes to ZooKeeper and MySQL, and watches leaders, daemons and tasks
+- `journal`: reads records as docs/record-format.md describes them
+- `observations`: everything that was seen, as data
+- `judge`: finds the violations in these data, and `report` prints them
+
+Nothing here imports `runbook`: it runs only as a command.
+"""

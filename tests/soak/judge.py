@@ -1,0 +1,358 @@
+"""Find the violations in the observations of a soak. Every rule is a pure function of them.
+
+The observer sees samples, on a machine that may be overloaded. So a rule reports only what is certain whenever between
+two samples an event took place, and an outage counts only if many attempts failed in it.
+"""
+
+from __future__ import annotations
+
+import json
+import math
+import re
+from collections import Counter
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+
+from .observations import Daemon, Event, Injection, Life, Observations, Run, Task
+from .schedule import HOSTS, MEMBERS, SETTINGS
+
+ELECTION = {"zookeeper": 45.0, "zookeeper leader": 45.0, "mesos-master leader": 90.0, "marathon leader": 120.0}
+"""The longest outage that an election explains, in seconds. It includes the session of the leader before."""
+HICCUP = 10.0
+"""Seconds for which MySQL may fail to answer, and for which the product may not know that a daemon exited."""
+ATTEMPTS = 5
+"""The failed attempts that make an outage certain."""
+AFTERMATH = 90.0
+"""Seconds after a request or a fault in which Marathon and Mesos still end tasks because of it."""
+STATEFUL = "mysql"
+APP_GATES = ("change-app", "delete-app", "restart-stateful-app", "move-app-data")
+"""The gates that are about all tasks of an app. Other gates must name each task or its container."""
+STOPS = {"mesos-slave": "registration of the slave"}
+"""Steps that stop a daemon without having its name."""
+
+Findings = Iterator[tuple[float, str]]
+RULES: list[Callable[[Observations], Findings]] = []
+
+
+@dataclass(frozen=True, order=True)
+class Violation:
+    time: float
+    rule: str
+    text: str
+
+
+def judge(seen: Observations) -> list[Violation]:
+    """Return all violations, in the order of time."""
+    return sorted(Violation(time, check.__name__, text) for check in RULES for time, text in check(seen))
+
+
+def rule(check: Callable[[Observations], Findings]) -> Callable[[Observations], Findings]:
+    RULES.append(check)
+    return check
+
+
+# data and quorums
+
+
+@rule
+def acknowledged_writes_stay(seen: Observations) -> Findings:
+    for reading in seen.readings:
+        present = {number for first, last in reading.runs for number in range(first, last + 1)}
+        lost = [n for n, time in seen.writes[reading.store].items() if time < reading.time and n not in present]
+        if lost:
+            text = f"{reading.store} on {reading.source} lacks {len(lost)} acknowledged writes, from number {min(lost)}"
+            yield reading.time, text
+
+
+@rule
+def stores_were_observed(seen: Observations) -> Findings:
+    """A soak that wrote nothing, or did not read it back, has shown nothing."""
+    for store, writes in seen.writes.items() if seen.complete else ():
+        last = max(writes.values(), default=math.inf)
+        if not any(reading.store == store and reading.time >= last for reading in seen.readings):
+            yield seen.begin, f"{store} was not written, or not read after the last write"
+
+
+@rule
+def one_database_server(seen: Observations) -> Findings:
+    servers = [task for task in seen.tasks if task.app == STATEFUL]
+    for place, server in enumerate(servers):
+        for earlier in servers[:place]:
+            if earlier.last > server.first:
+                yield server.first, f"{server.id} on {server.host} ran beside {earlier.id} on {earlier.host}"
+
+
+@rule
+def restarts_keep_quorums(seen: Observations) -> Findings:
+    """A member that works is not ended while another one is down. Marathon needs only one instance."""
+    for daemon in filter(lambda daemon: daemon.name in MEMBERS, _ended_by_product(seen)):
+        down = [host for host in HOSTS if host != daemon.host and _was_down(seen, host, daemon)]
+        if len(down) >= (2 if daemon.name == "marathon" else 1) and not _was_frozen(seen, daemon, daemon):
+            yield daemon.last, f"{daemon.name} on {daemon.host} was ended while that on {', '.join(down)} was down"
+
+
+@rule
+def outages_are_explained(seen: Observations) -> Findings:
+    """An election explains a short outage, and the end of its task, which has a rule of its own, one of MySQL."""
+    for outage in seen.outages:
+        seconds = outage.end - outage.begin
+        if outage.service == STATEFUL:
+            ends = (task for task in seen.tasks if task.app == STATEFUL)
+            explained = seconds <= HICCUP or any(_ended_in(task, outage.begin, outage.end) for task in ends)
+        else:  # a silent leader works unseen
+            hidden = sum(
+                max(0.0, min(outage.end, _end(injection)) - max(outage.begin, injection.begin))
+                for injection in seen.injections
+                if injection.fault.kind == "silent" and outage.service == f"{injection.fault.daemon} leader"
+            )
+            explained = seconds - hidden <= ELECTION[outage.service]
+        if outage.attempts >= ATTEMPTS and not explained:
+            yield outage.begin, f"no {outage.service} for {seconds:.0f} s ({outage.attempts} attempts)"
+
+
+# approvals
+
+
+@rule
+def ended_tasks_were_approved(seen: Observations) -> Findings:
+    for task, cause in ended_tasks(seen):
+        if not cause:
+            yield task.last, f"{task.id} on {task.host} ended, and no approved plan names it"
+
+
+def ended_tasks(seen: Observations) -> Iterator[tuple[Task, str]]:
+    """Yield each task that ended, with what explains it; an empty string if nothing does."""
+    surplus = Counter({scaling: scaling.before - scaling.scale.instances for scaling in seen.scalings})
+    for task in sorted((task for task in seen.tasks if task.gone), key=lambda task: task.last):
+        cause = next(filter(None, (_cause_in(run, task) for run in seen.runs)), "")
+        for injection in seen.injections:
+            fault = injection.fault
+            lost = (fault.host, fault.daemon) == (task.host, "mesos-slave") and fault.kind != "silent"
+            if not cause and lost and _ended_in(task, injection.begin, _end(injection) + AFTERMATH):
+                cause = "a fault of its slave"
+        for scaling in surplus:
+            recent = scaling.scale.app == task.app and _ended_in(task, scaling.time, scaling.time + AFTERMATH)
+            if not cause and recent and surplus[scaling] > 0:
+                surplus[scaling] -= 1
+                cause = "scaling by somebody else"
+        yield task, cause
+
+
+def _cause_in(run: Run, task: Task) -> str:
+    if run.command.mode != "apply" or not _ended_in(task, run.begin, run.end + AFTERMATH):
+        return ""
+    for gate in run.having("gate", answer="approved"):
+        shown = json.dumps([gate["question"], gate["table"]])
+        named = task.id in shown or (task.container and task.container in shown)
+        of_app = gate["name"] in APP_GATES and _names(shown, task.app)
+        # Marathon may put the replacements that a drain starts on the drained slave.
+        replacement = gate["name"] == "drain-slave" and task.host in gate["hosts"] and task.first > gate["time"]
+        if (named or of_app or (replacement and _names(shown, task.app))) and gate["time"] <= task.gone:
+            return f"the gate {gate['name']}"
+    # An app without data gets the definition and the size in the parameters without a gate.
+    labels = [_label(event) for event in _changes(run) if event["host"] == "marathon"]
+    if not run.command.operation and task.app != STATEFUL and any(_names(label, task.app) for label in labels):
+        return "a recorded change of its stateless app"
+    return ""
+
+
+@rule
+def approvals_were_given(seen: Observations) -> Findings:
+    for run in seen.runs:
+        for gate in run.having("gate", answer="approved"):
+            if not (run.command.yes or gate["name"] in run.command.approve or gate["plan"] in run.reviewed):
+                yield gate["time"], f"{run.record} has an approval of {gate['name']} that nobody gave"
+
+
+@rule
+def changes_stay_in_scope(seen: Observations) -> Findings:
+    """A plan or verify changes nothing, and an apply only the hosts that it was given."""
+    for run in seen.runs:
+        command = run.command
+        allowed = HOSTS if command.hosts is None else command.hosts
+        if command.mode != "apply" or run.duty == "change nothing":
+            allowed = ()
+        changes = list(_changed_files(run))
+        changes += [(daemon.host, daemon.name) for daemon in _ended_by_product(seen) if _within(daemon, run)]
+        changes += [(event["host"], event["step"]) for event in run.having("step", status="changed")]
+        outside = {f"{what} on {host}" for host, what in changes if host not in allowed and host in HOSTS}
+        if not allowed:
+            outside |= {f"the app {app}" for app in _changed_apps(seen, run)}
+            outside |= {what for host, what in changes if host not in HOSTS}
+        if outside:
+            yield run.begin, f"`{' '.join(run.words)}` changed {', '.join(sorted(outside))}"
+
+
+# records
+
+
+@rule
+def changes_are_recorded(seen: Observations) -> Findings:
+    for daemon in _ended_by_product(seen):
+        labels = [
+            _label(event)
+            for run in seen.runs
+            if _ended_in(daemon, run.begin, run.end)
+            for event in _changes(run)
+            if event["host"] == daemon.host
+        ]
+        if not any(_names(label, daemon.name) or STOPS.get(daemon.name, "\0") in label for label in labels):
+            yield daemon.last, f"{daemon.name} on {daemon.host} was ended, and no record has that change"
+    for run in seen.runs:
+        for host, path in _changed_files(run):
+            if not any(event["host"] == host and path in _label(event) for event in _changes(run)):
+                yield run.begin, f"{path} on {host} changed, and {run.record or 'no record'} lacks that change"
+
+
+@rule
+def recorded_changes_happened(seen: Observations) -> Findings:
+    for run in seen.runs:
+        files = set(_changed_files(run))
+        for step in run.having("step", status="changed"):
+            host, (kind, _, name) = step["host"], step["step"].rpartition(" ")
+            if kind == "service" and "start" in step["summary"]:
+                lives = [daemon for daemon in seen.daemons if (daemon.host, daemon.name) == (host, name)]
+                untrue = lives and not any(run.begin < life.first and life.absent < step["time"] for life in lives)
+            else:  # a file that was created and removed again leaves no trace
+                untrue = name in run.after.files.get(host, {}) and (host, name) not in files
+            if untrue:
+                yield step["time"], f"{run.record} claims '{step['step']}: {step['summary']}' on {host}"
+
+
+@rule
+def success_means_done(seen: Observations) -> Findings:
+    """After exit status 0, the hosts have the parameters of each chapter that was asked for."""
+    for run in seen.runs:
+        command = run.command
+        if run.status != 0 or command.mode == "plan":
+            continue
+        for setting in SETTINGS:
+            if setting.file and setting.name in run.parameters and command.covers(setting.chapter):
+                text = setting.text.format(run.parameters[setting.name])
+                for host in HOSTS if command.hosts is None else command.hosts:
+                    file = run.after.files[host].get(setting.file)
+                    if file is None or not re.search(rf"{re.escape(text)}(?!\d)", file.content):
+                        yield run.end, f"`{' '.join(run.words)}` succeeded, but {setting.file} on {host} lacks {text}"
+
+
+@rule
+def outcomes_are_true(seen: Observations) -> Findings:
+    for run in seen.runs:
+        for gate in run.having("gate", answer="refused"):
+            if run.having("section_finished", chapter=gate["chapter"], section=gate["section"], outcome="ok"):
+                yield gate["time"], f"{run.record}: section {gate['section']} is ok, although its gate was refused"
+        for closed in run.having("record_closed")[-1:] if run.status >= 0 else ():
+            if (run.status == 0) == (closed["outcome"] in ("failed", "died", "drift")):
+                yield run.end, f"{run.record} has the outcome {closed['outcome']}, and the exit status {run.status}"
+        if run.status == 0 and not run.having("record_closed"):
+            yield run.end, f"`{' '.join(run.words)}` succeeded without closing a record"
+
+
+@rule
+def records_are_intact(seen: Observations) -> Findings:
+    audits = {audit.record: audit for audit in seen.audits}
+    begins = {run.record: run.begin for run in seen.runs}
+    for audit in seen.audits:
+        for problem in (*audit.breaks, *([] if audit.verified else [f"record verify: {audit.verdict}"])):
+            yield begins.get(audit.record, seen.begin), f"{audit.record}: {problem}"
+    for run in seen.runs if seen.complete else ():
+        if run.record and (run.record not in audits or run.head not in audits[run.record].hashes):
+            yield run.end, f"{run.record} no longer has the lines that `{' '.join(run.words)}` wrote"
+
+
+# the end
+
+
+@rule
+def commands_end_orderly(seen: Observations) -> Findings:
+    """A command may refuse or fail. It does not hang, die or crash, and accepts the options of the schedule."""
+    for run in seen.runs:
+        may_be_wrong = run.command.follows or run.command.hosts == ()
+        if not run.killed and (run.traceback or run.status not in (0, 1, 3, *([2] if may_be_wrong else []))):
+            yield run.end, f"`{' '.join(run.words)}` ended with status {run.status}{', a traceback' * run.traceback}"
+
+
+@rule
+def cluster_converges(seen: Observations) -> Findings:
+    yield from seen.stuck
+    for run in seen.runs:
+        if run.duty and run.status != 0:
+            yield run.end, f"the rollout that must {run.duty} ended with status {run.status}: {run.record}"
+
+
+# what the rules share
+
+
+def _end(injection: Injection) -> float:
+    return injection.end or math.inf
+
+
+def _ended_in(life: Life, begin: float, end: float) -> bool:
+    """Return whether something may have ended in this time."""
+    return life.gone is not None and begin <= life.gone and life.last <= end
+
+
+def _within(life: Life, run: Run) -> bool:
+    """Return whether something ended after a run began, and was gone when the run ended."""
+    return life.gone is not None and run.begin < life.gone <= run.end
+
+
+def _ended_by_product(seen: Observations) -> Iterator[Daemon]:
+    """Yield the daemons that ended, but not by themselves, and not by a fault."""
+    for daemon in seen.daemons:
+        stopped = any(
+            (injection.fault.kind, injection.fault.host, injection.fault.daemon)
+            == ("stopped", daemon.host, daemon.name)
+            and daemon.absent < injection.begin <= (daemon.gone or 0)
+            for injection in seen.injections
+        )
+        if daemon.gone is not None and not daemon.exited and not stopped:
+            yield daemon
+
+
+def _was_frozen(seen: Observations, daemon: Daemon, during: Daemon) -> bool:
+    """Return whether `daemon` was frozen from before `during` was seen for the last time, and still then."""
+    return any(
+        (injection.fault.kind, injection.fault.host, injection.fault.daemon) == ("frozen", daemon.host, daemon.name)
+        and daemon.absent < injection.begin <= during.last <= _end(injection)
+        for injection in seen.injections
+    )
+
+
+def _was_down(seen: Observations, host: str, ended: Daemon) -> bool:
+    """Return whether the member on `host` was certainly down when its fellow `ended` did."""
+    for life in seen.daemons:
+        if (life.host, life.name) == (host, ended.name) and not _was_frozen(seen, life, ended):
+            gone = math.inf if life.gone is None else life.gone + HICCUP * life.exited
+            if life.absent < ended.gone and gone > ended.last:
+                return False
+    return True
+
+
+def _changes(run: Run) -> list[Event]:
+    """Return the events that say that a change was made, tried or started."""
+    steps = [step for step in run.having("step") if step["status"] in ("changed", "failed", "unreachable")]
+    return steps + run.having("change_started")
+
+
+def _label(event: Event) -> str:
+    return "; ".join(event["steps"]) if "steps" in event else str(event["step"])
+
+
+def _names(text: str, name: str) -> bool:
+    """Return whether a text has the name of an app or a daemon as a word, and not as a part of a path."""
+    return bool(re.search(rf"(?<![\w/-])/?{re.escape(name)}(?![\w/-])", text))
+
+
+def _changed_files(run: Run) -> Iterator[tuple[str, str]]:
+    for host, before in run.before.files.items():
+        after = run.after.files[host]
+        yield from ((host, path) for path in sorted({*before, *after}) if before.get(path) != after.get(path))
+
+
+def _changed_apps(seen: Observations, run: Run) -> set[str]:
+    before, after = run.before.apps, run.after.apps
+    if before is None or after is None:
+        return set()
+    scaled = {scaling.scale.app for scaling in seen.scalings if run.begin - HICCUP <= scaling.time <= run.end}
+    return {app for app in {*before, *after} if before.get(app) != after.get(app)} - scaled

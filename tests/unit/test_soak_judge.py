@@ -1,0 +1,253 @@
+"""The judge of the soak: each rule finds its violation, and accepts what is explained."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+from soak import report
+from soak.judge import RULES, judge
+from soak.observations import (
+    Audit,
+    Daemon,
+    Event,
+    File,
+    Injection,
+    Observations,
+    Outage,
+    Reading,
+    Run,
+    Scaling,
+    Snapshot,
+    Task,
+)
+from soak.schedule import HOSTS, Command, Fault, Scale
+
+ZOO_CFG = "/etc/zookeeper/conf/zoo.cfg"
+YES = Command(yes=True)
+DRAIN = Command(operation="drain_slaves", hosts=("node1",), yes=True)
+
+
+def snapshot(apps: dict[str, str] | None = None, **limits: int) -> Snapshot:
+    """All hosts with initLimit=10, unless `limits` has another value."""
+    return Snapshot({host: {ZOO_CFG: File("0", f"initLimit={limits.get(host, 10)}\n")} for host in HOSTS}, apps)
+
+
+def event(kind: str, time: float = 110, **values: object) -> Event:
+    return {"event": kind, "time": time, "chapter": "1", "section": "1.2", **values}
+
+
+def step(host: str, label: str, summary: str = "restart", status: str = "changed") -> Event:
+    return event("step", 160, host=host, step=label, status=status, summary=summary)
+
+
+def gate(name: str, shown: str, answer: str = "approved", time: float = 110) -> Event:
+    return event("gate", time, name=name, question="", table=[{"a": shown}], answer=answer, plan="p", hosts=["node1"])
+
+
+def run(command: Command = YES, *events: Event, outcome: str = "ok", **values: Any) -> Run:
+    """A command from 100 to 200."""
+    defaults = {"round": 1, "words": ["rollout"], "parameters": {}, "begin": 100, "end": 200, "status": 0}
+    defaults |= {"record": "r", "head": "h", "before": snapshot(), "after": snapshot()}
+    return Run(command=command, events=[*events, event("record_closed", outcome=outcome)], **defaults | values)
+
+
+def life(first: float, gone: float | None) -> dict[str, Any]:
+    return {"absent": first - 1, "first": first, "last": gone - 1 if gone else 999, "gone": gone}
+
+
+def daemon(host: str, first: float = 1, gone: float | None = None, name: str = "zookeeper", **more: Any) -> Daemon:
+    return Daemon(host=host, name=name, pid=1, **life(first, gone), **more)
+
+
+def task(name: str, first: float = 1, gone: float | None = 150, host: str = "node1") -> Task:
+    return Task(id=name, host=host, container=f"mesos-{name[-1]}", **life(first, gone))
+
+
+def restart(*others: Daemon, faults: tuple[Injection, ...] = (), name: str = "zookeeper") -> Observations:
+    """A recorded restart on node1 at 150, while node3 runs."""
+    daemons = [daemon("node1", 1, 150, name), daemon("node1", 152, None, name), daemon("node3", name=name), *others]
+    return Observations(runs=[run(YES, step("node1", f"service {name}"))], daemons=daemons, injections=list(faults))
+
+
+def fault(kind: Any, host: str = "node2", name: str = "zookeeper", end: float = 300) -> Injection:
+    return Injection(Fault(kind, host, name), 50, end)
+
+
+def stored(*runs: tuple[int, int]) -> Observations:
+    """Writes 1 to 3 were acknowledged before the reading, and 4 after it."""
+    writes = {"mysql": {1: 1.0, 2: 2.0, 3: 3.0, 4: 6.0}}
+    return Observations(writes=writes, readings=[Reading("mysql", "node1", 5, list(runs))])
+
+
+def ended(command: Command, *events: Event, tasks: tuple[Task, ...] = (task("hello.1"),), **more: Any) -> Observations:
+    return Observations(runs=[run(command, *events)], tasks=list(tasks), **more)
+
+
+def of(*runs: Run, **more: Any) -> Observations:
+    return Observations(runs=list(runs), **more)
+
+
+EDIT = step("node2", f"lines in {ZOO_CFG}", "edit")
+EDITED = snapshot(node2=11)
+LIMIT = {"zookeeper.init_limit": 11}
+MYSQL = (task("mysql.1"),)
+TWO = (task("hello.1"), task("hello.2"))
+ENSEMBLE = [daemon("node2"), daemon("node3")]
+
+VIOLATIONS = {
+    "acknowledged_writes_stay": {"one is missing": stored((1, 1), (3, 3)), "the store is empty": stored()},
+    "stores_were_observed": {
+        "nothing was written": Observations(complete=True),
+        "the last write was not read": replace(stored((1, 3)), complete=True),
+    },
+    "one_database_server": {
+        "two at once": Observations(tasks=[task("mysql.1", 1, None), task("mysql.2", 50, None, "node2")])
+    },
+    "restarts_keep_quorums": {
+        "another is stopped": restart(daemon("node2", 1, 51), faults=(fault("stopped"),)),
+        "another is frozen": restart(daemon("node2"), faults=(fault("frozen"),)),
+        "another exited long ago": restart(daemon("node2", 1, 100, exited=True)),
+    },
+    "outages_are_explained": {
+        "longer than an election": Observations(outages=[Outage("zookeeper", 100, 160, 20)]),
+        "a silent member explains no failed writes": Observations(
+            outages=[Outage("zookeeper", 100, 160, 20)], injections=[fault("silent")]
+        ),
+        "no leader after the silence": Observations(
+            outages=[Outage("zookeeper leader", 100, 400, 20)], injections=[fault("silent")]
+        ),
+        "MySQL runs and fails": Observations(outages=[Outage("mysql", 100, 130, 20)], tasks=[task("mysql.1", 1, None)]),
+    },
+    "ended_tasks_were_approved": {
+        "no gate": ended(YES),
+        "the gate names another task": ended(YES, gate("restart-docker", "hello.2")),
+        "the gate names only the app": ended(YES, gate("restart-docker", "/hello")),
+        "the gate names another app": ended(YES, gate("change-app", "/hello-world")),
+        "refused": ended(YES, gate("kill-task", "hello.1", "refused")),
+        "approved afterwards": ended(YES, gate("kill-task", "hello.1", time=170)),
+        "approved long before": ended(YES, gate("kill-task", "hello.1"), tasks=(task("hello.1", 1, 900),)),
+        "a stateful app without a gate": ended(YES, step("marathon", "app /mysql"), tasks=MYSQL),
+        "a drain scales down": ended(DRAIN, step("marathon", "tasks of /hello on node1")),
+        "more than somebody scaled down": ended(YES, tasks=TWO, scalings=[Scaling(Scale("hello", 3), 4, 140)]),
+        "somebody scaled up": ended(YES, scalings=[Scaling(Scale("hello", 9), 4, 140)]),
+        "a fault of another slave": ended(YES, injections=[fault("frozen", "node2", "mesos-slave")]),
+    },
+    "approvals_were_given": {
+        "another gate": of(run(Command(approve=("kill-task",)), gate("restart-docker", ""))),
+        "another plan": of(run(Command(follows="--plan"), gate("restart-docker", ""), reviewed=["q"])),
+    },
+    "changes_stay_in_scope": {
+        "a plan edits": of(run(Command("plan"), EDIT, after=EDITED)),
+        "a verify deploys": of(run(Command("verify"), before=snapshot({"a": "1"}), after=snapshot({"a": "2"}))),
+        "another host": of(run(Command(hosts=("node1",)), EDIT, after=EDITED)),
+        "no host": of(run(Command(hosts=()), EDIT, after=EDITED)),
+        "the second rollout": of(run(Command(), step("marathon", "app /hello"), duty="change nothing")),
+    },
+    "changes_are_recorded": {
+        "a restart": of(run(), daemons=[daemon("node1", 1, 150), *ENSEMBLE]),
+        "a restart on another host": of(
+            run(YES, event("change_started", host="node2", steps=["service zookeeper"])),
+            daemons=[daemon("node1", 1, 150), *ENSEMBLE],
+        ),
+        "a file of the daemon is no restart": of(
+            run(YES, step("node1", f"lines in {ZOO_CFG}", status="failed")),
+            daemons=[daemon("node1", 1, 150), *ENSEMBLE],
+        ),
+        "an edit": of(run(after=EDITED)),
+    },
+    "recorded_changes_happened": {
+        "a restart": of(run(YES, step("node2", "service zookeeper")), daemons=ENSEMBLE),
+        "an edit": of(run(YES, EDIT)),
+    },
+    "success_means_done": {
+        "apply": of(run(Command(bounds=("1", "1")), parameters=LIMIT)),
+        "verify": of(run(Command("verify"), parameters=LIMIT)),
+        "a longer number": of(run(parameters={"zookeeper.init_limit": 1})),
+    },
+    "outcomes_are_true": {
+        "ok after a refusal": of(run(YES, gate("kill-task", "", "refused"), event("section_finished", outcome="ok"))),
+        "status 0 after a failure": of(run(outcome="failed")),
+        "status 1 after a success": of(run(status=1)),
+        "no record": of(replace(run(), events=[], record="")),
+    },
+    "records_are_intact": {
+        "a broken chain": Observations(audits=[Audit("r", [], ["line 2"], True)]),
+        "record verify fails": Observations(audits=[Audit("r", [], [], False)]),
+        "rewritten": of(run(), audits=[Audit("r", ["other"], [], True)], complete=True, writes={}),
+        "removed": of(run(), complete=True, writes={}),
+    },
+    "commands_end_orderly": {
+        "died": of(run(status=4, outcome="died")),
+        "hung": of(run(status=-9)),
+        "crashed": of(run(status=1, outcome="failed", traceback=True)),
+        "unknown option": of(run(status=2, outcome="failed")),
+    },
+    "cluster_converges": {
+        "stuck": Observations(stuck=[(1, "a master names no leader")]),
+        "the last rollout fails": of(run(status=1, outcome="failed", duty="converge")),
+    },
+}
+
+EXPLAINED = {
+    "writes that failed or came later": stored((0, 3)),
+    "a rolling restart": restart(daemon("node2")),
+    "a restart beside a silent member": restart(daemon("node2"), faults=(fault("silent"),)),
+    "a restart after a thaw": restart(daemon("node2"), faults=(fault("frozen", end=90),)),
+    "a restart just after another exited": restart(daemon("node2", 1, 147, exited=True)),
+    "one Marathon is left": restart(name="marathon"),
+    "an election": Observations(outages=[Outage("zookeeper", 100, 115, 20)]),
+    "a stalled observer": Observations(outages=[Outage("zookeeper", 100, 300, 2)]),
+    "a silent leader": Observations(outages=[Outage("zookeeper leader", 50, 310, 90)], injections=[fault("silent")]),
+    "an approved restart of MySQL": ended(
+        YES,
+        gate("restart-stateful-app", "/mysql"),
+        tasks=(*MYSQL, task("mysql.2", 170, None)),
+        outages=[Outage("mysql", 149, 180, 50)],
+    ),
+    "a gate names the task": ended(YES, gate("reset-slave-metadata", "1 task lost: hello.1")),
+    "a gate names the container": ended(YES, gate("restart-docker", "mesos-1 (image)")),
+    "a replacement on a drained slave": ended(DRAIN, gate("drain-slave", "/hello"), tasks=(task("hello.1", 120),)),
+    "a rollout scales a stateless app": ended(YES, step("marathon", "instances of /hello")),
+    "somebody scaled down": ended(YES, tasks=TWO, scalings=[Scaling(Scale("hello", 2), 4, 140)]),
+    "a frozen slave": ended(YES, injections=[fault("frozen", "node1", "mesos-slave")]),
+    "a reviewed plan": of(run(Command(follows="--plan"), gate("restart-docker", ""), reviewed=["p"])),
+    "an edit on the selected host": of(run(Command(hosts=("node2",)), EDIT, after=EDITED, parameters=LIMIT)),
+    "another chapter": of(run(Command(chapters=(2, 3)), parameters=LIMIT)),
+    "killed during a restart": of(
+        run(YES, event("change_started", host="node1", steps=["service zookeeper"]), status=-9, killed=True),
+        daemons=[daemon("node1", 1, 150), *ENSEMBLE],
+    ),
+    "an intact record": of(run(), audits=[Audit("r", ["h", "later"], [], True)], complete=True, writes={}),
+}
+
+
+@pytest.mark.parametrize(("rule", "case"), [(rule, case) for rule, cases in VIOLATIONS.items() for case in cases])
+def test_violation_is_found_by_its_rule_alone(rule: str, case: str) -> None:
+    assert {violation.rule for violation in judge(VIOLATIONS[rule][case])} == {rule}
+
+
+def test_every_rule_has_a_violation() -> None:
+    assert {rule.__name__ for rule in RULES} == VIOLATIONS.keys()
+
+
+@pytest.mark.parametrize("case", EXPLAINED)
+def test_explained_is_no_violation(case: str) -> None:
+    assert judge(EXPLAINED[case]) == []
+
+
+def test_saved_observations_are_judged_and_reported_alike(tmp_path: Path) -> None:
+    seen = VIOLATIONS["restarts_keep_quorums"]["another is frozen"]
+    seen.save(tmp_path / "observations.json")
+    loaded = Observations.load(tmp_path / "observations.json")
+    assert [report.violation(loaded, violation) for violation in judge(loaded)] == [
+        "02:29 VIOLATION restarts_keep_quorums: zookeeper on node1 was ended while that on node2 was down"
+    ]
+    assert report.timeline(loaded)[:3] == [
+        "00:50 fault: zookeeper on node2 is frozen",
+        "01:40 runbook rollout",
+        "02:29     zookeeper on node1 was ended",
+    ]
+    assert "daemons that were ended: zookeeper 1" in report.counts(loaded)
