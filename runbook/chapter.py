@@ -35,26 +35,29 @@ from runbook.errors import (
     RecordError,
     RunbookError,
 )
+from runbook.hashing import sha256
 from runbook.interactive import is_batch, is_interactive
 from runbook.live.view import LiveView
 from runbook.names import unknown
 from runbook.outcomes import Outcome
 from runbook.paths import upwards
 from runbook.records import record
-from runbook.records.history import ChapterHistory, SectionHistory
+from runbook.records.history import ChapterHistory, SectionHistory, last_runs
 from runbook.records.process import ProcessIdentity
 from runbook.records.summary import Summary
 from runbook.remote import changing
 from runbook.remote.checks import CheckOutcome, CheckResult, check
 from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult
+from runbook.rollout import outline
 from runbook.rollout.progress import Channel
 from runbook.rollout.recording import Recording
 from runbook.rollout.scope import Scope
 from runbook.rollout.supervision import Supervisor, Terms
+from runbook.secrets import redact
 from runbook.site import Role, Site
 from runbook.stdio import print_note
-from runbook.workspace import chapters
+from runbook.workspace import chapters, shipped_sections
 
 if TYPE_CHECKING:
     from runbook.findings import Findings
@@ -104,6 +107,8 @@ def section(
             key = number if isinstance(number, str) else number(**values)
             name = title.format(site=chapter.site, **values)
 
+            identity = sha256(redact(f"{method.__name__}{values!r}").encode())[:12]
+
             def call() -> Result:
                 try:
                     return method(chapter, *args, **kwargs)
@@ -117,11 +122,12 @@ def section(
 
             if chapter._is_included:
                 return call()
-            if chapter._skip(key, name):
+            if chapter._skip(key, name, identity):
                 return cast(Result, None)
-            with chapter.section(key, name), LiveView() as view:
+            with chapter.section(key, name, identity), LiveView() as view:
                 return view.returns(call())
 
+        setattr(run, outline.ATTRIBUTE, number)
         return run
 
     return decorate
@@ -153,7 +159,9 @@ class Chapter:
         self.active_checks = active_checks
         self.directory = Path()
         """The directory of the record, once the chapter is open."""
-        self._sections: dict[str, SectionHistory] = {}
+        self._sections: list[SectionHistory] = []
+        self._called: list[str] = []  # the numbers of all calls, also of those that were not run
+        self._outside: list[str] = []
         self._running: SectionHistory | None = None
         self._adding = threading.Lock()
         self._hosts: Hosts | None = None
@@ -286,24 +294,31 @@ class Chapter:
         return self._hosts.having(role) if role else self._hosts
 
     @contextmanager
-    def section(self, number: str, title: str) -> Iterator[SectionHistory]:
+    def section(self, number: str, title: str, call: str = "") -> Iterator[SectionHistory]:
         """Record everything that happens inside under this section of the document.
 
         An error fails the section. In mode `apply` it is raised. In `plan` and `verify` it is shown and the notebook
         continues, so that one problem does not hide others; `finish()` then raises one error that lists them all. After
         a DriftFound the notebook continues in every mode.
+
+        `call` identifies what the section does. A run replaces an earlier one in the chapter's outcome only if number,
+        title and `call` are the same, as when a cell is run again.
         """
         self._refuse_closed()
         if self._running is not None:
             raise ChapterMisused(f"section {number} inside section {self._running.number}: sections do not nest")
         self._recording.renew_lock(RENEWAL)
-        section = self._sections[number] = self._running = SectionHistory(number, title, self.mode)
+        call = call or (f"block {self._called.count(number)}" if is_batch() else "block")  # in batch no cell is rerun
+        self._called.append(number)
+        section = self._running = SectionHistory(number, title, self.mode, call=call)
+        self._sections.append(section)
         began = time.monotonic()
-        events.emit(event="section_started", title=title)
+        events.emit(event="section_started", title=title, call=call)
 
-        def end(outcome: Outcome = Outcome.OK) -> None:
+        def end(outcome: Outcome | None = None) -> None:
             section.seconds = time.monotonic() - began
-            section.outcome = outcomes.worst((section.worst, outcome))
+            section.outcome = outcomes.worst((section.worst, outcome or section.worst))
+            omissions = {"omissions": section.omissions} if section.omissions else {}
             events.emit(
                 event="section_finished",
                 title=title,
@@ -311,6 +326,7 @@ class Chapter:
                 error=section.error,
                 drift=section.drift,
                 seconds=round(section.seconds, 3),
+                **omissions,
             )
             self._running = None
 
@@ -346,11 +362,14 @@ class Chapter:
         their `result`.
         """
         self._refuse_closed()
-        sections = list(self._sections.values())
-        outcome = outcomes.worst((self._scope.outcome, *(section.outcome for section in sections)))
-        history = ChapterHistory(self.number, self.title, self.mode, outcome, sections=sections)
-        summary = Summary(history, self.directory)
-        self._record_end(outcome)
+        sections = last_runs(self._sections)
+        initial = self._scope.outcome if self.ends_with_error else Outcome.OK  # a page need not run any action
+        outcome = outcomes.of_chapter((initial, *(section.outcome for section in sections)))
+        not_run = self._not_run()
+        history = ChapterHistory(self.number, self.title, self.mode, outcome, sections=sections, not_run=not_run)
+        summary = Summary(history, self.directory, self._scope.selection())
+        more = {"not_run": not_run, "remarks": summary.limits() or None}
+        self._record_end(outcome, **{name: value for name, value in more.items() if value is not None})
         self.close()
         hosts = [host.name for host in self.site.hosts]
         differences = history.differences(hosts) if self.mode is Mode.VERIFY else []
@@ -417,19 +436,30 @@ class Chapter:
         except RecordError as error:
             print_note(str(error))
 
-    def _skip(self, number: str, title: str) -> bool:
+    def _skip(self, number: str, title: str, call: str = "") -> bool:
         """Return whether a section is not run in this rollout; if so, show and record why."""
-        reason = "outside --from/--to" if self._scope.excludes(number) else ""
-        for section in self._completed:
-            if not reason and (section.number, section.title) == (number, title):
-                self._completed.remove(section)
-                reason = f"completed in attempt {section.attempt}, not run again"
-                break
-        if reason:
-            self._refuse_closed()
-            print(f"{number} {title}: {reason}")
-            events.emit(event="section_skipped", section=number, title=title, reason=reason)
-        return bool(reason)
+        outside = self._scope.excludes(number, self._called)
+        completed = next((section for section in self._completed if section.is_call(number, title, call)), None)
+        if outside:
+            reason = "outside --from/--to"
+            self._outside.append(number)
+        elif completed is not None:
+            reason = f"completed in attempt {completed.attempt}, not run again"
+            self._completed.remove(completed)
+        else:
+            return False
+        self._refuse_closed()
+        self._called.append(number)
+        print(f"{number} {title}: {reason}")
+        events.emit(event="section_skipped", section=number, title=title, reason=reason, outside=outside)
+        return True
+
+    def _not_run(self) -> list[str] | None:
+        """Return the sections outside the range, or those whose cells were not run by hand; None if that is unknown."""
+        if self._scope.span is not None:  # a rollout runs all cells
+            return self._outside
+        expected = shipped_sections(type(self).__name__, self.number)
+        return [number for number in expected if number not in self._called] + self._outside if expected else None
 
     def _observe(self, event: events.Event) -> None:
         section = self._running
@@ -450,7 +480,7 @@ class Chapter:
         self._recording.journal.append(event)
         self._channel.wake()
 
-    def _record_end(self, outcome: Outcome, **more: str) -> None:
+    def _record_end(self, outcome: Outcome, **more: object) -> None:
         seconds = round(time.monotonic() - self._opened_at, 3)
         events.emit(event="chapter_finished", mode=self.mode, outcome=outcome, seconds=seconds, **more)
 

@@ -15,8 +15,15 @@ class Outcome(StrEnum):
 
     `drift`: `verify` found a difference. `died`: it ended without reporting an outcome, as after a killed kernel, a
     cell that timed out, or `sys.exit`.
+
+    Three outcomes mean that nothing was found or changed, but something was left out. `skipped`: no step ran and no
+    check was evaluated. `not evaluated`: the same for a section that has only checks. `partial`: a section of which
+    only a part ran.
     """
 
+    SKIPPED = "skipped"
+    NOT_EVALUATED = "not evaluated"
+    PARTIAL = "partial"
     OK = "ok"
     CHANGED = "changed"
     WOULD_CHANGE = "would change"
@@ -28,6 +35,11 @@ class Outcome(StrEnum):
     def is_failure(self) -> bool:
         """Whether this is `failed` or `died`."""
         return self in (Outcome.FAILED, Outcome.DIED)
+
+    @property
+    def is_omission(self) -> bool:
+        """Whether this is `skipped`, `not evaluated` or `partial`."""
+        return self in (Outcome.SKIPPED, Outcome.NOT_EVALUATED, Outcome.PARTIAL)
 
 
 _OF_STEP = {
@@ -46,19 +58,46 @@ def worst(outcomes: Iterable[Outcome]) -> Outcome:
     return max(outcomes, key=list(Outcome).index, default=Outcome.OK)
 
 
-def of_event(event: Mapping[str, Any], mode: Mode) -> Outcome:
-    """Return the outcome of a `step` or `check` event for its section; `ok` for other events.
+def of_section(events: Sequence[Mapping[str, Any]], mode: Mode) -> Outcome:
+    """Return the outcome of a section from its steps, checks and refused gates: `ok` only if none was left out."""
+    outcome = worst(of_event(event, mode) for event in events)
+    omitted = [event for event in events if is_omitted(event)]
+    if outcome is not Outcome.OK or not omitted:
+        return outcome
+    if len(omitted) < len(events):
+        return Outcome.PARTIAL
+    return Outcome.NOT_EVALUATED if all(event["event"] == "check" for event in omitted) else Outcome.SKIPPED
 
-    A check that does not hold fails its section, except in a plan. In `verify`, a check that was not evaluated because
-    active checks were not allowed does not fail it either.
+
+def of_chapter(sections: Iterable[Outcome]) -> Outcome:
+    """Return the outcome of a chapter: the worst of the sections that ran; `skipped` if none did.
+
+    What was left out beside them is part of every verdict (`runbook.records.coverage`).
+    """
+    outcome = worst((Outcome.SKIPPED, *sections))
+    return Outcome.OK if outcome is Outcome.PARTIAL else Outcome.SKIPPED if outcome.is_omission else outcome
+
+
+def is_omitted(event: Mapping[str, Any]) -> bool:
+    """Return whether an event is a skipped step, a check that was not evaluated, or a refused gate."""
+    if event["event"] == "check":
+        return verdict(event) is Verdict.NOT_EVALUATED
+    if event["event"] == "gate":
+        return bool(event["answer"] != "approved")
+    return bool(event["event"] == "step" and event["status"] == Status.SKIPPED)
+
+
+def of_event(event: Mapping[str, Any], mode: Mode) -> Outcome:
+    """Return what a `step` or `check` event found or changed; `ok` if nothing, and for other events.
+
+    A check that does not hold fails its section, except in a plan. What was left out is weighed by `of_section`.
     """
     match event["event"]:
         case "step":
             status = Status(event["status"])
             return Outcome.DRIFT if status in DIFFERING and mode is Mode.VERIFY else _OF_STEP[status]
         case "check" if mode is not Mode.PLAN:
-            omitted = mode is Mode.VERIFY and verdict(event) is Verdict.NOT_EVALUATED
-            return Outcome.OK if event["holds"] or omitted else Outcome.FAILED
+            return Outcome.FAILED if verdict(event) is Verdict.FAILS else Outcome.OK
     return Outcome.OK
 
 

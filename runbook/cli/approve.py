@@ -7,24 +7,30 @@ from pathlib import Path
 import click
 
 from runbook.cli.common import DIRECTORY
+from runbook.errors import RecordError
 
 
 @click.command()
 @click.argument("record", type=DIRECTORY)
 @click.option("--gate", required=True, help="The gate at which the rollout waits.")
+@click.option("--plan", metavar="HASH", help="The hash of the plan, or its beginning.  [default: the newest plan]")
 @click.option("--sign", "key", metavar="KEY", help="An Ed25519 key: a file, `agent`, or agent:FINGERPRINT.")
-def approve(record: Path, gate: str, key: str | None) -> None:
+def approve(record: Path, gate: str, key: str | None, plan: str | None) -> None:
     """Approve a gate as the second person.
 
     RECORD is the record directory of the waiting rollout. Shows the plan that needs approval. With --sign, signs the
     plan so that the rollout continues. The key must be in the site's `allowed_signers` file.
+
+    --sign needs --plan as soon as the gate has had more than one plan in the record.
     """
     import pandas as pd
 
-    from runbook.records.approvals import PendingApproval
+    from runbook.records.approvals import SHORTEST, PendingApproval, command
     from runbook.views.tables import folded
 
-    pending = PendingApproval.find(record, gate)
+    if plan is not None and len(plan) < SHORTEST:
+        raise click.BadParameter(f"expected at least {SHORTEST} characters, got {plan!r}", param_hint="'--plan'")
+    pending = PendingApproval.find(record, gate, plan)
     content = pending.content
     click.echo(f"gate {gate}: {content['question']}")
     if content["table"]:
@@ -32,7 +38,11 @@ def approve(record: Path, gate: str, key: str | None) -> None:
     click.echo(f"plan: {content['plan']}")
     if content["reason"]:
         click.echo(f"reason: {content['reason']}")
+    signing = f"{command(record, gate, content['plan'])} --sign KEY"
     if key is None:
-        click.echo("to approve it, run the command again with --sign KEY")
+        click.echo(f"to approve it, run: {signing}")
+    elif plan is None and not pending.is_only_plan:
+        message = f"nothing was signed: the gate '{gate}' has had several plans, so --sign needs --plan"
+        raise RecordError(message, f"to approve the plan above, run: {signing}")
     else:
         click.echo(f"approved by {pending.sign(key)}")

@@ -74,14 +74,14 @@ def record_verify(
 
 
 def _compare_anchors(site: Path, outputs: Path) -> bool:
-    """Compare records with the anchors of a site, print the differences, and return whether there are none."""
-    from runbook.rollout import anchors
+    """Compare records with the anchors of a site, print the result, and return whether they match."""
+    from runbook.rollout.anchors import AnchorAudit
     from runbook.site import Site
 
-    differences = anchors.compare(Site.load(site), outputs, everywhere=True)
-    for line in differences or ["all records match their anchors"]:
+    audit = AnchorAudit.of(Site.load(site), outputs)
+    for line in audit.lines():
         click.echo(line)
-    return not differences
+    return audit.ok
 
 
 @record.command("sign")

@@ -41,7 +41,7 @@ FIXED = ("chapters", "mode", "from", "to", "hosts", "outputs", "active_checks", 
 @click.command()
 @click.argument("site", type=FILE, required=False)
 @click.option("--chapters", metavar="LIST", help="Chapters to run: numbers and ranges, for instance 1 or 0-3 or 0,2-4.")
-@click.option("--from", metavar="NUMBER", help="First chapter or section to run, for instance 4 or 4.2.")
+@click.option("--from", metavar="NUMBER", help="First chapter or section to run, in the order of execution: 4 or 4.2.")
 @click.option("--to", metavar="NUMBER", help="Last chapter or section to run, with the sections below it.")
 @click.option(
     "--hosts",
@@ -75,13 +75,13 @@ FIXED = ("chapters", "mode", "from", "to", "hosts", "outputs", "active_checks", 
     "again. Give approvals (--yes, --approve, --plan) again if they are needed.",
 )
 @click.option(
-    "--accept-changes", is_flag=True, help="Resume even if the parameters or notebooks changed; this is recorded."
+    "--accept-changes", is_flag=True, help="Resume even if the parameters or notebooks changed; all sections run again."
 )
 @click.option(
     "--retry-failed",
     metavar="RECORD",
     help="Begin a new rollout on the hosts that failed in RECORD, from the first chapter that failed to the last one "
-    "that was run.",
+    "that was run. It ends by naming what is still unfinished.",
 )
 @click.option("--outputs", type=DIRECTORY, help="Directory for the record.  [default: outputs]")
 @click.option("--notebooks", type=DIRECTORY, help="Directory of the notebooks.  [default: notebooks]")
@@ -119,6 +119,8 @@ def rollout(
     from runbook.rollout import start
 
     given = {name: value for name, value in options.items() if ctx.get_parameter_source(name) is not DEFAULT}
+    if empty := [name for name in ("resume", "retry_failed") if given.get(name) == ""]:
+        raise click.UsageError(f"--{empty[0].replace('_', '-')} is empty: name a record")
     resumed = given.pop("resume", None)
     if resumed and (fixed := [f"--{name.replace('_', '-')}" for name in FIXED if name in given]):
         raise click.UsageError(f"--resume continues with the options of the record: remove {', '.join(fixed)}")

@@ -2,12 +2,14 @@
 
 For each such gate, `approvals/GATE-PLAN.json` in the directory of the record is a DSSE envelope (`runbook.signing`).
 Its payload has the question and the table with their SHA-256 (`plan`); the first signature is that of the operator.
-`runbook approve` appends another. It counts if its key is in the site's `allowed_signers` file under other principals.
+`runbook approve` appends another. It counts if its key is in the site's `allowed_signers` file, and no principal has
+both keys.
 """
 
 from __future__ import annotations
 
 import json
+import shlex
 from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -21,13 +23,20 @@ from runbook.events import emit
 from runbook.records import files, journal
 from runbook.remote.gate_request import GateAnswer, GateRequest
 from runbook.signing import keys
-from runbook.signing.allowed_signers import AllowedSigners
+from runbook.signing.allowed_signers import AllowedSigners, matches
 from runbook.signing.envelope import Envelope, EnvelopeSignature
 
 DIRECTORY = "approvals"
 TYPE = "application/vnd.runbook.approval+json"
 DEADLINE = 1800.0
 """Seconds to wait for the second person."""
+SHORTEST = 8
+"""The minimum number of characters of a plan's hash that name the plan."""
+
+
+def command(directory: Path, gate: str, plan: str) -> str:
+    """Return the command that shows one plan. With `--sign KEY` it approves that plan and no other."""
+    return shlex.join(["runbook", "approve", str(directory), "--gate", gate, "--plan", plan[:16]])
 
 
 @dataclass(frozen=True)
@@ -60,12 +69,11 @@ class SecondApproval:
         except OSError as error:
             raise RecordError(f"{path.parent}: cannot be created: {error.strerror}") from error
         files.replace(path, envelope.serialize())
-        command = f"runbook approve {self.directory} --gate {request.name}"
-        emit(event="note", text=f"the gate {request.name} waits for a second person: {command} --sign KEY")
+        signing = f"{command(self.directory, request.name, request.plan)} --sign KEY"
+        emit(event="note", text=f"the gate {request.name} waits for a second person: {signing}")
 
         def show(_: object) -> None:
-            text = f"waiting for a second person: {command} --sign KEY"
-            emit(event="progress", host="", step=text, done=0, total=0)
+            emit(event="progress", host="", step=f"waiting for a second person: {signing}", done=0, total=0)
 
         return poll(lambda: self._signer(path, envelope), seconds=self.deadline, interval=1.0, waiting=show)
 
@@ -91,9 +99,20 @@ def second_signer(
     if operator is None:
         return None, f"the first signature no longer counts: {reason}"
     name, reason = _signer_of(signers, other)
-    if name == operator:
+    if name is not None and _overlap(_principals(signers, first), _principals(signers, other)):
         return None, "the key is that of the person who approved the gate first"
     return name, reason
+
+
+def _principals(signers: AllowedSigners, signature: EnvelopeSignature) -> set[str]:
+    """Return the principals of all lines that list the key of a signature, without negated ones."""
+    lines = (signer for signer in signers.signers if signer.fingerprint == signature.key.fingerprint)
+    return {name for line in lines for name in line.principals.split(",") if not name.startswith("!")}
+
+
+def _overlap(first: set[str], second: set[str]) -> bool:
+    """Return whether two sets of principals may name the same person. A principal can be a pattern."""
+    return any(matches(left, right) or matches(right, left) for left in first for right in second)
 
 
 def _signer_of(signers: AllowedSigners, signature: EnvelopeSignature) -> tuple[str | None, str]:
@@ -123,13 +142,26 @@ class PendingApproval:
     content: dict[str, Any]
 
     @classmethod
-    def find(cls, directory: Path, gate: str) -> PendingApproval:
-        """Return the newest plan of a gate that still needs a second signature. Raises RecordError if there is none."""
+    def find(cls, directory: Path, gate: str, plan: str | None = None) -> PendingApproval:
+        """Return the plan of a gate whose hash begins with `plan`, if it still needs a second signature.
+
+        Without `plan`, return the newest such plan. Raises RecordError if there is none, or `plan` names several.
+        """
         pending = [item for item in cls._all(directory, gate) if len(item.envelope.signatures) == 1]
+        hint = "copy RECORD, --gate and --plan from the output of the waiting rollout"
+        if plan is not None:
+            pending = [item for item in pending if item.content["plan"].startswith(plan)]
+            if len(pending) > 1:
+                raise RecordError(f"{directory}: the hashes of {len(pending)} plans begin with {plan}", hint)
         if not pending:
-            message = f"{directory}: no plan at the gate '{gate}' waits for a second person"
-            raise RecordError(message, "name the record and the gate as the waiting rollout shows them")
+            message = f"no plan{f' {plan}' if plan else ''} at the gate '{gate}' waits for a second person"
+            raise RecordError(f"{directory}: {message}", hint)
         return max(pending, key=lambda item: str(item.content["asked"]))
+
+    @property
+    def is_only_plan(self) -> bool:
+        """Whether its gate never had another plan in this record, so that the second person cannot have read one."""
+        return [item.path for item in self._all(self.path.parents[1], self.content["gate"])] == [self.path]
 
     @classmethod
     def _all(cls, directory: Path, gate: str) -> Iterator[PendingApproval]:

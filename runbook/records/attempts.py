@@ -3,7 +3,7 @@
 The journal goes on after its entry `record_closed` with an entry `attempt_started`. The closing files (`CLOSING`) of
 the earlier attempt N move to `attempts/N/`. Before a chapter runs again, its executed notebook moves there too. The
 earlier `record.json` can still be verified: it contains the hash of the journal up to the end of that attempt, and the
-hash of every file, even if the file was moved.
+hash of every file, even if the file was moved. So can the link that a later record has to it.
 """
 
 from __future__ import annotations
@@ -79,8 +79,13 @@ def move(directory: Path, name: str, attempt: int) -> None:
             files.sync_directory(path)
 
 
+def directories(directory: Path) -> list[Path]:
+    """Return the directories of the earlier attempts of a record, oldest first."""
+    numbered = (path for path in (directory / DIRECTORY).glob("*") if path.name.isdecimal())
+    return sorted(numbered, key=lambda path: int(path.name))
+
+
 def place(directory: Path, name: str, attempt: int) -> Path:
     """Return the path of a file as attempt number `attempt` left it: it may have been moved by any later attempt."""
-    moved = sorted((directory / DIRECTORY).glob("*"), key=lambda path: int(path.name) if path.name.isdecimal() else 0)
-    later = (path / name for path in moved if path.name.isdecimal() and int(path.name) >= attempt)
+    later = (path / name for path in directories(directory) if int(path.name) >= attempt)
     return next((path for path in later if os.path.lexists(path)), directory / name)

@@ -135,8 +135,7 @@ def _evidence_of_death(directory: Path) -> str | None:
 def resumable(directory: Path) -> History:
     """Return the history of a record that can be continued, after closing it if its rollout was killed.
 
-    Raises RecordError if the record is still being written, was modified or did not fail, or if a later record contains
-    its hash (continuing would change that hash).
+    Raises RecordError if the record is still being written, was modified or did not fail.
     """
     if record.is_record(directory) and not record.is_closed(directory) and record.claim(directory):
         record.release(directory)
@@ -155,11 +154,6 @@ def resumable(directory: Path) -> History:
     history = record.history_of(directory)
     if not history.outcome.is_failure:
         raise RecordError(f"{directory}: nothing to resume: its outcome is {history.outcome}", "start a new rollout")
-    if later := verification.later(directory, verification.chain_in(record.parent_of(directory))):
-        raise RecordError(
-            f"{directory}: cannot be continued, because {min(later)} was closed after it and contains its hash",
-            f"use --retry-failed {directory}, or start a new rollout",
-        )
     return history
 
 
@@ -167,14 +161,18 @@ def reopen(directory: Path, entry: Mapping[str, Any]) -> None:
     """Reopen a closed record: start the next attempt in its journal, and move the closing files to `attempts/N/`.
 
     `entry` has extra fields for the journal entry, in addition to those of `record.origin`. Raises RecordError if
-    another process is writing the record.
+    another process is writing the record, or has made the `attempt` that `entry` names.
     """
     if not record.claim(directory):
         raise RecordError(f"{directory}: another process writes this record", "wait until it ends")
     try:
         earlier = len(record.history_of(directory).attempts)
+        if not record.is_closed(directory) or entry.get("attempt", earlier + 1) != earlier + 1:
+            message = f"{directory}: another process has resumed this record in the meantime"
+            raise RecordError(message, f"run: runbook record show {directory}")
+        started = {"event": "attempt_started", "attempt": earlier + 1, "format": record.FORMAT}
         with record.journal_of(directory) as file:
-            file.append({"event": "attempt_started", "attempt": earlier + 1, **record.origin(), **entry})
+            file.append({**started, **record.origin(), **entry})
         attempts.move_closing_files(directory, earlier)
     except BaseException:
         record.release(directory)

@@ -31,19 +31,27 @@ class Pruning:
 
         Verification tolerates missing records at the start of the chain, but not gaps in it. So the first record
         that was not closed or is not intact, and all later ones, are kept. The newest record is always kept: the next
-        one contains its hash.
+        one contains its hash. So is the reviewed plan of an apply that is kept.
         """
         chain = chain_in(outputs)
         removable: list[Path] = []
-        for directory in record.all_of(outputs)[:-1]:
+        present, obstacle = record.all_of(outputs), ""
+        for directory in present[:-1]:
             result = verify(directory, chain)
             if not (result.closed and result.ok):
-                problem = f"{directory}: {result.verdict}: this record and later ones are kept"
-                return cls(outputs, removable, problem)
+                obstacle = f"{directory}: {result.verdict}: this record and later ones are kept"
+                break
             if result.finished is None or result.finished >= before:
                 break
             removable.append(directory)
-        return cls(outputs, removable)
+        names = [directory.name for directory in removable]
+        for directory in reversed(present) if removable else ():  # newest first: keeping one record may keep another
+            if directory not in removable and (plan := _plan_of(directory)) in names[: len(removable)]:
+                del removable[names.index(plan) :]
+                obstacle = (
+                    f"{outputs / plan}: the reviewed plan of {directory.name}: this record and later ones are kept"
+                )
+        return cls(outputs, removable, obstacle)
 
     def remove(self) -> None:
         """Remove the records. If this is interrupted, the remaining ones are complete.
@@ -61,3 +69,11 @@ class Pruning:
             raise RecordError(
                 f"{error.filename}: cannot be removed: {error.strerror}", "check its permissions"
             ) from error
+
+
+def _plan_of(directory: Path) -> str:
+    """Return the name of the reviewed plan that a record applied; empty if it has none or cannot be read."""
+    try:
+        return str((record.history_of(directory).inputs["plan"] or {}).get("record", ""))
+    except RecordError:
+        return ""

@@ -30,7 +30,7 @@ from runbook.site import Site
 
 VARIABLE = "RUNBOOK_RECORD"
 """Environment variable that passes the directory of a rollout's record to its Jupyter kernels."""
-FORMAT = 3
+FORMAT = 4
 """Format of new records; to be increased when the same journal leads to a different `record.json`."""
 RECORD, SEAL, REPORT = "record.json", "record.sha256", "report.html"
 LAST = 4096
@@ -51,7 +51,7 @@ def begin(
 ) -> Path:
     """Create a record in `outputs`: its directory, and the first entry of its journal. Return the directory.
 
-    `inputs` describes how the rollout was started (`History.inputs`): `site_file`, `options` and `sources`.
+    `inputs` describes how the rollout was started (`History.inputs`): `site_file`, `options`, `sources`, and more.
 
     Raises RecordError if the directory exists or cannot be created, or the journal cannot be written.
     """

@@ -10,7 +10,8 @@ from typing import Any
 from runbook.hashing import sha256
 from runbook.outcomes import verdict
 from runbook.records import record
-from runbook.records.history import NO_END, ChapterHistory, History, SectionHistory
+from runbook.records.coverage import Coverage
+from runbook.records.history import NO_END, UNKNOWN, ChapterHistory, History, SectionHistory, expected_gates
 from runbook.records.journal import Entry
 from runbook.remote.modes import Verdict
 
@@ -18,11 +19,14 @@ WORDS: Mapping[int, Mapping[str, str]] = {
     1: {NO_END: "it ended without its end being told", "not_evaluated": "not_tried", "evaluated": "tried"},
     2: {},
     3: {},
+    4: {},
 }
 """The wording that each format used for today's terms. Old records must be derived with it, or they appear modified."""
 
 GATE = ("name", "answer", "by", "how", "reason", "hosts", "plan")
 """Fields of a gate: the answer, by whom and how, and the SHA-256 of the plan for which it was asked."""
+EXPECTED = ("chapter", "section", "name", "question", "hosts", "plan", "outage")
+"""Fields of a gate that a plan foresees."""
 
 
 def derive(history: History, text: bytes, hashes: Mapping[str, str], previous: object) -> bytes:
@@ -41,6 +45,7 @@ def derive(history: History, text: bytes, hashes: Mapping[str, str], previous: o
         "record": opened["record"],
         "site": opened["site"],
         "mode": opened["mode"],
+        **(_since_format_4(history) if history.format >= 4 else {}),
         "stopped": history.stopped,
         "operator": opened["operator"],
         "commit": opened["commit"],
@@ -53,7 +58,7 @@ def derive(history: History, text: bytes, hashes: Mapping[str, str], previous: o
             host["name"]: {"address": host["address"], "versions": history.versions.get(host["name"], {})}
             for host in opened["parameters"]["hosts"]
         },
-        "chapters": [_chapter(chapter, words, resumed) for chapter in history.chapters],
+        "chapters": [_chapter(chapter, history.format, resumed) for chapter in history.chapters],
         "notes": history.notes,
         "parameters": opened["parameters"],
         "format": history.format,
@@ -69,13 +74,21 @@ def seal(data: bytes) -> bytes:
     return f"{sha256(data)}  {record.RECORD}\n".encode()
 
 
-def _chapter(chapter: ChapterHistory, words: Mapping[str, str], resumed: bool) -> dict[str, Any]:
+def _since_format_4(history: History) -> dict[str, Any]:
+    expected = [{name: gate.get(name) for name in EXPECTED} for gate in expected_gates(history.sections)]
+    optional = {"plan": history.inputs["plan"], "retried": history.inputs["retried"], "expected_gates": expected}
+    return {"scope": Coverage.of(history).row(), **{name: value for name, value in optional.items() if value}}
+
+
+def _chapter(chapter: ChapterHistory, form: int, resumed: bool) -> dict[str, Any]:
+    words = WORDS[form]
     return {
         "number": chapter.number,
         "title": chapter.title,
         "outcome": chapter.outcome,
         "reason": words.get(chapter.reason or "", chapter.reason),
         "seconds": chapter.seconds,
+        **({"not_run": chapter.not_run} if form >= 4 and chapter.not_run is not None else {}),
         "sections": [
             {**({"attempt": section.attempt} if resumed else {}), **_section(section, words)}
             for section in chapter.sections
@@ -84,6 +97,7 @@ def _chapter(chapter: ChapterHistory, words: Mapping[str, str], resumed: bool) -
 
 
 def _section(section: SectionHistory, words: Mapping[str, str]) -> dict[str, Any]:
+    unknown = [{"host": host, "step": label, "status": UNKNOWN} for host, label in section.unknown]
     return {
         "number": section.number,
         "title": section.title,
@@ -96,6 +110,7 @@ def _section(section: SectionHistory, words: Mapping[str, str]) -> dict[str, Any
         ],
         "checks": [_check(check, words) for check in section.checks],
         "gates": [{name: gate[name] for name in GATE if name in gate} for gate in section.gates],
+        **({"unknown": unknown} if unknown else {}),
     }
 
 

@@ -12,9 +12,10 @@ from pathlib import Path
 
 from runbook import outcomes
 from runbook.records import templates
+from runbook.records.coverage import Coverage
 from runbook.records.filtering import Filtering
 from runbook.records.grouping import alike, diff_lines, is_notable
-from runbook.records.history import History, SectionHistory
+from runbook.records.history import UNKNOWN, History, SectionHistory, expected_gates
 from runbook.records.journal import Entry
 from runbook.records.notebook_outputs import outputs_of
 from runbook.records.timeline import timelines
@@ -34,6 +35,9 @@ def render(directory: Path, history: History) -> str:
         seconds=(datetime.fromisoformat(history.finished) - datetime.fromisoformat(history.started)).total_seconds(),
         chapters=[(chapter, outputs_of(directory, chapter)) for chapter in history.chapters],
         gates=list(chain.from_iterable(section.gates for section in history.sections)),
+        coverage=Coverage.of(history),
+        expected=expected_gates(history.sections),
+        unknown=UNKNOWN,
         software=sorted({name for versions in history.versions.values() for name in versions}),
         filtering=Filtering(history),
         timelines=timelines(history),

@@ -16,7 +16,7 @@ from runbook.hashing import sha256
 from runbook.outcomes import Outcome
 from runbook.records import record_json
 from runbook.records.record import RECORD, SEAL
-from runbook.remote.modes import Mode
+from runbook.remote.modes import Mode, Status
 
 PROVENANCE, VERIFICATION = "record.intoto.json", "verification.intoto.json"
 STATEMENTS = (PROVENANCE, VERIFICATION)
@@ -75,6 +75,7 @@ def _provenance(content: Content) -> dict[str, Any]:
                 "mode": content["mode"],
                 "chapters": [chapter["number"] for chapter in content["chapters"]],
                 "gates": list(_gates(content)),
+                **_scope(content),
             },
             "resolvedDependencies": list(_dependencies(content)),
         },
@@ -99,12 +100,14 @@ def _gates(content: Content) -> Iterator[dict[str, Any]]:
 
 
 def _dependencies(content: Content) -> Iterator[dict[str, Any]]:
-    """Yield what the rollout ran and copied to hosts: source, parameter file, notebooks, image archives, packages."""
+    """Yield what the rollout ran and copied to hosts: source, parameters, notebooks, plan, images, packages."""
     if content["commit"]:
         digest = {"gitCommit": content["commit"]}
         yield {"name": "runbook", "digest": digest, "annotations": {"dirty": content["dirty"]}}
     for path, digest in (content.get("sources") or {}).items():
         yield _descriptor(path, digest)
+    if plan := content.get("plan"):
+        yield _descriptor(f"{plan['record']}/{RECORD}", plan["sha256"], role="reviewed plan")
     for section in ("images", "artifacts"):
         for name, upload in content["parameters"][section].items():
             tag = {"tag": upload["tag"]} if "tag" in upload else {}
@@ -116,23 +119,58 @@ def _verification(content: Content) -> dict[str, Any]:
         "verifier": {"id": VERIFIER},
         "timeCreated": content["finished"],
         "properties": _properties(content),
+        **_scope(content),
     }
 
 
+def _scope(content: Content) -> dict[str, Any]:
+    return {"scope": content["scope"]} if "scope" in content else {}
+
+
 def _properties(content: Content) -> list[str]:
-    """Return the properties that held each time they were examined."""
-    examined: dict[str, bool] = {f"{_PREFIX}_NO_DRIFT": content["outcome"] == Outcome.OK}
+    """Return the properties that held each time they were examined. In format 3, what was left out counted as held."""
+    scope = content.get("scope")
+    examined = {f"{_PREFIX}_NO_DRIFT": content["outcome"] == Outcome.OK and (not scope or _compared_all(content))}
 
     def examine(name: str, holds: bool) -> None:
         examined[name] = examined.get(name, True) and holds
 
     for chapter in content["chapters"]:
-        examine(f"{_PREFIX}_CHAPTER_{chapter['number']}", chapter["outcome"] == Outcome.OK)
+        holds = chapter["outcome"] == Outcome.OK and (not scope or _is_whole(chapter, scope))
+        examine(f"{_PREFIX}_CHAPTER_{chapter['number']}", holds)
     for section in filter(lambda section: section["number"], _sections(content)):
-        examine(f"{_PREFIX}_SECTION_{section['number']}", section["outcome"] == Outcome.OK)
+        holds = section["outcome"] == Outcome.OK and (not scope or (_examines(section) and not scope["hosts"]))
+        examine(f"{_PREFIX}_SECTION_{section['number']}", holds)
         for check in section["checks"]:
             examine(f"{_PREFIX}_CHECK_{section['number']}: {check['name']}", check["holds"])
     return [name for name, holds in examined.items() if holds]
+
+
+def _compared_all(content: Content) -> bool:
+    """Return whether the desired state of all chapters was compared on all hosts.
+
+    Drift is a difference from that state. So an active check that was not evaluated does not count against this, and
+    neither does a drill, which skips itself as a whole outside `apply`. The scope names both.
+    """
+    partial = (section for section in _sections(content) if section["outcome"] == Outcome.PARTIAL)
+    return (
+        content["scope"]["whole"]
+        and all(chapter["outcome"] == Outcome.OK for chapter in content["chapters"])
+        and not any(step["status"] == Status.SKIPPED for section in partial for step in section["steps"])
+    )
+
+
+def _is_whole(chapter: Content, scope: Content) -> bool:
+    """Return whether all sections of a chapter ran on all hosts, examined something, and left nothing out."""
+    all_ran = not chapter["not_run"] if "not_run" in chapter else scope["rollout"]
+    sections = chapter["sections"]
+    is_omission = any(Outcome(section["outcome"]).is_omission for section in sections)
+    return all_ran and not scope["hosts"] and not is_omission and any(map(_examines, sections))
+
+
+def _examines(section: Content) -> bool:
+    """Return whether a section has a step or a check. One that only shows a table attests nothing."""
+    return bool(section["steps"] or section["checks"])
 
 
 def _sections(content: Content) -> Iterator[Content]:

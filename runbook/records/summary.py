@@ -4,25 +4,29 @@ from __future__ import annotations
 
 import html
 from collections import Counter
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import ClassVar
 
 from rich.table import Table
+from rich.text import Text
 
 from runbook import outcomes
 from runbook.outcomes import Outcome
-from runbook.records.history import ChapterHistory, SectionHistory
+from runbook.records.coverage import Coverage
+from runbook.records.history import ChapterHistory, SectionHistory, expected_gates
 from runbook.remote.modes import Verdict
 from runbook.views.marks import MARKS
 
 
 @dataclass(frozen=True, repr=False)
 class Summary:
-    """The result of a chapter. `directory` is the directory of its record."""
+    """The result of a chapter. `directory` is that of its record, `options` are `--from`, `--to` and `--hosts`."""
 
     chapter: ChapterHistory
     directory: Path
+    options: Mapping[str, str] = field(default_factory=dict)
 
     COLUMNS: ClassVar = ("section", "title", "outcome", "steps", "checks", "seconds")
 
@@ -42,14 +46,29 @@ class Summary:
             for section in self.chapter.sections
         ]
 
+    def limits(self) -> list[str]:
+        """Return what qualifies the outcome: the sections that were left out, and a limited scope."""
+        coverage = Coverage.of_chapters([self.chapter], self.options)
+        return [*coverage.left_out(), *([f"scope: {coverage.selection}"] if self.options else [])]
+
+    def remarks(self) -> list[str]:
+        """Return the lines below the table: the `limits`, and the gates that a plan foresees."""
+        gates = [
+            f"apply will ask at the gate {gate['name']}{' (outage)' * bool(gate.get('outage'))}: {gate['question']}"
+            for gate in expected_gates(self.chapter.sections)
+        ]
+        return [*self.limits(), *gates]
+
     def __rich__(self) -> Table:
-        table = Table(*self.COLUMNS, title=self.heading)
+        table = Table(
+            *self.COLUMNS, title=self.heading, caption=Text("\n".join(self.remarks())), caption_justify="left"
+        )
         for row in self.rows():
             table.add_row(*row, style=MARKS[row[2]].tone.style)
         return table
 
     def __repr__(self) -> str:
-        return "\n".join([self.heading, *("  ".join(filter(None, row)) for row in self.rows())])
+        return "\n".join([self.heading, *("  ".join(filter(None, row)) for row in self.rows()), *self.remarks()])
 
     def _repr_html_(self) -> str:
         def line(tag: str, cells: tuple[str, ...]) -> str:
@@ -58,9 +77,10 @@ class Summary:
         rows = "".join(
             f'<tr style="background:{MARKS[row[2]].tone.tint}">{line("td", row)}</tr>' for row in self.rows()
         )
+        remarks = "".join(f"<p>{html.escape(remark)}</p>" for remark in self.remarks())
         return (
             f'<div class="runbook-summary"><table><caption>{html.escape(self.heading)}</caption>'
-            f"<thead><tr>{line('th', self.COLUMNS)}</tr></thead><tbody>{rows}</tbody></table></div>"
+            f"<thead><tr>{line('th', self.COLUMNS)}</tr></thead><tbody>{rows}</tbody></table>{remarks}</div>"
         )
 
 

@@ -8,8 +8,9 @@ from dataclasses import dataclass
 from rich.text import Text
 
 from runbook import outcomes
+from runbook.records.coverage import Coverage
 from runbook.records.grouping import alike, diff_lines, kind_of
-from runbook.records.history import History, SectionHistory
+from runbook.records.history import UNKNOWN, History, SectionHistory
 from runbook.records.journal import Entry
 from runbook.views.marks import MARKS
 from runbook.wording import duration, first
@@ -43,6 +44,10 @@ def lines(history: History, selection: Selection = Selection()) -> Iterator[Text
     yield Text.assemble(f"{opened['record']}: {opened['mode']} of {opened['site']}: ", _marked(history.outcome))
     commit = f" with commit {opened['commit'][:12]}" if opened["commit"] else ""
     yield Text(f"by {opened['operator']}{commit}, from {history.started} to {history.finished}", "dim")
+    coverage = Coverage.of(history)
+    yield from map(Text, (f"scope: {coverage}", *coverage.left_out(), *history.unfinished))
+    if plan := history.inputs.get("plan"):
+        yield Text(f"reviewed plan: {plan['record']}")
     for note in history.notes:
         yield Text(f"note: {note}")
     if history.stopped:
@@ -63,7 +68,8 @@ def _section(section: SectionHistory, selection: Selection, order: Sequence[str]
         [event for event in events if selection.includes(event, section)]
         for events in (section.steps, section.checks, section.gates)
     )
-    if not (steps or checks or gates) and (selection.changed or selection.failed or selection.host):
+    unknown = [(host, label) for host, label in section.unknown if selection.host in (None, host)]
+    if not (steps or checks or gates or unknown) and (selection.changed or selection.failed or selection.host):
         return
     title = f"{section.number} {section.title}" if section.number else "between the sections"
     title += f", attempt {section.attempt}" if section.attempt > 1 else ""
@@ -74,6 +80,8 @@ def _section(section: SectionHistory, selection: Selection, order: Sequence[str]
         yield Text.assemble("    ", _marked(step["status"]), f" {step['step']}{summary}", where)
         for kind, line in diff_lines(step.get("diff", "")):
             yield Text(f"        {line}", DIFF_STYLES[kind])
+    for host, label in unknown:
+        yield Text.assemble("    ", (f"? {UNKNOWN}", "bold red"), f" {label}", (f" ({host})", "dim"))
     for check in checks:
         yield Text.assemble("    ", _marked(outcomes.verdict(check)), f" {check['name']}")
         yield _indented(check["evidence"], 8)

@@ -27,7 +27,10 @@ from runbook.signing.envelope import IN_TOTO, Envelope, EnvelopeSignature
 UNFINISHED = "missing: removed, or the rollout was killed while it closed the record"
 
 Chain = Mapping[str, Mapping[str, Any] | None]
-"""Maps the name of each record to the name and hashes of the record that was closed before it."""
+"""Maps the name of each record to the name and hashes of the record that was closed before it.
+
+An earlier attempt has a link of its own, as `NAME/attempts/N`.
+"""
 
 
 @dataclass
@@ -103,13 +106,14 @@ def verify(directory: Path, chain: Chain | None = None) -> Verification:
             result.closed = False
         for number, earlier in enumerate(attempts.journals(text), 1):
             with result.reading(attempts.place(directory, RECORD, number)):
-                result.earlier |= _verify_attempt(result, number, earlier)
+                result.earlier |= _verify_attempt(result, number, earlier, chain)
         if result.closed:
             with result.reading(directory / RECORD):
                 _verify_closed(result, text, chain)
         else:
             _verify_open(result, text, chain)
         _verify_name(result, text)
+    result.notes = list(dict.fromkeys(result.notes))  # several attempts may have the same link
     return result
 
 
@@ -133,7 +137,8 @@ def _verify_open(result: Verification, text: bytes, chain: Chain) -> None:
     directory, path = result.directory, result.directory / journal.NAME
     torn = journal.torn_end(path, text)
     result.faults += [fault for fault in journal.verify(path, text=text) if fault not in torn]
-    if successors := later(directory, chain):
+    links = later(directory, chain).items()
+    if successors := [other for other, link in links if _closed_as(directory, link["sha256"]) == directory]:
         message = f"removed after {min(successors)} was closed, which contains its hash"
         result.faults.append(Fault(directory / RECORD, 0, message))
     elif attempts.is_just_started(text):  # the files that closed the attempt before were verified with it
@@ -154,7 +159,7 @@ def _verify_open(result: Verification, text: bytes, chain: Chain) -> None:
         result.notes += [f"{fault.file.name} line {fault.line}: {fault.message}" for fault in torn]
 
 
-def _verify_attempt(result: Verification, number: int, text: bytes) -> set[Path]:
+def _verify_attempt(result: Verification, number: int, text: bytes, chain: Chain) -> set[Path]:
     """Verify the files that an earlier attempt left, and return their paths.
 
     `text` is the content that the journal had then.
@@ -186,6 +191,7 @@ def _verify_attempt(result: Verification, number: int, text: bytes) -> set[Path]
             envelope = Envelope.parse(files.read(own))
             if (envelope.payload, envelope.payload_type) != (payload, IN_TOTO) or envelope.invalid():
                 result.faults.append(Fault(own, 0, f"modified since attempt {number}"))
+    _verify_previous(result, content["previous"], chain)
     return paths
 
 
@@ -223,7 +229,11 @@ def _verify_closed(result: Verification, text: bytes, chain: Chain) -> None:
         elif seal in (None, record_json.seal(data)):
             _verify_statements(result, data)
     sealed = seal in (None, record_json.seal(data))
-    _verify_neighbours(result, data, content.get("previous") if sealed else None, chain)
+    if sealed:
+        _verify_previous(result, content.get("previous"), chain)
+        _verify_plan(result, content.get("plan"))
+    for other, link in later(directory, chain).items():
+        _compare(result, directory, other, link)
 
 
 def _compare_files(result: Verification, content: Mapping[str, Any], text: bytes) -> tuple[dict[str, str], list[Fault]]:
@@ -300,10 +310,11 @@ def chain_in(outputs: Path) -> Chain:
     chain: dict[str, Mapping[str, Any] | None] = {}
     for directory in record.all_of(outputs):
         chain[directory.name] = None
-        with contextlib.suppress(RecordError, OSError):  # damaged records are reported when they are verified
-            match _parse(files.read(directory / RECORD)):
-                case {"previous": {"record": str(), "sha256": str()} as previous}:
-                    chain[directory.name] = previous
+        for place in (directory, *attempts.directories(directory)):
+            with contextlib.suppress(RecordError, OSError):  # damaged records are reported when they are verified
+                match _parse(files.read(place / RECORD)):
+                    case {"previous": {"record": str(), "sha256": str()} as previous}:
+                        chain[place.relative_to(outputs).as_posix()] = previous
     return chain
 
 
@@ -314,36 +325,51 @@ def later(directory: Path, chain: Chain) -> dict[str, Mapping[str, Any]]:
     return {other: previous for other, previous in links if previous["record"] == name}
 
 
-def _verify_neighbours(result: Verification, data: bytes, previous: Any, chain: Chain) -> None:
-    """Check the hash links from this record to the previous one, and from later records to this one.
-
-    `data` is the content of `record.json`, `previous` its link to the previous record (name and hashes).
-    """
-    directory, name = result.directory, record.name_of(result.directory)
+def _verify_previous(result: Verification, previous: Any, chain: Chain) -> None:
+    """Check the link from this record to the one that was closed before it: its name and hashes."""
+    name = record.name_of(result.directory)
     match previous:
         case {"record": str(earlier), "sha256": str()}:
-            before = record.parent_of(directory) / earlier
             try:
-                _compare(result, before, files.digest(before / RECORD), name, previous)
+                _compare(result, record.parent_of(result.directory) / earlier, name, previous)
             except (FileNotFoundError, ValueError):
                 _report_missing(result, earlier, chain)
             except RecordError as error:
                 result.notes.append(f"{name}: the record before it was not compared: {error.message}")
-            also = [other for other, link in chain.items() if link and link["record"] == earlier and other != name]
-            if also:
+            alike = (other for other, link in chain.items() if link and link["sha256"] == previous["sha256"])
+            if also := [other for other in alike if other.partition("/")[0] != name]:
                 message = f"{earlier} is also the record before {also[0]}: both were closed at once, or one was added"
                 result.notes.append(f"{name}: {message}")
-    for other, link in later(directory, chain).items():
-        _compare(result, directory, sha256(data), other, link)
 
 
-def _compare(result: Verification, directory: Path, digest: str, later: str, link: Mapping[str, Any]) -> None:
-    """Compare a record with the hashes in `link`, from a later record. `digest` is the hash of its `record.json`."""
+def _verify_plan(result: Verification, plan: Any) -> None:
+    """Check the link from an apply to the record of its reviewed plan, if that lies beside it."""
+    name = record.name_of(result.directory)
+    match plan:
+        case {"record": str(reviewed), "sha256": str()}:
+            try:
+                _compare(result, record.parent_of(result.directory) / reviewed, name, plan)
+            except (FileNotFoundError, ValueError, RecordError):
+                result.notes.append(f"{name}: its reviewed plan, {reviewed}, is not beside it and was not compared")
+
+
+def _compare(result: Verification, directory: Path, later: str, link: Mapping[str, Any]) -> None:
+    """Compare a record with the hashes in `link`, from a later record. The link may be to any of its attempts."""
     message = f"modified after {later} was closed, which contains its hash"
-    if digest != link["sha256"]:
+    place = _closed_as(directory, link["sha256"])
+    if files.digest(place / RECORD) != link["sha256"]:
         result.faults.append(Fault(directory / RECORD, 0, message))
-    elif (envelope := link.get("envelope")) and envelope not in envelope_digests(directory):
-        result.faults.append(Fault(directory / PROVENANCE, 0, message))
+    elif (envelope := link.get("envelope")) and envelope not in envelope_digests(place):
+        result.faults.append(Fault(place / PROVENANCE, 0, message))
+
+
+def _closed_as(directory: Path, digest: str) -> Path:
+    """Return the directory of the earlier attempt whose `record.json` has this hash; otherwise that of the record."""
+    for place in attempts.directories(directory):
+        with contextlib.suppress(RecordError, OSError):  # reported when the attempt is verified
+            if files.digest(place / RECORD) == digest:
+                return place
+    return directory
 
 
 def _report_missing(result: Verification, earlier: str, chain: Chain) -> None:

@@ -10,7 +10,7 @@ from __future__ import annotations
 import json
 import re
 import socket
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass
 from pathlib import Path
@@ -20,13 +20,14 @@ from kazoo.exceptions import BadVersionError, KazooException, NodeExistsError, N
 from kazoo.handlers.threading import KazooTimeoutError
 
 from runbook.errors import SecretError
-from runbook.records import record, verification
+from runbook.records import index, record, verification
 from runbook.records.history import History
-from runbook.remote.modes import Status
+from runbook.remote.modes import Mode, Status
 from runbook.remote.shell import quote
 from runbook.rollout import ensemble_lock
 from runbook.rollout.lock import SiteLock
 from runbook.site import Site
+from runbook.wording import plural
 
 KEPT = 100
 """The number of anchors that the znode keeps."""
@@ -34,6 +35,7 @@ PATIENCE = 5.0
 """Seconds for writing to or reading from the system log of a host."""
 TAG = "runbook"
 """The tag of the lines in system logs."""
+_ZOOKEEPER = "ZooKeeper"
 _LINE = re.compile(r"record (\S+) sha256:([0-9a-f]{64})")
 LOGGED = f"""\
 {{ journalctl -q -o cat --no-pager -t {TAG} 2>/dev/null; cat /var/log/messages 2>/dev/null; }} |
@@ -80,22 +82,76 @@ def compare(site: Site, outputs: Path, everywhere: bool = False) -> list[str]:
     The anchors are those in ZooKeeper, if it answers. With `everywhere` they are also those in the system logs of all
     hosts, and there is a line for each place that does not answer. Nothing is written.
     """
-    lines: list[str] = []
+    return _problems(_anchors(site, everywhere), outputs)
+
+
+@dataclass(frozen=True)
+class AnchorAudit:
+    """The records of a directory, compared with all anchors of a site.
+
+    problems: differences, places that do not answer, and applied records that lack an anchor.
+    compared: the names of the records that have an anchor.
+    expired: the names of applied records without an anchor that are older than the `KEPT` anchors in ZooKeeper.
+    """
+
+    problems: list[str]
+    compared: list[str]
+    expired: list[str]
+
+    @classmethod
+    def of(cls, site: Site, outputs: Path) -> AnchorAudit:
+        """Read the anchors in ZooKeeper and in the system logs of all hosts, and compare. Nothing is written."""
+        places = _anchors(site, everywhere=True)
+        readable = {where: anchors for where, anchors in places.items() if not isinstance(anchors, str)}
+        anchored = {anchor.record for anchors in readable.values() for anchor in anchors}
+        kept = readable.get(_ZOOKEEPER, [])
+        oldest = min(anchor.record for anchor in kept) if len(kept) >= KEPT else ""
+        rows = index.rows(outputs)
+        applied = (row.record for row in rows if row.closed and (row.site, row.mode) == (site.name, Mode.APPLY))
+        lacking = [name for name in applied if name not in anchored]
+        missing = [f"{outputs / name}: not compared: it has no anchor" for name in lacking if name >= oldest]
+        compared = [row.record for row in rows if row.record in anchored]
+        return cls([*_problems(places, outputs), *missing], compared, [name for name in lacking if name < oldest])
+
+    @property
+    def ok(self) -> bool:
+        """Whether at least one record was compared, and there is no problem."""
+        return bool(self.compared) and not self.problems
+
+    def lines(self) -> list[str]:
+        """Return the problems, and a last line with the number of records that were compared."""
+        expired = f"{plural(len(self.expired), 'record')} not compared: ZooKeeper keeps the last {KEPT} anchors"
+        result = f"{plural(len(self.compared), 'record')} compared with anchors"
+        if not self.compared:
+            result = "not evaluated: no record here has an anchor"
+        elif self.ok:
+            result += f": {'these' if self.expired else 'all'} records match their anchors"
+        return [*self.problems, *([expired] if self.expired else []), result]
+
+
+def _anchors(site: Site, everywhere: bool) -> dict[str, list[Anchor] | str]:
+    """Return the anchors by the place that has them, or why that place could not be read."""
+    places: dict[str, list[Anchor] | str] = {}
     try:
         with _session(site, None) as client:
-            anchors = [] if client is None else _read(client, _path(site))[0]
-            if client is None and everywhere:
-                lines.append("anchors in ZooKeeper were not compared: no member accepts connections")
-        lines += differences(anchors, outputs, "ZooKeeper")
+            if client is not None:
+                places[_ZOOKEEPER] = _read(client, _path(site))[0]
+            elif everywhere:
+                places[_ZOOKEEPER] = "no member accepts connections"
     except (KazooException, KazooTimeoutError, SecretError) as error:
-        lines.append(f"anchors in ZooKeeper were not compared: {type(error).__name__} {error}".rstrip())
+        places[_ZOOKEEPER] = f"{type(error).__name__} {error}".rstrip()
     if everywhere:
-        for host, answer in logged(site).items():
-            where = f"the system log of {host}"
-            if isinstance(answer, str):
-                lines.append(f"anchors in {where} were not compared: {answer}")
-            else:
-                lines += differences(answer, outputs, where)
+        places |= {f"the system log of {host}": answer for host, answer in logged(site).items()}
+    return places
+
+
+def _problems(places: Mapping[str, list[Anchor] | str], outputs: Path) -> list[str]:
+    lines = []
+    for where, anchors in places.items():
+        if isinstance(anchors, str):
+            lines.append(f"anchors in {where} were not compared: {anchors}")
+        else:
+            lines += differences(anchors, outputs, where)
     return lines
 
 
@@ -180,7 +236,8 @@ def _add(client: KazooClient, path: str, anchor: Anchor) -> None:
 
 def _changed_hosts(history: History) -> list[str]:
     steps = (step for section in history.sections for step in section.steps)
-    return sorted({step["host"] for step in steps if step["status"] == Status.CHANGED})
+    unknown = {host for section in history.sections for host, _ in section.unknown}
+    return sorted({step["host"] for step in steps if step["status"] == Status.CHANGED} | unknown)
 
 
 def log_script(anchor: Anchor) -> str:

@@ -17,7 +17,7 @@ from papermill.parameterize import parameterize_notebook
 from runbook.errors import COMMAND_LINE, ParameterError, Problem
 from runbook.hashing import file_sha256
 from runbook.paths import upwards
-from runbook.rollout import engine
+from runbook.rollout import engine, outline
 from runbook.site import Role
 from runbook.site.values import shortened
 
@@ -44,6 +44,11 @@ class Notebook:
     def stays_open(self) -> bool:
         """Whether the notebook shows a page that waits for a person."""
         return any("stays-open" in cell.metadata.get("tags", []) for cell in self._load().cells)
+
+    @property
+    def sections(self) -> tuple[str, ...]:
+        """The numbers of the sections that its cells call, in the order of execution."""
+        return outline.sections_of(self.path)
 
     @property
     def defaults(self) -> dict[str, Any]:

@@ -242,10 +242,12 @@ def line_of(entry: Entry) -> Text | None:
         case "chapter_finished":
             outcome = Outcome(entry["outcome"])
             reason = f": {entry['reason']}" if outcome is Outcome.DIED else ""  # a failure was shown with its section
-            return _text(outcome, f"{entry['chapter']} {outcome}{reason}")
+            remarks = f" ({'; '.join(entry['remarks'])})" if entry.get("remarks") else ""
+            return _text(outcome, f"{entry['chapter']} {outcome}{reason}{remarks}")
         case "section_finished":
             outcome = Outcome(entry["outcome"])
             error = f": {entry['error']}" if entry.get("error") else ""
+            error = error or (f", {entry['omissions']}" if entry.get("omissions") else "")
             text = f"  {entry['section']} {entry['title']}: {outcome}{error} ({duration(entry['seconds'])})"
             return _text(outcome, text)
         case "section_skipped":

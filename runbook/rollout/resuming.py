@@ -2,19 +2,22 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
 from pathlib import Path
 from typing import Any, Self
 
 from runbook.errors import ParameterError, Problem, RecordError
-from runbook.outcomes import Outcome, of_event
-from runbook.records import attempts, closing, record
-from runbook.records.history import ChapterHistory, History
-from runbook.rollout.notebooks import hashes, notebooks_in, operations_in, sources
+from runbook.outcomes import Outcome, is_omitted, of_event
+from runbook.records import attempts, closing, index, record
+from runbook.records.history import ChapterHistory, History, SectionHistory
+from runbook.remote.modes import Mode
+from runbook.rollout.notebooks import Notebook, hashes, notebooks_in, operations_in, sources
 from runbook.rollout.scope import Completed, Scope
 from runbook.secrets import redact_data
 from runbook.site import Site
+from runbook.wording import first
 
 UPTIME = "echo $(( $(cut -d . -f 1 /proc/uptime) - $(cut -d ' ' -f 22 /proc/1/stat) / $(getconf CLK_TCK) ))"
 """Prints the seconds since process 1 started. In a container, /proc/uptime alone gives the uptime of the machine."""
@@ -25,14 +28,15 @@ class Resumption:
     """The earlier attempts of a rollout that is being resumed.
 
     `accepted` names the changed files that the operator accepted with `--accept-changes`. `rebooted` names the
-    ZooKeeper hosts that were rebooted since the rollout began. If there are any, all sections run again, because
-    ZooKeeper does not start at boot.
+    ZooKeeper hosts that were rebooted since the rollout began: ZooKeeper does not start at boot. `overtaken` names the
+    other records that changed the site since the last attempt. If there is any of these, all sections run again.
     """
 
     directory: Path
     history: History
     accepted: tuple[str, ...] = ()
     rebooted: tuple[str, ...] = ()
+    overtaken: tuple[str, ...] = ()
 
     @classmethod
     def of(cls, directory: Path, site_file: Path, notebooks: Path, *, accept_changes: bool = False) -> Self:
@@ -48,13 +52,15 @@ class Resumption:
         present = hashes(paths)
         changed = tuple(name for name, digest in recorded.items() if present.get(name) != digest)
         if changed and not accept_changes:
-            hint = "restore the file, or add --accept-changes to continue with it; completed sections are not run again"
+            hint = "restore the file, or add --accept-changes to continue with it; all sections then run again"
             message = f"changed since {record.name_of(directory)} began"
             raise ParameterError(
                 Problem(paths.get(name, notebooks / name), 0, "", message if name in present else "missing", hint)
                 for name in changed
             )
-        return cls(directory, history, changed, _rebooted(Site.load(site_file), history))
+        return cls(
+            directory, history, changed, _rebooted(Site.load(site_file), history), _overtaken(directory, history)
+        )
 
     @property
     def attempt(self) -> int:
@@ -65,20 +71,48 @@ class Resumption:
         """Return the journal fields that describe the new attempt."""
         parameters = redact_data(site.model_dump(mode="json"))
         changed = parameters != self.history.opened["parameters"]
-        return {"accepted": list(self.accepted), **({"parameters": parameters} if changed else {})}
+        entry = {"attempt": self.attempt, "accepted": list(self.accepted), "afresh": bool(self.notes)}
+        return {**entry, **({"parameters": parameters} if changed else {})}
+
+    @property
+    def notes(self) -> list[str]:
+        """The reasons why nothing that was completed counts any more."""
+        reasons = [f"{host} was rebooted, which ends ZooKeeper" for host in self.rebooted]
+        reasons += [f"{name} changed" for name in self.accepted]
+        reasons += [f"{name} has changed the site since the last attempt" for name in self.overtaken]
+        return [f"{reason}: all sections run again" for reason in reasons]
+
+    def notebooks(self, selected: Sequence[Notebook]) -> Sequence[Notebook]:
+        """Return those of the notebooks that the rollout began with: resuming never widens it."""
+        return [notebook for notebook in selected if notebook.path.name in self.history.inputs["sources"]]
 
     def is_completed(self, number: str) -> bool:
-        """Return whether the chapter with this number ended without a failure."""
+        """Return whether the chapter with this number ended without a failure, and has no section to run again."""
         chapter = self._chapter(number)
-        return chapter is not None and not self.rebooted and chapter.finished and not chapter.outcome.is_failure
+        if chapter is None or not chapter.finished or chapter.outcome.is_failure or chapter.attempt < self._valid_from:
+            return False
+        return all(self._is_kept(section) for section in chapter.counted if section.number)
 
     def scope(self, scope: Scope, number: str) -> Scope:
         """Return `scope` for one chapter, without the sections that were completed."""
-        chapter = self._chapter(number)
-        sections = chapter.sections if chapter and not self.rebooted else []
-        completed = tuple(Completed(part.number, part.title, part.attempt) for part in sections if part.completed)
-        outcome = chapter.achieved if chapter else Outcome.OK
-        return replace(scope, attempt=self.attempt, completed=completed, outcome=outcome)
+        chapter = self._chapter(number) or ChapterHistory(number, "")
+        kept = [section for section in chapter.sections if self._is_kept(section)]
+        completed = tuple(Completed(part.number, part.title, part.attempt, part.call) for part in kept)
+        return replace(scope, attempt=self.attempt, completed=completed, outcome=chapter.achieved_by(kept))
+
+    @property
+    def _valid_from(self) -> int:
+        """The first attempt whose results still count."""
+        return self.attempt if self.notes else self.history.valid_from
+
+    def _is_kept(self, section: SectionHistory) -> bool:
+        """Return whether a section need not run again. Steps of hosts that are not selected would only be skipped."""
+        if section.attempt < self._valid_from or not section.ended_well:
+            return False
+        hosts = scope_of(self.history).hosts
+        steps = (step for step in section.steps if not hosts or step["host"] in hosts)
+        is_skipped = section.worst is Outcome.SKIPPED
+        return not is_skipped and not any(map(is_omitted, (*steps, *section.checks, *section.gates)))
 
     def set_aside(self, notebook: str) -> None:
         """Move a chapter's executed notebook to the previous attempt's directory, before the chapter runs again."""
@@ -89,6 +123,11 @@ class Resumption:
         return next((chapter for chapter in self.history.chapters if chapter.number == number), None)
 
 
+def scope_of(history: History) -> Scope:
+    """Return the scope with which a rollout was started."""
+    return Scope.of_options({name: value for name, value in history.inputs["options"].items() if value})
+
+
 def _rebooted(site: Site, history: History) -> tuple[str, ...]:
     """Return the reachable ZooKeeper hosts that were booted after the rollout began."""
     from runbook.remote.hosts import Hosts  # a first attempt need not load SSH in this process
@@ -97,6 +136,19 @@ def _rebooted(site: Site, history: History) -> tuple[str, ...]:
     with Hosts.of(site, "zookeeper") as hosts:
         outputs = hosts.run(UPTIME, deadline=10.0)
     return tuple(host for host, output in outputs.items() if output.ok and output.sent - int(output.stdout) > began)
+
+
+def _overtaken(directory: Path, history: History) -> tuple[str, ...]:
+    """Return the other applies beside a record that changed the site after its last attempt began, or may have."""
+    began = datetime.fromisoformat(history.attempts[-1].started)
+    return tuple(
+        row.record
+        for row in index.rows(record.parent_of(directory))
+        if (row.site, row.mode) == (history.opened["site"], Mode.APPLY)
+        and row.record != record.name_of(directory)
+        and (row.changed or row.failed or row.outcome == Outcome.DIED)
+        and datetime.fromisoformat(row.finished) > began
+    )
 
 
 def failed_part(directory: Path, history: History) -> Scope:
@@ -113,11 +165,47 @@ def failed_part(directory: Path, history: History) -> Scope:
     hosts = tuple(name for name in history.hosts if name in names)
     if not hosts:
         raise RecordError(f"{directory}: no host failed in this rollout", hint)
-    options = Scope.of_options(history.inputs["options"])
-    first, last = _narrowed(failed[0].number, options.first), _narrowed(history.chapters[-1].number, options.last)
-    return replace(options, first=first, last=last, hosts=hosts)
+    options = scope_of(history)
+    start = _narrowed(failed[0].number, options.first, history, 0)
+    return replace(
+        options, first=start, last=_narrowed(history.chapters[-1].number, options.last, history, -1), hosts=hosts
+    )
 
 
-def _narrowed(chapter: str, bound: str) -> str:
-    """Return `bound` (`--from` or `--to`) if it lies in the chapter with this number, otherwise the number."""
-    return bound if bound and int(bound.partition(".")[0]) == int(chapter) else chapter
+def unfinished(history: History, retry: Scope) -> list[str]:
+    """Return a line for each part of a failed rollout that a retry with this scope leaves undone."""
+    earlier = scope_of(history)
+    others = [name for name in earlier.hosts or history.hosts if name not in retry.hosts]
+    lines = []
+    for chapter in (chapter for chapter in history.last_runs if chapter.outcome.is_failure):
+        if history.mode is Mode.APPLY or chapter.outcome is Outcome.DIED:  # it did not reach its later sections
+            sections = [section.number for section in chapter.counted if section.number]
+            rest = f"chapter {chapter.number}" + (f" from section {sections[-1]} on" if sections else "")
+            lines += [f"{rest}, on {first(others, 12)}"] * bool(others)
+            lines += [f"{rest}, for any steps that concern the whole cluster"] * (not earlier.hosts)
+        else:
+            steps = ((section, step) for section in chapter.counted for step in section.steps)
+            lines += [
+                f"section {section.number}: {step['host']}: {step['step']}"
+                for section, step in steps
+                if step["host"] not in retry.hosts and of_event(step, history.mode) is Outcome.FAILED
+            ]
+    if later := _selected(history)[len(history.chapters) :]:
+        lines.append(f"chapter{'s' * (len(later) > 1)} {', '.join(later)}, not started")
+    return lines
+
+
+def _selected(history: History) -> list[str]:
+    """Return the numbers of the chapters that a rollout was to run. Before format 4, only its sources name them."""
+    if selection := history.inputs.get("selection"):
+        return list(selection["chapters"])
+    return [Notebook(Path(name)).number for name in history.inputs["sources"] or () if name.endswith(".ipynb")]
+
+
+def _narrowed(chapter: str, bound: str, history: History, end: int) -> str:
+    """Return `bound` (`--from` or `--to`) if it lies in the chapter with this number, otherwise the number.
+
+    `end` is the position of the bound's chapter among the selected ones. Before format 4 the bound's first number was.
+    """
+    own = _selected(history)[end] if history.inputs.get("selection") else bound.partition(".")[0]
+    return bound if bound and own.lstrip("0") == chapter.lstrip("0") else chapter

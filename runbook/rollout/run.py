@@ -14,7 +14,7 @@ import os
 import signal
 import sys
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from types import FrameType
 from typing import Any
@@ -29,12 +29,15 @@ from runbook.errors import LockHeld, LockUnavailable, ParameterError, Problem, R
 from runbook.outcomes import Outcome
 from runbook.paths import upwards
 from runbook.records import files, journal, record
+from runbook.records.coverage import Coverage
 from runbook.records.history import ChapterHistory, History
+from runbook.records.summary import Summary
 from runbook.remote.modes import Mode
 from runbook.rollout import anchors, progress, signals, terminal
 from runbook.rollout.approving import NOTHING, Approving
 from runbook.rollout.engine import RunbookEngine
 from runbook.rollout.fork_server import ForkServer
+from runbook.rollout.interval import Span
 from runbook.rollout.kernel import NotebookKernel
 from runbook.rollout.masking import serialize
 from runbook.rollout.notebooks import KERNEL, Notebook, choose, hashes, needs, notebook_of, notebooks_in, sources
@@ -76,11 +79,13 @@ class Finished:
     status: int
 
     def lines(self) -> list[str]:
-        """Return what the command prints: differences, failures, gates, the outcome with counts, the directory."""
-        failures = [f"{chapter.number} {chapter.outcome}: {reason}" for chapter, reason in self.history.failures]
-        counts = ", ".join(f"{count} {name.replace('_', ' ')}" for name, count in self.history.counts.items())
-        gates = gate_lines(self.directory) if self.history.mode is Mode.PLAN else ()
-        return [*self.history.differences, *failures, *gates, f"{self.history.outcome}: {counts}", str(self.directory)]
+        """Return what the command prints: what was found, left out and foreseen, then outcome and directory."""
+        history = self.history
+        failures = [f"{chapter.number} {chapter.outcome}: {reason}" for chapter, reason in history.failures]
+        counts = ", ".join(f"{count} {name.replace('_', ' ')}" for name, count in history.counts.items())
+        gates = gate_lines(self.directory) if history.mode is Mode.PLAN else ()
+        limits = [*history.unknown, *Coverage.of(history).lines(), *history.unfinished]
+        return [*history.differences, *failures, *limits, *gates, f"{history.outcome}: {counts}", str(self.directory)]
 
 
 def rollout(
@@ -100,6 +105,7 @@ def rollout(
     server: ForkServer | None = None,
     console: Console | None = None,
     approving: Approving = NOTHING,
+    retried: Mapping[str, Any] | None = None,
 ) -> Finished:
     """Run chapters on a site and leave a closed record. Must be called in the main thread.
 
@@ -108,7 +114,8 @@ def rollout(
     `yes` approves all gates in advance, `approving` some. `active_checks` allows `verify` to run checks that write
     something temporary. `cell_timeout` is the seconds for which a cell may be silent. `scope` limits sections and
     hosts. `resumed` has the earlier attempts if the rollout is being resumed. `server` forks the kernels if it can.
-    Progress is shown on `console`, by default on standard error.
+    Progress is shown on `console`, by default on standard error. `retried` names the `record` of `--retry-failed`, and
+    what this rollout leaves `unfinished`.
 
     Raises, before anything is changed, ParameterError (parameter file, chapters, a notebook without a cell for the
     parameters, a secret that cannot be resolved, files that changed since the reviewed plan),
@@ -119,9 +126,12 @@ def rollout(
     site = Site.load(upwards(site_file))
     scope.validate(site)
     if operation is not None:
-        in_scope = [notebook_of(upwards(notebooks), operation)]
+        present: Sequence[Notebook] = ()
+        in_scope = {notebook_of(upwards(notebooks), operation): Span()}
     else:
-        in_scope = scope.choose(choose(notebooks_in(upwards(notebooks)), chapters))
+        present = notebooks_in(upwards(notebooks))
+        among = choose(present, chapters)
+        in_scope = scope.spans(present, resumed.notebooks(among) if resumed else among)
     chosen = [notebook for notebook in in_scope if resumed is None or not resumed.is_completed(notebook.number)]
     values = {"site_file": str(site_file), "mode": mode.value, "yes": yes, **(parameters or {})}
     prepared = {notebook: notebook.prepare(values, {"active_checks": active_checks}) for notebook in chosen}
@@ -129,6 +139,8 @@ def rollout(
     if idle and resumed is None and (chapters is not None or len(idle) == len(prepared)):
         raise ParameterError(itertools.chain.from_iterable(idle.values()))
     prepared = {notebook: nb for notebook, nb in prepared.items() if notebook not in idle}
+    if resumed is None:
+        scope.refuse_unconcerned(site, map(needs, prepared.values()))
     approving.validate(prepared.values())
     site.check_secrets({notebook.number for notebook in prepared})
     _register_secrets(site)
@@ -147,12 +159,17 @@ def rollout(
     }
     if operation is not None:
         options |= {"operation": operation, "parameters": dict(parameters or {})}
-    paths = sources(upwards(site_file), in_scope, parameters or {})
+    paths = sources(upwards(site_file), list(in_scope), parameters or {})
     digests = hashes(paths)
     inputs: dict[str, Any] = {
         "site_file": str(upwards(site_file).absolute()),
         "options": {**options, "notebooks": str(upwards(notebooks).absolute()), **scope.options()},
         "sources": digests,
+        "selection": {
+            "chapters": [notebook.number for notebook in in_scope if notebook not in idle],
+            "unselected": [notebook.number for notebook in present if notebook not in in_scope],
+        },
+        **({"retried": dict(retried)} if retried else {}),
     }
     if approving.plan is not None:
         approving.plan.refuse_changes(paths, digests)
@@ -165,11 +182,12 @@ def rollout(
         notes += [f"{chapter.number} {chapter.name} is left out: {lacks[0].message}" for chapter, lacks in idle.items()]
     else:  # the first attempt noted the chapters that are left out
         inputs |= resumed.entry(site)
-        notes += [f"{host} was rebooted, which ends ZooKeeper: all sections run again" for host in resumed.rebooted]
+        notes += resumed.notes
+    scopes = {notebook: replace(scope, span=in_scope[notebook]) for notebook in prepared}
     with _signals():
         directory = resumed.directory if resumed else None
         recording = Recording.open(site, mode, outputs, show, resumed=directory, inputs=inputs)
-        running = _Rollout(recording, mode, cell_timeout, console, scope, resumed, server, approving, read_again)
+        running = _Rollout(recording, mode, cell_timeout, console, scopes, resumed, server, approving, read_again)
         return running.run(prepared, notes)
 
 
@@ -181,7 +199,7 @@ class _Rollout:
     mode: Mode
     cell_timeout: int
     console: Console
-    scope: Scope
+    scopes: Mapping[Notebook, Scope]
     resumed: Resumption | None
     server: ForkServer | None
     approving: Approving
@@ -254,7 +272,8 @@ class _Rollout:
 
     def _kernel(self, notebook: Notebook, variables: Mapping[str, str]) -> NotebookKernel:
         """Start the kernel of a chapter. `variables` are the addresses at which it reaches this process."""
-        scope = self.resumed.scope(self.scope, notebook.number) if self.resumed else self.scope
+        scope = self.scopes[notebook]
+        scope = self.resumed.scope(scope, notebook.number) if self.resumed else scope
         environment = {**os.environ, **variables, record.VARIABLE: str(self.directory.absolute())}
         environment |= scope.environment()
         if self.recording.lock is not None:
@@ -288,7 +307,7 @@ class _Rollout:
             chapter = history.chapters[-1] if history.chapters else ChapterHistory(notebook.number, notebook.name)
             if not chapter.finished:
                 self._conclude(chapter, nb.metadata.papermill.get("stopped", reason))
-            _insert_banner(nb, chapter)
+            _insert_banner(nb, chapter, self.scopes[notebook].selection())
             files.replace(output, serialize(nb))
         return chapter.outcome
 
@@ -325,10 +344,12 @@ def _register_secrets(site: Site) -> None:
             reference.resolve()
 
 
-def _insert_banner(nb: NotebookNode, chapter: ChapterHistory) -> None:
-    """Put the outcome of the chapter at the top of its executed notebook."""
-    kind = {Outcome.FAILED: "danger", Outcome.DIED: "danger", Outcome.DRIFT: "warning"}.get(chapter.outcome, "success")
-    reason = f"<br>{html.escape(chapter.reason)}" if chapter.reason else ""
+def _insert_banner(nb: NotebookNode, chapter: ChapterHistory, selection: Mapping[str, str]) -> None:
+    """Put the outcome of the chapter and its scope at the top of its executed notebook."""
+    kinds = {Outcome.FAILED: "danger", Outcome.DIED: "danger", Outcome.DRIFT: "warning", Outcome.SKIPPED: "info"}
+    kind = kinds.get(chapter.outcome, "success")
+    lines = filter(None, [chapter.reason, *Summary(chapter, Path(), selection).limits()])
+    reason = "".join(f"<br>{html.escape(line)}" for line in lines)
     text = f'<div class="alert alert-{kind}"><b>Chapter {chapter.number}: {chapter.outcome}</b>{reason}</div>'
     nb.cells.insert(0, nbformat.v4.new_markdown_cell(text, metadata={"tags": ["runbook-outcome"]}))
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Self
 
@@ -16,33 +16,46 @@ import msgspec
 from runbook.errors import COMMAND_LINE, ParameterError, Problem
 from runbook.outcomes import Outcome
 from runbook.remote.targets import Limit, Targets
-from runbook.site import Site
+from runbook.rollout.interval import Span, parts, select
+from runbook.site import Role, Site
 
 if TYPE_CHECKING:
     from runbook.rollout.notebooks import Notebook  # imports papermill, which a starting kernel does not need
 
 VARIABLE = "RUNBOOK_SCOPE"
 """Environment variable that passes the scope of a rollout to its Jupyter kernels, as JSON."""
+ALSO_CHANGED: Mapping[Role, tuple[Role, ...]] = {
+    "zookeeper": ("mesos_master", "mesos_slave", "marathon"),  # /etc/mesos/zk
+    "mesos_master": ("mesos_slave", "marathon"),  # rsyslog
+    "registry": ("docker",),  # trust in the registry
+}
+"""For a role that a chapter needs, the other roles whose hosts it changes."""
 
 
 @dataclass(frozen=True)
 class Completed:
-    """A section that an earlier attempt completed."""
+    """A section that an earlier attempt completed. `call` is as in `SectionHistory`."""
 
     number: str
     title: str
     attempt: int
+    call: str = ""
+
+    def is_call(self, number: str, title: str, call: str) -> bool:
+        """Return whether this is that call of a section. Records before format 4 know only number and title."""
+        return (self.number, self.title) == (number, title) and self.call in ("", call)
 
 
 @dataclass(frozen=True)
 class Scope:
     """What a rollout runs. Strings are as given on the command line; empty if the option was omitted.
 
-    first, last: numbers of chapters or sections (`4`, `4.2`), both included.
+    first, last: numbers of chapters or sections (`4`, `4.2`), both included (`runbook.rollout.interval`).
     hosts: the names of the hosts that may be changed; all if empty.
     max_errors, max_concurrency: see `Targets`.
     attempt: the number of the attempt, from 1.
     completed, outcome: the sections of one chapter that are not run again, and the chapter's outcome so far.
+    span: the part of one chapter that lies between `first` and `last`.
     """
 
     first: str = ""
@@ -52,27 +65,33 @@ class Scope:
     max_concurrency: str = ""
     attempt: int = 1
     completed: tuple[Completed, ...] = ()
-    outcome: Outcome = Outcome.OK
+    outcome: Outcome = Outcome.SKIPPED
+    span: Span | None = None
 
     @classmethod
     def of_options(cls, options: Mapping[str, Any]) -> Self:
         """Return the scope of a rollout from its options, as `options` returns them.
 
-        Raises ParameterError for values that cannot be read.
+        Raises ParameterError for values that cannot be read, and for a selection that is given but empty.
         """
-        problems = []
+        hosts = tuple(filter(None, (name.strip() for name in (options.get("hosts") or "").split(","))))
+        selections = {"from": options.get("from"), "to": options.get("to"), "hosts": hosts}
+        problems = [
+            _problem(name, "is empty, and would select nothing", "give a value, or omit the option to select all")
+            for name, selection in selections.items()
+            if options.get(name) is not None and not selection
+        ]
         for name in ("from", "to"):
             if options.get(name) and not re.fullmatch(r"\d{1,2}(\.\d{1,3})*", options[name], re.ASCII):
                 message = f"expected the number of a chapter or section, got {options[name]!r}"
                 problems.append(_problem(name, message, "for instance 4 or 4.2"))
         for name in ("max_errors", "max_concurrency"):
             try:
-                Limit.parse(options.get(name) or "0")
+                Limit.parse("0" if options.get(name) is None else options[name])
             except ValueError as error:
                 problems.append(_problem(name, str(error), "for instance 1 or 10%"))
         if problems:
             raise ParameterError(problems)
-        hosts = tuple(filter(None, (name.strip() for name in (options.get("hosts") or "").split(","))))
         first, last, errors, concurrency = (
             options.get(name) or "" for name in ("from", "to", "max_errors", "max_concurrency")
         )
@@ -89,8 +108,12 @@ class Scope:
 
     def options(self) -> dict[str, str]:
         """Return the options of the command line that lead to this scope, by name, without those that are empty."""
+        options = self.selection() | {"max_errors": self.max_errors, "max_concurrency": self.max_concurrency}
+        return {name: value for name, value in options.items() if value}
+
+    def selection(self) -> dict[str, str]:
+        """Return those of the `options` that select sections and hosts."""
         options = {"from": self.first, "to": self.last, "hosts": ",".join(self.hosts)}
-        options |= {"max_errors": self.max_errors, "max_concurrency": self.max_concurrency}
         return {name: value for name, value in options.items() if value}
 
     @property
@@ -109,32 +132,52 @@ class Scope:
             message = f"the site has no host {', '.join(missing)}"
             raise ParameterError([_problem("hosts", message, f"its hosts are {', '.join(names)}")])
 
-    def choose(self, notebooks: Sequence[Notebook]) -> list[Notebook]:
-        """Return the notebooks of the chapters that the range touches. Raises ParameterError if there is none."""
-        first, last = _parts(self.first) or (0,), _parts(self.last) or (99,)
-        chosen = [notebook for notebook in notebooks if first[0] <= int(notebook.number) <= last[0]]
-        if not chosen:
-            available = ", ".join(notebook.number for notebook in notebooks)
-            message = f"no chapter from {self.first or 'the first'} to {self.last or 'the last'}"
-            raise ParameterError([_problem("from", message, f"available: {available}")])
-        return chosen
+    def refuse_unconcerned(self, site: Site, needs: Iterable[Sequence[Role]]) -> None:
+        """Raise ParameterError if no chapter concerns a selected host. `needs` has the roles that each one needs."""
+        needed = list(needs)
+        roles = {other for roles in needed for role in roles for other in (role, *ALSO_CHANGED.get(role, ()))}
+        concerned = [host.name for host in site.hosts if roles.intersection(host.roles)]
+        if self.hosts and needed and all(needed) and set(self.hosts).isdisjoint(concerned):
+            message = f"the selected chapters do not concern {', '.join(self.hosts)}"
+            raise ParameterError([_problem("hosts", message, f"they concern {', '.join(concerned)}")])
 
-    def excludes(self, section: str) -> bool:
-        """Return whether the section with this number is outside the range.
+    def spans(self, notebooks: Sequence[Notebook], among: Sequence[Notebook] | None = None) -> dict[Notebook, Span]:
+        """Return the notebooks that the range touches, each with the part that runs.
 
-        Sections are compared by their numbers in the document, whatever their order in the notebook.
+        The bounds are looked up in all `notebooks`; only those `among` them are returned. Raises ParameterError if a
+        bound names nothing, the range is reversed, or no notebook is left.
         """
-        number, first, last = _parts(section), _parts(self.first), _parts(self.last)
+        by_section = "." in self.first + self.last  # reading the sections imports the chapters
+        outline = {notebook.number: notebook.sections if by_section else () for notebook in notebooks}
+        spans = select(outline, self.first, self.last)
+        among = notebooks if among is None else among
+        if not any(notebook.number in spans for notebook in among):
+            message = f"no chapter from {self.first or 'the first'} to {self.last or 'the last'}"
+            available = ", ".join(notebook.number for notebook in among)
+            raise ParameterError([_problem("from", message, f"available: {available}")])
+        return {notebook: spans[notebook.number] for notebook in among if notebook.number in spans}
+
+    def choose(self, notebooks: Sequence[Notebook]) -> list[Notebook]:
+        """Return the notebooks of the chapters that the range touches. Raises the errors of `spans`.
+
+        If the notebooks do not exist, a bound stands for the chapter with its first number.
+        """
+        if all(notebook.path.exists() for notebook in notebooks):
+            return list(self.spans(notebooks))
+        return list(Scope(self.first.partition(".")[0], self.last.partition(".")[0]).spans(notebooks))
+
+    def excludes(self, section: str, after: Sequence[str] = ()) -> bool:
+        """Return whether a section is outside the range. `after` has the sections that were called before it.
+
+        Without a `span` the order of execution is unknown, and the numbers of the document are compared.
+        """
+        if self.span is not None:
+            return not self.span.includes(section, after)
+        number, first, last = parts(section), parts(self.first), parts(self.last)
         return bool(number) and (number < first or (bool(last) and number[: len(last)] > last))
 
 
 EVERYTHING = Scope()
-
-
-def _parts(number: str) -> tuple[int, ...]:
-    """Return the numbers at the beginning of a section's number: (2, 2, 7) for `2.2.7 lines`."""
-    match = re.match(r"\d+(\.\d+)*", number)
-    return tuple(map(int, match[0].split("."))) if match else ()
 
 
 def _problem(name: str, message: str, hint: str) -> Problem:

@@ -52,6 +52,7 @@ def start(site_file: Path, options: Options, resumed: Resumption | None = None) 
             scope=Scope.of_options(options),
             resumed=resumed,
             server=server,
+            retried=options.get("retried"),
             approving=Approving(tuple(options.get("approve", ())), plan, options.get("reason") or "", asked),
         )
 
@@ -74,13 +75,16 @@ def resume(directory: Path, site_file: Path | None, given: Options, *, accept_ch
 def retry_failed(directory: Path, site_file: Path | None, given: Options) -> Finished:
     """Begin a rollout on the hosts that failed in the record in `directory` (`resuming.failed_part`).
 
-    It has the mode and options of that rollout, unless `given` overrides them. Raises RecordError if no host failed.
+    It has the mode and options of that rollout, unless `given` overrides them, and ends by naming what is still
+    unfinished. Raises RecordError if no host failed.
     """
     from runbook.rollout import resuming
 
     history = _history(directory)
     scope = resuming.failed_part(directory, history)
     options = {**_inherited(history), "mode": history.mode, **scope.options(), **given}
+    unfinished = resuming.unfinished(history, Scope.of_options(options))
+    options["retried"] = {"record": str(directory), "unfinished": unfinished}
     return start(site_file or _site_file(history), options)
 
 
@@ -91,7 +95,7 @@ def apply_plan(site_file: Path | None, given: Options) -> Finished:
 
 def _inherited(history: History) -> dict[str, Any]:
     """Return the options of an earlier rollout without its approvals, which are valid for one attempt."""
-    return {name: value for name, value in history.inputs["options"].items() if name not in APPROVING}
+    return {name: value for name, value in history.inputs["options"].items() if name not in APPROVING and value != ""}
 
 
 def _history(directory: Path) -> History:

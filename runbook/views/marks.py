@@ -54,6 +54,7 @@ MARKS: Mapping[str, Mark] = {
     "failed": Mark("✗", Tone.BAD),
     "died": Mark("✗", Tone.BAD),
     "skipped": Mark("–", Tone.QUIET),
+    "partial": Mark("◐", Tone.QUIET),
     "unreachable": Mark("⚡", Tone.BAD),
     # checks
     "holds": Mark("✓", Tone.GOOD),

@@ -6,6 +6,6 @@
 - `layout`: the files of a new working directory, from those in `files/`, and their upgrade.
 """
 
-from runbook.workspace.state import chapters
+from runbook.workspace.state import chapters, shipped_sections
 
-__all__ = ["chapters"]
+__all__ = ["chapters", "shipped_sections"]

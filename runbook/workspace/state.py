@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import glob
 import html
 import json
 import os
@@ -10,8 +11,10 @@ from pathlib import Path
 
 from runbook.outcomes import Outcome
 from runbook.records import files, record
+from runbook.records.coverage import Coverage
 from runbook.records.history import ChapterHistory, History
 from runbook.remote.modes import Mode
+from runbook.rollout import outline
 from runbook.views.marks import UNFINISHED, Tone, mark_of
 from runbook.wording import duration
 
@@ -73,6 +76,7 @@ class WorkspaceState:
                 return chapter, {
                     NOT_RUN: "Open this notebook and run its cells from top to bottom.",
                     NOT_FINISHED: "Run its remaining cells. The last one records the outcome.",
+                    Outcome.SKIPPED: "No section did anything. Run its cells from top to bottom.",
                     Outcome.DRIFT: "Review the differences. To remove them, run the chapter in mode apply.",
                 }.get(chapter.status, "Fix the errors that the notebook shows, then run it again.")
         if mode is Mode.PLAN:
@@ -96,12 +100,13 @@ class WorkspaceState:
         return f"not passed in this record: {names}. {hint}" if names else ""
 
     def rows(self) -> list[tuple[ChapterState, str, str, str]]:
-        """Return a row for each chapter: the chapter, its status, its mode and duration, and its first failure."""
+        """Return a row for each chapter: itself, its status, its mode and duration, and what failed or was left out."""
         rows = []
         for chapter in self.chapters:
             run, failures = chapter.run, []
             if run is not None and chapter.status != NOT_FINISHED:
                 failures = run.failures(self.history.hosts)
+                failures += Coverage.of_chapters([run], {}).left_out()
             how = f"{run.mode} {duration(run.seconds)}".strip() if run else ""
             rows.append((chapter, chapter.status, how, failures[0].partition("\n")[0] if failures else ""))
         return rows
@@ -154,6 +159,15 @@ def chapters(directory: Path | None = None) -> WorkspaceState:
     notebooks = sorted(directory.glob("[0-9][0-9]_*.ipynb"))
     states = tuple(ChapterState(path, runs.get(str(int(path.name[:2])))) for path in notebooks)
     return WorkspaceState(directory, history, states)
+
+
+def shipped_sections(kind: str, number: str) -> tuple[str, ...]:
+    """Return the sections that the package's notebook of a chapter calls; none if it opens no class named `kind`."""
+    from runbook.workspace.layout import FILES  # imports jinja2, which a starting kernel does not need
+
+    pattern = f"{int(number):02}_*.ipynb" if number.isdecimal() else f"operations/{glob.escape(number)}.ipynb"
+    notebooks = (path for path in (FILES / "notebooks").glob(pattern) if f"{kind}.open(" in path.read_text("utf-8"))
+    return next(map(outline.sections_of, notebooks), ())
 
 
 def _anchor(path: str, text: str) -> str:

@@ -126,6 +126,28 @@ def test_modified_and_removed_records_differ_from_their_anchors(
     assert anchors.compare(site, elsewhere) == []
 
 
+def test_audit_counts_what_it_compared(
+    tmp_path: Path, site: Site, ensemble: Ensemble, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(anchors, "log", lambda *_: {})
+    monkeypatch.setattr(anchors, "logged", lambda _: {"node1": []})
+
+    def audit() -> tuple[bool, list[str]]:
+        result = anchors.AnchorAudit.of(site, tmp_path)
+        return result.ok, result.lines()
+
+    assert audit() == (False, ["not evaluated: no record here has an anchor"])
+    older, newer = (closed(tmp_path, f"{year}0101T000000Z-practice-000000") for year in (2000, 2001))
+    publish(site, newer, [])
+    assert audit() == (False, [f"{older}: not compared: it has no anchor", "1 record compared with anchors"])
+    with monkeypatch.context() as patch:
+        patch.setattr(anchors, "KEPT", 1)
+        assert audit()[0]
+        assert audit()[1][0].startswith("1 record not compared: ZooKeeper keeps")
+    publish(site, older, [])
+    assert audit() == (True, ["2 records compared with anchors: all records match their anchors"])
+
+
 def test_znode_keeps_the_newest_anchors(ensemble: Ensemble) -> None:
     for number in range(anchors.KEPT + 5):
         anchors._add(ensemble, PATH, anchors.Anchor(f"r{number}", "0" * 64))

@@ -15,7 +15,8 @@ from rehearsal.waiting import until
 from runbook import events, settings
 from runbook.cli import main
 from runbook.errors import GateRefused, ParameterError
-from runbook.records.approvals import DIRECTORY, SecondApproval
+from runbook.records.approvals import DIRECTORY, PendingApproval, SecondApproval
+from runbook.remote.gate_request import GateAnswer, GateRequest
 from runbook.remote.gates import Approval
 from runbook.signing import keys
 from runbook.site import GATES, Site
@@ -109,3 +110,35 @@ def test_two_approvers_need_a_file_of_keys() -> None:
     with pytest.raises(ParameterError) as refused:
         Site.parse(f"{HOST}approvers: 3\n", Path("demo.yml"))
     assert [problem.line for problem in refused.value.problems] == [3] * len(refused.value.problems)
+
+
+def waiting_plan(record: Path, host: str) -> str:
+    """Leave a plan for a host that waits for the second person, and return its hash."""
+    request = GateRequest(GATE, f"restart docker on {host}")
+    assert SecondApproval(record, record.parent / "signers", 0.0)(request, GateAnswer(True, "--yes")) is None
+    return request.plan
+
+
+def test_signature_is_for_the_plan_that_was_read(record: Path, emitted: list[events.Event]) -> None:
+    bob, read = str(record.parent / "bob"), waiting_plan(record, "node1")
+    command = f"runbook approve {record} --gate {GATE} --plan {read[:16]} --sign KEY"
+    assert command in approve(record)[1]
+    assert any(command in event.get("text", "") for event in emitted)
+    newer = waiting_plan(record, "node2")
+
+    status, refused = approve(record, "--sign", bob)
+    assert (status, "--sign needs --plan" in refused) == (1, True)
+    assert [approve(record, "--plan", plan, "--sign", bob)[0] for plan in ("", "0" * 16)] == [2, 1]
+    assert approve(record, "--plan", read[:8], "--sign", bob)[0] == 0
+    assert approve(record, "--sign", bob)[0] == 1  # one plan waits, but it is not the one that was read
+    assert PendingApproval.find(record, GATE).content["plan"] == newer
+
+
+@pytest.mark.parametrize("principals", ["ann@example.org,ann", "ann,ann@example.org", "*@example.org", "bob;ann"])
+def test_one_person_with_two_keys_is_not_two_persons(record: Path, principals: str) -> None:
+    ann, other = (keys.load(str(record.parent / name)).public.text for name in ("ann", "bob"))
+    lines = [f"ann@example.org {ann}", f"ann {ann}", *(f"{names} {other}" for names in principals.split(";"))]
+    (record.parent / "signers").write_text("\n".join(lines))
+    waiting_plan(record, "node1")
+    status, refused = approve(record, "--sign", str(record.parent / "bob"))
+    assert (status, "the person who approved the gate first" in refused) == (1, True)

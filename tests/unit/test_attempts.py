@@ -202,12 +202,27 @@ def test_only_failed_and_unmodified_records_are_continued(tmp_path: Path) -> Non
         closing.resumable(directory)
 
 
-def test_record_is_not_continued_after_a_later_one_contains_its_hash(tmp_path: Path) -> None:
+def test_record_is_continued_after_a_later_one_contains_its_hash(tmp_path: Path) -> None:
+    closing.close(earlier := small(tmp_path, name="20000101T000000Z-practice-000000"))
     directory = failed(tmp_path)
-    closing.close(later := small(tmp_path))
-    with pytest.raises(RecordError, match=f"because {later.name} was closed after it") as refused:
-        closing.resumable(directory)
-    assert f"--retry-failed {directory}" in str(refused.value.hint)
+    closing.close(later := small(tmp_path, name="29990101T000000Z-practice-000000"))
+    assert closing.resumable(directory).outcome is Outcome.FAILED
+    closing.reopen(directory, INPUTS)
+    assert [verify(path).verdict for path in (earlier, directory, later)] == ["intact", "not closed", "intact"]
+    closing.close(directory)
+    closing.close(last := small(tmp_path, name="29990102T000000Z-practice-000000"))
+    results = [verify(path) for path in (earlier, directory, later, last)]
+    assert [(result.verdict, result.notes) for result in results] == [("intact", [])] * 4
+    change_file(RECORD)(directory)
+    assert [verify(path).verdict for path in (directory, later)] == ["modified"] * 2
+
+
+def test_attempt_that_another_process_made_is_not_made_again(tmp_path: Path) -> None:
+    directory = failed(tmp_path)
+    again(directory)
+    with pytest.raises(RecordError, match="another process has resumed this record in the meantime"):
+        closing.reopen(directory, {**INPUTS, "attempt": 2})
+    assert verify(directory).verdict == "intact"
 
 
 # killed processes

@@ -8,12 +8,14 @@ import subprocess
 import sys
 import threading
 from collections.abc import Iterator
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
 from notebook_runs import NO_LOCK, SITE
 
 from runbook import chapter, events
+from runbook.chapters import ZooKeeper
 from runbook.errors import (
     ApplyFailed,
     ChapterFailed,
@@ -228,7 +230,7 @@ def test_summary_is_a_table_of_the_sections(shared: Path) -> None:
     summary = opened.finish()
     assert [row[:5] for row in summary.rows()] == [
         ("1.1", "<Connection> string", "would change", "1 would change, 1 ok", "1 of 2 hold, 1 not evaluated"),
-        ("1.2", "Start", "ok", "", "1 not evaluated"),
+        ("1.2", "Start", "not evaluated", "", "1 not evaluated"),
     ]
     assert "&lt;Connection&gt; string" in summary._repr_html_()
     assert repr(summary).splitlines()[0] == "1 Practice: would change (plan)"
@@ -353,7 +355,7 @@ def test_connection_that_fails_to_close_leaves_no_open_record_or_lock(monkeypatc
     opened.hosts()
     with pytest.raises(OSError, match="not connected"):
         opened.finish()
-    assert recorded(opened.directory)["outcome"] == "ok"
+    assert recorded(opened.directory)["outcome"] == "skipped"
     assert holder_of(opened.site) is None
 
 
@@ -405,3 +407,49 @@ input()
         process.communicate("end\n")
     assert recorded(directory)["outcome"] == "died"
     Chapter.open(SITE, "apply").finish()
+
+
+# what was left out
+
+
+class Scaling(Chapter):
+    answers: Iterator[str]
+
+    @chapter.section("1.1", "Scale")
+    def scale(self, instances: int) -> None:
+        step(next(self.answers))
+
+
+@pytest.mark.parametrize(
+    ("instances", "second", "fails"), [(4, "ok", False), (5, "ok", True), (4, "skipped", True)], ids=str
+)
+def test_failure_is_replaced_only_by_a_repetition_of_the_same_call(instances: int, second: str, fails: bool) -> None:
+    opened = Scaling.open(SITE, "verify")
+    opened.answers = iter(["failed", second])
+    opened.scale(4)
+    opened.scale(instances=instances)
+    with pytest.raises(ChapterFailed) if fails else nullcontext():
+        opened.finish()
+    assert recorded(opened.directory)["outcome"] == ("failed" if fails else "ok")
+
+
+def test_summary_names_what_was_left_out_and_the_gates_of_the_apply() -> None:
+    opened = Chapter.open(SITE, "plan")
+    with opened.section("1.1", "Drill"):
+        step("skipped")
+    with opened.section("1.2", "Half"):
+        step("ok")
+        step("skipped", "node2")
+        events.emit(event="gate_expected", name="kill-task", question="kill it", plan="0", outage=True)
+    summary = opened.finish()
+    assert [row[2] for row in summary.rows()] == ["skipped", "partial"]
+    remarks = ["skipped: section 1.1", "partial: section 1.2", "apply will ask at the gate kill-task (outage): kill it"]
+    assert repr(summary).splitlines()[-3:] == remarks
+    assert all(remark in summary._repr_html_() for remark in remarks)
+
+
+def test_chapter_whose_sections_were_not_run_is_skipped(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(ZooKeeper, "_examine", lambda _: None)
+    summary = ZooKeeper.open(SITE, "verify").finish()
+    assert summary.outcome is Outcome.SKIPPED
+    assert summary.limits()[0].startswith("not run: sections 1.1, 2.2.1, 2.2.2")

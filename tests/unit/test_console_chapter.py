@@ -106,7 +106,7 @@ def test_a_refused_action_does_not_fail_its_section(open_console: Open) -> None:
     console.session.start(DELETE)
     assert answer(console, approved=False).status == "skipped"
     assert recorded(console, "gate")[0]["answer"] == "refused"
-    assert recorded(console, "section_finished")[0]["outcome"] == "ok"
+    assert recorded(console, "section_finished")[0]["outcome"] == "skipped"
 
 
 def test_a_required_reason_is_demanded_and_recorded(site: Path, open_console: Open) -> None:

@@ -35,7 +35,7 @@ def test_outcome_of_a_step(status: str, mode: Mode, outcome: Outcome) -> None:
 
 @pytest.mark.parametrize(
     ("holds", "evaluated", "failing"),
-    [(True, True, set()), (False, True, {Mode.APPLY, Mode.VERIFY}), (False, False, {Mode.APPLY})],
+    [(True, True, set()), (False, True, {Mode.APPLY, Mode.VERIFY}), (False, False, set())],
 )
 def test_outcome_of_a_check(holds: bool, evaluated: bool, failing: set[Mode]) -> None:
     event = {"event": "check", "holds": holds, "evaluated": evaluated}
@@ -58,6 +58,33 @@ def test_verdict_of_a_check(event: dict[str, bool], verdict: Verdict) -> None:
 
 def test_other_events_have_no_outcome() -> None:
     assert outcomes.of_event({"event": "gate", "answer": "refused"}, Mode.APPLY) is Outcome.OK
+
+
+UNEVALUATED = {"event": "check", "holds": False, "evaluated": False}
+
+
+@pytest.mark.parametrize("mode", Mode)
+@pytest.mark.parametrize(
+    ("events", "outcome"),
+    [
+        ([], Outcome.OK),
+        ([step("skipped")], Outcome.SKIPPED),
+        ([step("skipped"), UNEVALUATED], Outcome.SKIPPED),
+        ([UNEVALUATED], Outcome.NOT_EVALUATED),
+        ([step("ok"), step("skipped")], Outcome.PARTIAL),
+        ([step("ok"), UNEVALUATED], Outcome.PARTIAL),
+        ([step("failed"), step("skipped")], Outcome.FAILED),
+    ],
+)
+def test_section_is_ok_only_if_nothing_was_left_out(events: list[dict[str, str]], outcome: Outcome, mode: Mode) -> None:
+    assert outcomes.of_section(events, mode) is outcome
+
+
+def test_chapter_in_which_nothing_ran_is_skipped() -> None:
+    assert outcomes.of_chapter([]) is Outcome.SKIPPED
+    assert outcomes.of_chapter([Outcome.SKIPPED, Outcome.NOT_EVALUATED]) is Outcome.SKIPPED
+    assert outcomes.of_chapter([Outcome.SKIPPED, Outcome.PARTIAL]) is Outcome.OK
+    assert outcomes.of_chapter([Outcome.SKIPPED, Outcome.DRIFT]) is Outcome.DRIFT
 
 
 def test_worst_outcome() -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -18,6 +19,7 @@ from rehearsal.waiting import until
 from runbook.cli import main
 from runbook.hashing import sha256
 from runbook.records import journal, record
+from runbook.records.statement import VERIFICATION, derive
 from runbook.records.verification import verify
 from runbook.remote.modes import Mode
 from runbook.rollout.lock_files import holder_of
@@ -104,10 +106,39 @@ def test_failed_rollout_is_resumed_unless_its_sources_changed() -> None:
     assert resumed.result.exit_code == 0, resumed.result.output
     assert resumed.content["attempts"][1]["accepted"] == ["site.yml"]
     assert record.history_of(resumed.directory).inputs["options"]["from"] == "1.2"
+    assert events(resumed.directory).count(("1.2", "started")) == 2  # it was completed with other parameters
+    assert resumed.content["changed"] == 2
     assert "with changes in site.yml" in (resumed.directory / "report.html").read_text()
 
     again = invoke("--resume", str(failed.directory))
     assert "nothing to resume: its outcome is changed" in again.result.stderr
+
+
+def test_partial_verification_names_its_scope_and_attests_only_that() -> None:
+    done = invoke("site.yml", "--mode", "verify", "--from", "1.10", "--to", "1")
+    assert done.result.stdout.splitlines()[:-1] == [
+        "not run: section 1.2",
+        "scope: chapter 1 from 1.10 to 1, all hosts",
+        "ok: 0 changed, 1 ok, 0 failed, 0 would change, 0 skipped, 0 checks",
+    ]
+    statement = json.loads(derive((done.directory / record.RECORD).read_bytes())[VERIFICATION])["predicate"]
+    assert statement["properties"] == ["RUNBOOK_SECTION_1.10"]
+    assert (statement["scope"]["whole"], statement["scope"]["unselected"]) == (False, ["2"])
+
+
+def test_retry_says_what_is_unfinished_and_resume_finishes_it() -> None:
+    Path("order").write_text("fail")
+    failed = invoke("site.yml", "--mode", "apply")
+    Path("order").unlink()
+    retried = invoke("--retry-failed", str(failed.directory))
+    assert retried.result.exit_code == 0, retried.result.output
+    assert "still unfinished: chapter 2, not started" in retried.result.stdout
+    assert f"to finish it, run: runbook rollout --resume {failed.directory}" in retried.result.stdout
+
+    resumed = invoke("--resume", str(failed.directory))
+    assert resumed.result.exit_code == 0, resumed.result.output
+    assert ("1.2", "skipped") not in events(resumed.directory)  # the retry has changed the site
+    assert [verify(run.directory).verdict for run in (resumed, retried)] == ["intact"] * 2
 
 
 def test_operation_is_not_resumed_with_another_previous_file() -> None:
@@ -138,6 +169,11 @@ def test_operation_is_not_resumed_with_another_previous_file() -> None:
         (["site.yml", "--accept-changes"], "--accept-changes needs --resume"),
         (["--resume", "x", "--mode", "apply", "--hosts", "node1"], "of the record: remove --mode, --hosts"),
         (["site.yml", "--from", "3"], "no chapter from 3 to the last\n  hint: available: 1, 2"),
+        (["site.yml", "--to", "1.9"], "there is no section 1.9\n  hint: chapter 1 runs 1.2, 1.10"),
+        (["site.yml", "--from", "1.10", "--to", "1.2"], "1.10 runs after 1.2"),
+        (["site.yml", "--chapters", "2", "--to", "1.2"], "no chapter from the first to 1.2"),
+        (["site.yml", "--hosts", ""], "--hosts: is empty"),
+        (["site.yml", "--chapters", ""], "expected a number or a range"),
         (["site.yml", "--hosts", "node7"], "the site has no host node7"),
         (["site.yml", "--max-errors", "few"], "--max-errors: expected a number such as 10"),
     ],

@@ -5,14 +5,18 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
+import sample_records
 from notebook_runs import SITE
 
 from runbook.errors import ParameterError
 from runbook.outcomes import Outcome
 from runbook.remote.targets import Limit, Targets
 from runbook.rollout import scope
+from runbook.rollout.interval import Span
 from runbook.rollout.notebooks import Notebook
 from runbook.rollout.scope import Completed, Scope
+from runbook.services.common.addresses import CONNECTION_ROLES
+from runbook.services.syslog.steps import ROLES as SYSLOG_ROLES
 from runbook.site import Site
 
 SECTIONS = ("0", "2.2.3", "4.1", "4.1 versions", "4.2", "4.2 leader", "4.10", "5.1", "5.1.1", "5.2", "action 1")
@@ -28,7 +32,7 @@ SECTIONS = ("0", "2.2.3", "4.1", "4.1 versions", "4.2", "4.2 leader", "4.10", "5
         ("", "2.2", ("0", "2.2.3", "action 1")),
     ],
 )
-def test_range_compares_numbers_of_the_document(first: str, last: str, inside: tuple[str, ...]) -> None:
+def test_range_without_a_span_compares_numbers_of_the_document(first: str, last: str, inside: tuple[str, ...]) -> None:
     chosen = Scope(first, last)
     assert tuple(section for section in SECTIONS if not chosen.excludes(section)) == inside
 
@@ -60,6 +64,25 @@ def test_wrong_options_are_refused(name: str, value: str) -> None:
         Scope.of_options({name: value})
 
 
+@pytest.mark.parametrize(("name", "value"), [("hosts", ""), ("hosts", " , "), ("from", ""), ("to", "")])
+def test_empty_selection_is_refused(name: str, value: str) -> None:
+    with pytest.raises(ParameterError, match=f"--{name}: is empty"):
+        Scope.of_options({name: value})
+
+
+def test_hosts_that_no_chapter_concerns_are_refused() -> None:
+    site, docker = Site.parse(sample_records.SITE, Path("site.yml")), Scope(hosts=("node2",))
+    with pytest.raises(ParameterError, match="do not concern node2\n  hint: they concern node1"):
+        docker.refuse_unconcerned(site, [["zookeeper"], ["marathon"]])
+    docker.refuse_unconcerned(site, [["zookeeper"], ["registry"]])
+    docker.refuse_unconcerned(site, [["zookeeper"], []])
+
+
+def test_roles_that_chapters_also_change_are_those_of_their_steps() -> None:
+    assert {"zookeeper", *scope.ALSO_CHANGED["zookeeper"]} == CONNECTION_ROLES
+    assert {"mesos_master", *scope.ALSO_CHANGED["mesos_master"]} == SYSLOG_ROLES
+
+
 def test_unknown_hosts_are_refused() -> None:
     with pytest.raises(ParameterError, match=r"--hosts: the site has no host node7\n  hint: its hosts are node1"):
         Scope(hosts=("node1", "node7")).validate(Site.load(SITE))
@@ -68,7 +91,7 @@ def test_unknown_hosts_are_refused() -> None:
 def test_scope_reaches_the_kernel(monkeypatch: pytest.MonkeyPatch) -> None:
     assert Scope.of_environment() == Scope()
     completed = (Completed("4.2", "Start", 1),)
-    sent = Scope("4.2", "", ("node2",), "1", "", 2, completed, Outcome.CHANGED)
+    sent = Scope("4.2", "", ("node2",), "1", "", 2, completed, Outcome.CHANGED, Span(("4.1", "4.2"), 1))
     monkeypatch.setenv(scope.VARIABLE, sent.environment()[scope.VARIABLE])
     assert Scope.of_environment() == sent
 

@@ -1,0 +1,102 @@
+"""The scope of a verdict: which chapters, sections and hosts it covers, and what was left out within them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import asdict, dataclass, field, replace
+from typing import Any
+
+from runbook.outcomes import Outcome
+from runbook.records.history import ChapterHistory, History, last_runs
+from runbook.wording import first
+
+NAMED = 12
+"""Maximum number of sections or hosts that a line names."""
+
+
+@dataclass(frozen=True)
+class Coverage:
+    """What a rollout or a chapter covers.
+
+    chapters, unselected: the chapters or the operation that were selected, and the other chapters.
+    not_started: the selected chapters after the one at which the rollout ended.
+    first, last, hosts: `--from`, `--to` and `--hosts`.
+    rollout: False for chapters that were opened by hand, and for records that do not contain their options.
+    not_run: the sections of the chapters that are outside the range, or whose cells were not run.
+    omitted: the sections that left out steps or checks, under `skipped`, `not evaluated` or `partial`.
+    """
+
+    chapters: Sequence[str] = ()
+    unselected: Sequence[str] = ()
+    not_started: Sequence[str] = ()
+    operation: str = ""
+    first: str = ""
+    last: str = ""
+    hosts: Sequence[str] = ()
+    rollout: bool = True
+    not_run: Sequence[str] = ()
+    omitted: Mapping[str, Sequence[str]] = field(default_factory=dict)
+
+    @classmethod
+    def of(cls, history: History) -> Coverage:
+        """Return what a record covers."""
+        options, selection = history.inputs.get("options") or {}, history.inputs.get("selection")
+        coverage = replace(cls.of_chapters(history.last_runs, options), rollout=bool(options))
+        if selection is None:  # before format 4, a record names only the chapters that ran
+            return replace(coverage, unselected=["others"] if options.get("chapters") else [])
+        selected = selection["chapters"]
+        not_started = selected[len(history.chapters) :]
+        return replace(coverage, chapters=selected, unselected=selection["unselected"], not_started=not_started)
+
+    @classmethod
+    def of_chapters(cls, chapters: Sequence[ChapterHistory], options: Mapping[str, Any]) -> Coverage:
+        """Return what these runs of chapters cover. `options` are those of the command line, by name."""
+        omitted: dict[str, list[str]] = {}
+        for section in (section for chapter in chapters for section in last_runs(chapter.counted)):
+            if section.number and section.omissions and not section.outcome.is_failure:
+                kind = section.worst if section.worst.is_omission else Outcome.PARTIAL
+                omitted.setdefault(kind.value, []).append(section.number)
+        return cls(
+            chapters=list(dict.fromkeys(chapter.number for chapter in chapters)),
+            operation=options.get("operation") or "",
+            first=options.get("from") or "",
+            last=options.get("to") or "",
+            hosts=list(filter(None, (options.get("hosts") or "").split(","))),
+            not_run=[number for chapter in chapters for number in chapter.not_run or ()],
+            omitted=omitted,
+        )
+
+    @property
+    def is_whole(self) -> bool:
+        """Whether a rollout selected all chapters, sections and hosts."""
+        return self.rollout and not (self.operation or self.unselected or self.hosts or self.not_run)
+
+    def __str__(self) -> str:
+        return "all chapters, all hosts" if self.is_whole else self.selection
+
+    @property
+    def selection(self) -> str:
+        """The chapters, the range and the hosts in words."""
+        what = f"operation {self.operation}" if self.operation else _named("chapter", self.chapters)
+        bounds = [f"{word} {bound}" for word, bound in (("from", self.first), ("to", self.last)) if bound]
+        hosts = f"only {_named('host', self.hosts)}" if self.hosts else "all hosts"
+        return ", ".join([" ".join([what, *bounds]), *([hosts] if self.rollout and not self.operation else [])])
+
+    def left_out(self) -> list[str]:
+        """Return a line for each way in which chapters and sections were left out."""
+        lines = [f"not started: {_named('chapter', self.not_started)}"] if self.not_started else []
+        sections = {"not run": self.not_run, **self.omitted}
+        return lines + [f"{kind}: {_named('section', numbers)}" for kind, numbers in sections.items() if numbers]
+
+    def lines(self) -> list[str]:
+        """Return what qualifies an outcome: what was left out, and the scope unless it is everything."""
+        return [*self.left_out(), *([] if self.is_whole or self.operation else [f"scope: {self}"])]
+
+    def row(self) -> dict[str, Any]:
+        """Return the coverage as `record.json` and the statements contain it."""
+        return {"whole": self.is_whole, **asdict(self)}
+
+
+def _named(noun: str, names: Iterable[str]) -> str:
+    distinct = list(dict.fromkeys(names))
+    return f"{noun}{'s' * (len(distinct) > 1)} {first(distinct, NAMED)}" if distinct else f"no {noun}"

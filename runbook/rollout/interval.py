@@ -1,0 +1,99 @@
+"""`--from` and `--to` as an interval in the order of execution.
+
+The numbers of the document do not give that order: chapter 1 has the sections 2.2.1 and 2.2.2, and 6.3 runs before 6.2.
+Nothing here reads a file or asks a host.
+
+    spans = select({"1": ["1.1", "2.2.1", "1.2"], "6": ["6.1", "6.3", "6.2"]}, first="2.2.1", last="6.3")
+    spans["6"].includes("6.2", after=["6.1", "6.3"])  # False
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+
+from runbook.errors import COMMAND_LINE, ParameterError, Problem
+
+Outline = Mapping[str, Sequence[str]]
+"""The numbers of each chapter's sections, by the number of the chapter; both in the order in which they run."""
+
+
+@dataclass(frozen=True)
+class Span:
+    """The part of a chapter that runs. `start` and `end` are positions in `order`, both included; None is no limit."""
+
+    order: tuple[str, ...] = ()
+    start: int | None = None
+    end: int | None = None
+
+    def includes(self, section: str, after: Sequence[str] = ()) -> bool:
+        """Return whether a section runs. `after` has the sections that the notebook called before it.
+
+        A section that `order` lacks, because a function of the notebook calls it, runs if both its neighbours do.
+        """
+        position = -0.5
+        for number in (*after, section):
+            position = self._position(number, position)
+        return (self.start is None or position >= self.start) and (self.end is None or position <= self.end)
+
+    def _position(self, section: str, previous: float) -> float:
+        """Return the next position of a section, else its last one, as in a loop; else the gap after `previous`."""
+        same = [position for position, number in enumerate(self.order) if number == section]
+        if same:
+            return next((position for position in same if position > previous), same[-1])
+        last = int(previous // 1)
+        for position in (last, last + 1):  # `4.3 /web` is at `4.3`: its number depends on a value in the notebook
+            if 0 <= position < len(self.order) and parts(self.order[position]) == parts(section):
+                return position
+        return last + 0.5
+
+
+def select(outline: Outline, first: str = "", last: str = "") -> dict[str, Span]:
+    """Return the chapters from `first` to `last` by their numbers, each with the part of it that runs.
+
+    A bound is the number of a chapter, with all its sections; the number of a section, with those below it; or empty.
+    Raises ParameterError if a bound names nothing, or `first` runs after `last`.
+    """
+    chapters = list(outline)
+    begin, start = _places(outline, "from", first)[0] if first else (0, None)
+    finish, end = _places(outline, "to", last)[-1] if last else (len(chapters) - 1, None)
+    if begin > finish or (begin == finish and start is not None and end is not None and start > end):
+        hint = f"the range follows the order of execution; use --from {last} --to {first}"
+        raise ParameterError([Problem(COMMAND_LINE, 0, "--from", f"{first} runs after {last}", hint)])
+    return {
+        chapter: Span(tuple(outline[chapter]), start if index == begin else None, end if index == finish else None)
+        for index, chapter in enumerate(chapters)
+        if begin <= index <= finish
+    }
+
+
+def parts(number: str) -> tuple[int, ...]:
+    """Return the numbers at the beginning of a section's number: (2, 2, 7) for `2.2.7 lines`."""
+    match = re.match(r"\d+(\.\d+)*", number)
+    return tuple(map(int, match[0].split("."))) if match else ()
+
+
+def _places(outline: Outline, option: str, bound: str) -> Sequence[tuple[int, int | None]]:
+    """Return what a bound names, as the positions of chapter and section. Raises ParameterError if it names nothing.
+
+    If sections of several chapters match, as for 2.2, those of the chapter with the bound's first number count.
+    """
+    named, chapters = parts(bound), list(outline)
+    own = [index for index, chapter in enumerate(chapters) if parts(chapter) == named[:1]]
+    if len(named) == 1 and own:
+        return [(own[0], None)]
+    places = [
+        (index, position)
+        for index, chapter in enumerate(chapters)
+        for position, section in enumerate(outline[chapter])
+        if len(named) > 1 and parts(section)[: len(named)] == named
+    ]
+    if places:
+        return [place for place in places if place[0] in own] or places
+    sections = dict.fromkeys(section.partition(" ")[0] for index in own for section in outline[chapters[index]])
+    hint = f"chapter {named[0]} runs {', '.join(sections)}" if sections else f"available: {', '.join(chapters)}"
+    message = f"there is no section {bound}"
+    if len(named) == 1:
+        message = f"no chapter from {bound} to the last" if option == "from" else f"there is no chapter {bound}"
+    raise ParameterError([Problem(COMMAND_LINE, 0, f"--{option}", message, hint)])

@@ -1,0 +1,131 @@
+"""The sections that a notebook calls, in the order of its cells.
+
+No cell is run. The cells are parsed, and only the module of the chapter that they open is imported.
+"""
+
+from __future__ import annotations
+
+import ast
+import contextlib
+import inspect
+import json
+import os
+import pkgutil
+import sys
+from collections.abc import Callable, Iterator, Mapping
+from pathlib import Path
+from typing import Any
+
+from runbook.errors import RunbookError
+
+ATTRIBUTE = "section_number"
+"""The attribute in which `@section` keeps the number of a method, or the function that returns it."""
+
+Methods = Mapping[str, Callable[[ast.Call], str | None]]
+"""For each section of a chapter, by the name of its method, a function that returns the number of a call."""
+
+
+def sections_of(notebook: Path) -> tuple[str, ...]:
+    """Return the numbers of the sections that the cells of a notebook call, in order.
+
+    Calls inside functions are left out, and so are those of a chapter that cannot be imported.
+    """
+    imported: dict[str, str] = {}  # dotted names, by the name that the notebook binds
+    known: dict[str, Methods] = {}  # the classes that the notebook defines, and the chapters that it opens
+
+    def methods(node: ast.expr) -> Methods:
+        name, dot, rest = ast.unparse(node).partition(".")
+        return known.get(name) or (_methods_of(f"{imported[name]}{dot}{rest}") if name in imported else {})
+
+    numbers: list[str | None] = []
+    for node in _nodes(notebook):
+        match node:
+            case ast.Import(names=names):
+                for alias in names:
+                    package = alias.name.partition(".")[0]
+                    imported[alias.asname or package] = alias.name if alias.asname else package
+            case ast.ImportFrom(module=str(module), names=names):
+                imported |= {alias.asname or alias.name: f"{module}.{alias.name}" for alias in names}
+            case ast.ClassDef(name=name, bases=bases):
+                inherited = {key: number for base in reversed(bases) for key, number in methods(base).items()}
+                known[name] = inherited | _declared(node)
+            case ast.Assign(targets=[ast.Name(id=name)], value=ast.Call(func=ast.Attribute(value=kind, attr="open"))):
+                known[name] = methods(kind)
+            case ast.Call(func=ast.Attribute(value=ast.Name(id=name), attr=method), args=arguments) if name in known:
+                if method in known[name]:
+                    numbers.append(known[name][method](node))
+                elif method == "section" and arguments and isinstance(arguments[0], ast.Constant):
+                    numbers.append(str(arguments[0].value))
+    return tuple(filter(None, numbers))
+
+
+def _nodes(notebook: Path) -> Iterator[ast.AST]:
+    """Yield the syntax of the code cells in the order of evaluation, without the bodies of functions and classes."""
+    from IPython.core.inputtransformer2 import TransformerManager  # a rollout without a range need not load IPython
+
+    def walk(node: ast.AST) -> Iterator[ast.AST]:
+        if not isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda | ast.ClassDef):
+            for child in ast.iter_child_nodes(node):
+                yield from walk(child)
+        yield node
+
+    for cell in json.loads(notebook.read_bytes())["cells"]:
+        if cell["cell_type"] == "code":
+            source = "".join(cell["source"])
+            if source.startswith("%%"):  # such as %%time, whose body is Python
+                source = source.partition("\n")[2]
+            with contextlib.suppress(SyntaxError):  # such a cell calls nothing
+                yield from walk(ast.parse(TransformerManager().transform_cell(source)))
+
+
+def _declared(kind: ast.ClassDef) -> dict[str, Callable[[ast.Call], str | None]]:
+    """Return the sections of a class that the notebook defines itself."""
+
+    def constant(number: str) -> Callable[[ast.Call], str]:
+        return lambda _: number
+
+    sections: dict[str, Callable[[ast.Call], str | None]] = {}
+    for method in (node for node in kind.body if isinstance(node, ast.FunctionDef)):
+        for decorator in method.decorator_list:
+            match decorator:
+                case ast.Call(func=ast.Name(id="section"), args=[ast.Constant(value=str(number)), *_]):
+                    sections[method.name] = constant(number)
+    return sections
+
+
+def _methods_of(name: str) -> Methods:
+    """Return the sections of the class with this dotted name, imported from where a kernel would find it."""
+    path = list(sys.path)
+    sys.path += [*filter(None, os.environ.get("PYTHONPATH", "").split(os.pathsep)), os.getcwd()]
+    try:
+        kind = pkgutil.resolve_name(name)
+    except (ImportError, AttributeError, ValueError):
+        return {}
+    finally:
+        sys.path[:] = path
+    members = inspect.getmembers(kind, lambda member: inspect.isfunction(member) and hasattr(member, ATTRIBUTE))
+    return {key: _numbering(method) for key, method in members}
+
+
+def _numbering(method: Callable[..., Any]) -> Callable[[ast.Call], str | None]:
+    """Return a function that gives the number of a call. An argument that is no literal counts as its own text."""
+
+    def value(node: ast.expr) -> object:
+        try:
+            return ast.literal_eval(node)
+        except ValueError:
+            return ast.unparse(node)
+
+    def number_of(call: ast.Call) -> str | None:
+        number = getattr(method, ATTRIBUTE)
+        if isinstance(number, str):
+            return number
+        try:
+            keywords = {keyword.arg: value(keyword.value) for keyword in call.keywords if keyword.arg}
+            bound = inspect.signature(method).bind(None, *map(value, call.args), **keywords)
+            bound.apply_defaults()
+            return str(number(**dict(list(bound.arguments.items())[1:])))
+        except (RunbookError, OSError, LookupError, TypeError, ValueError):  # known only when the notebook runs
+            return None
+
+    return number_of
