@@ -23,7 +23,6 @@ from runbook.remote.presence import Presence
 from runbook.remote.step import Change, Step
 from runbook.services.common.configured import in_place
 from runbook.services.common.known_failures import find_failures
-from runbook.services.mesos import forecast as forecasting
 from runbook.services.mesos import guards, slaves, steps
 from runbook.services.mesos.checks import MasterEnsemble, Registrations
 from runbook.services.mesos.diagnose import KNOWN
@@ -212,7 +211,7 @@ class Rollout:
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.forecast, self.log, self.leader = RESTARTING, "", copy.deepcopy(LEADER)
-        for module in (slaves, forecasting):
+        for module in (slaves, guards):
             monkeypatch.setattr(module, "forecasts", lambda *_: {"node1": self.forecast})
         monkeypatch.setattr(guards, "in_place", lambda *_: CheckOutcome(True, ""))
         monkeypatch.setattr(MasterEnsemble, "ask", lambda *_: masters(2, 2, 2))

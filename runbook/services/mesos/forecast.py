@@ -24,17 +24,18 @@ from runbook.errors import RunbookError
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.probes import values
 from runbook.remote.shell import Facts, decoded, facts, quote
+from runbook.remote.step import Step
 from runbook.services.common.addresses import ip_of
 from runbook.services.common.logs import as_extended
 from runbook.services.common.versions import version_numbers
 from runbook.services.mesos.checks import Registrations
 from runbook.services.mesos.client import MesosSlave, State
+from runbook.services.mesos.configuration import daemon, slave_settings
 from runbook.services.mesos.diagnose import DESTROYED, UNIFIED_CGROUP
 from runbook.services.mesos.flags import DEFAULT_WORK_DIR, LISTS, SLAVE, same_value, slave_flags
 from runbook.services.mesos.reset import describe_loss
 from runbook.services.mesos.slave_info import Incompatibility, Machine, SlaveInfo, incompatibilities
 from runbook.services.mesos.slave_tasks import SlaveTask, live_tasks
-from runbook.services.mesos.steps import slave_service
 from runbook.site import HostParameters, Site
 from runbook.views.tables import Table
 
@@ -154,11 +155,15 @@ def _described(live: Mapping[str, Sequence[SlaveTask]]) -> dict[str, tuple[str, 
     return {slave_id: tuple(map(str, tasks)) for slave_id, tasks in live.items()}
 
 
+def _service(site: Site, host: HostParameters) -> Step:
+    return daemon(site, SLAVE, slave_settings(site, host, docker=True))
+
+
 def probe_of(site: Site) -> str:
     """Return the sh text that prints what `forecast_host` reads, the same for every host of a site."""
     directory = quote(f"/etc/{SLAVE}")
     # the probe of the service does not depend on the host
-    service = slave_service(site, site.having("mesos_slave")[0]).probe()
+    service = _service(site, site.having("mesos_slave")[0]).probe()
     return service + _PROBE.format(
         directory=directory,
         unit=SLAVE,
@@ -229,7 +234,7 @@ def forecast_host(
             not same_value(name, files[name], text) if name in joined else files.get(name) != text
             for name, text in desired.items()
         )
-        or slave_service(site, host).plan(output.stdout) is not None
+        or _service(site, host).plan(output.stdout) is not None
     )
     slave_id = current["latest"]
     if current["booted"] != current["boot"] and version_numbers(site.mesos.version) < ID_SURVIVES_BOOT:

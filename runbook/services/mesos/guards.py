@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING
 
 from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.hosts import Hosts
@@ -13,14 +12,12 @@ from runbook.remote.step import Change, Step
 from runbook.services.common.configured import connected, in_place
 from runbook.services.mesos.checks import MasterEnsemble
 from runbook.services.mesos.flags import MASTER, SLAVE
+from runbook.services.mesos.forecast import Forecast, forecasts
 from runbook.services.mesos.reset import latest_path
 from runbook.site import HostParameters, Site
 from runbook.steps.services import pending_paths, starts
 
-if TYPE_CHECKING:
-    from runbook.services.mesos.forecast import Forecast
-
-Observer = Callable[["Forecast"], None]
+Observer = Callable[[Forecast], None]
 
 
 def _configured(
@@ -98,8 +95,6 @@ class SlaveGuard:
 
     def _is_accepted(self, host: str, change: Change) -> CheckOutcome:
         """Check that no known difference keeps the slave from starting, which would cost its tasks without a gate."""
-        from runbook.services.mesos.forecast import forecasts  # a forecast plans the step that this guard protects
-
         with connected(self.site, self.hosts) as hosts:
             forecast = forecasts(self.site, hosts.only(host))[host]
         if forecast.problem:

@@ -151,7 +151,7 @@ class EndLeftoverTasks(Step):
             actions += [f"{pid}:{executor.slave_id}" for pid in executor.pids]
             actions += [executor.container] if executor.container else []
         return Change(
-            f"end {plural(len(executors), 'executor')}",
+            f"end {plural(len({left.executor for left in executors}), 'executor')}",
             "".join(f"-{executor}\n" for executor in executors),
             actions=tuple(actions),
             gate=RESET,

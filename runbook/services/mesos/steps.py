@@ -29,13 +29,13 @@ from runbook.services.common.daemon import AllowUnitStart, BlockUnitStart, Confi
 from runbook.services.common.flag_directory import FlagDirectory
 from runbook.services.common.flags import Flags, ForeignFlags
 from runbook.services.mesos.checks import is_one_step
-from runbook.services.mesos.flags import LISTS, MASTER, SLAVE, ListFlag, flag_source, slave_flags
+from runbook.services.mesos.configuration import daemon, defaults, files_among, parameters_of
+from runbook.services.mesos.configuration import slave_settings as slave_settings
+from runbook.services.mesos.flags import MASTER, SLAVE, flag_source
 from runbook.services.mesos.guards import MasterGuard, Observer, SlaveGuard, before_stop_of_master
 from runbook.services.mesos.reset import StopSlave
-from runbook.site import HostParameters, MesosMasterParameters, MesosSlaveParameters, Site
-from runbook.steps import Absent, File, Lines, Package, Service
-from runbook.steps.files import shell_variables
-from runbook.steps.services import Guard
+from runbook.site import HostParameters, Site
+from runbook.steps import Absent, File, Package, Service
 from runbook.steps.units import PackagedUnit, SafePaths
 
 ROLES = {MASTER: "mesos_master", SLAVE: "mesos_slave"}
@@ -44,10 +44,6 @@ ROLES = {MASTER: "mesos_master", SLAVE: "mesos_slave"}
 QUORUM_FILE = f"/etc/{MASTER}/quorum"
 QUORUM = "change-quorum"
 """The gate for changing the quorum of masters that have already run."""
-
-
-def _parameters(site: Site, program: str) -> MesosMasterParameters | MesosSlaveParameters:
-    return site.mesos.master if program == MASTER else site.mesos.slave
 
 
 # both programs
@@ -61,7 +57,7 @@ def install(site: Site) -> tuple[Step, ...]:
 
 def drift(site: Site, program: str) -> tuple[Step, ...]:
     """Return the steps that report changes by an administrator: to the unit, to flags, and to permissions."""
-    parameters = _parameters(site, program)
+    parameters = parameters_of(site, program)
     paths = (
         f"/etc/{program}",
         "/etc/mesos",
@@ -84,36 +80,6 @@ def flag_directory(program: str) -> FlagDirectory:
     The step fails if other files there would keep the program from starting.
     """
     return FlagDirectory(flag_source(program), written=frozenset({"ip"}))
-
-
-def _files(steps: Sequence[Step]) -> list[File | Lines | Absent | ListFlag]:
-    return [step for step in steps if isinstance(step, File | Lines | Absent | ListFlag)]
-
-
-def _service(
-    site: Site, program: str, files: Sequence[Step], guard: Guard, gate: str | None = None, consequence: str = ""
-) -> ConfiguredDaemon:
-    # The directory is watched too: its modification time shows that a flag was removed.
-    paths = [step.path for step in _files(files)]
-    parameters = _parameters(site, program)
-    kind = partial(MasterService, quorum=site.quorum) if program == MASTER else ConfiguredDaemon
-    return kind(
-        program,
-        restart_if_newer=(f"/etc/{program}", *paths),
-        gate=gate,
-        consequence=consequence,
-        guard=guard,
-        package=site.mesos.package,
-        own_drop_ins=(AllowUnitStart(program).path,),
-        allowed_drop_ins=parameters.allowed_drop_ins,
-        flags=flag_source(program),
-        allowed=frozenset(parameters.allowed_flags),
-    )
-
-
-def _defaults(name: str, **variables: str) -> Lines:
-    """Return the step that sets variables in `/etc/default/NAME`."""
-    return shell_variables(f"/etc/default/{name}", variables)
 
 
 def off(program: str, consequence: str, site: Site | None = None) -> tuple[Step, ...]:
@@ -269,8 +235,8 @@ def master_settings(site: Site) -> tuple[Step, ...]:
     master, cluster = site.mesos.master, f"/etc/{MASTER}/cluster"
     return (
         *connection_file(site),
-        _defaults(MASTER, PORT=str(master.port), ZK="`cat /etc/mesos/zk`"),
-        _defaults("mesos", LOGS=quote(master.log_dir)),
+        defaults(MASTER, PORT=str(master.port), ZK="`cat /etc/mesos/zk`"),
+        defaults("mesos", LOGS=quote(master.log_dir)),
         WorkDir(f"/etc/{MASTER}/work_dir", f"{master.work_dir}\n"),
         File(cluster, f"{site.mesos.cluster}\n") if site.mesos.cluster else Absent(cluster),
     )
@@ -288,28 +254,13 @@ def master_service(
     """
 
     def files(host: HostParameters) -> Sequence[Step]:
-        return _files((quorum(site), *identity(site, host), *master_settings(site)))
+        return files_among((quorum(site), *identity(site, host), *master_settings(site)))
 
-    guard = MasterGuard(site, files, hosts, leaderless)
-    return _service(site, MASTER, files(site.having("mesos_master")[0]), guard, gate, consequence)
+    step = daemon(site, MASTER, files(site.having("mesos_master")[0]), partial(MasterService, quorum=site.quorum))
+    return replace(step, gate=gate, consequence=consequence, guard=MasterGuard(site, files, hosts, leaderless))
 
 
 # 3.2 and 3.3: a slave
-
-
-def slave_settings(site: Site, host: HostParameters, *, docker: bool) -> tuple[Step, ...]:
-    """Return the steps that write the configuration of a slave: its flags, ZooKeeper, and log directory."""
-    directory = f"/etc/{SLAVE}"
-    files: list[Step] = []
-    for name, value in slave_flags(site, host, docker=docker).items():
-        path = f"{directory}/{name}"
-        files.append(ListFlag(path, value) if name in LISTS else File(path, f"{value}\n"))
-    return (
-        *connection_file(site),
-        _defaults(SLAVE, MASTER="`cat /etc/mesos/zk`"),
-        _defaults("mesos", LOGS=quote(site.mesos.master.log_dir)),
-        *files,
-    )
 
 
 def slave_service(
@@ -323,5 +274,5 @@ def slave_service(
     """
     files = slave_settings(site, host, docker=True)
     # Its containerizers depend on whether Docker is installed.
-    required = [step for step in _files(files) if step.path != f"/etc/{SLAVE}/containerizers"]
-    return _service(site, SLAVE, files, SlaveGuard(site, required, hosts, observe))
+    required = [step for step in files_among(files) if step.path != f"/etc/{SLAVE}/containerizers"]
+    return replace(daemon(site, SLAVE, files), guard=SlaveGuard(site, required, hosts, observe))
