@@ -400,7 +400,9 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
         "services.mesos.chapter.MesosChapter._versions": ask_in(MesosMasters, "_versions"),
         "services.mesos.forecast.forecasts": lambda: forecast.probe_of(site),
         "services.mesos.checks.MasterEnsemble.ask": lambda: master_probe(site),
-        "services.mesos.slaves._Rollout.is_back": lambda: logs.milestones_probe("/var/log", "x", {"x": DESTROYED}),
+        "services.mesos.slaves._RollingSlaves.is_back": lambda: logs.milestones_probe(
+            "/var/log", "x", {"x": DESTROYED}
+        ),
         "services.mysql.chapter.MySql._in_container": lambda: mysql_client.exec_script(ID, 3306, account, ("x",)),
         "services.mysql.chapter.MySql._kill": lambda: f"docker kill {ID}",
         "services.mesos.workload.Workload.ask": lambda: workload.PROBE,
@@ -520,7 +522,7 @@ def kinds() -> set[type[Step]]:
 
 HOSTS_RUN = (
     r"(?!(?:asyncio|preflight|subprocess|running|action|api|step|registry|web)\.)"
-    r"(?!(?:_Rollout|DeployedApp|ScaledApp|MovedTasks|AppImage)\().*\.run(_checked)?"
+    r"(?!(?:_RollingSlaves|DeployedApp|ScaledApp|MovedTasks|AppImage)\().*\.run(_checked)?"
 )
 """Calls of `Hosts.run`; other things in the package have a `run` as well."""
 

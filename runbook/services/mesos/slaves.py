@@ -40,7 +40,7 @@ def roll_out(site: Site, hosts: Hosts) -> ApplyResult:
     Raises ApplyFailed, CheckFailed and GateRefused, each with the results of all hosts.
     """
     first = forecasts(site, hosts)
-    rollout = _Rollout(site, hosts, first, destroying(first))
+    rollout = _RollingSlaves(site, hosts, first, destroying(first))
     return hosts.rolling(
         rollout.steps,
         until=rollout.is_back,
@@ -55,7 +55,7 @@ def destroying(expected: Mapping[str, Forecast]) -> bool:
 
 
 @dataclass
-class _Rollout:
+class _RollingSlaves:
     """One rolling change of slaves.
 
     `unused`: the forecasts that were made for all hosts at once; each serves for the first plan of its host.
