@@ -102,7 +102,7 @@ def test_the_deployment_alone_moves_the_server_neither_without_its_data_nor_unas
     """As with `--from 6 --to 6.2`, section 6.3 does not run."""
     task = Placement.find(site).task
     other = next(host.name for host in site.having("mesos_slave") if host != data_host(site))
-    file = changed(site_file, tmp_path, mysql={"host": other})
+    file = changed(site_file, tmp_path, mysql={"host": other, "mem": 256})  # the other slaves are smaller
     try:
         chapter = open_chapter(MySql, "apply", file, yes=True)
         chapter.prepare()

@@ -124,7 +124,7 @@ def test_the_drill_runs_in_apply_mode_only(opened: Opener, mode: str) -> None:
     opened.fake.put(HELLO)
     chapter = opened(mode)
     assert skipped(chapter.crash()) == "the drill kills a task and runs in mode apply only"
-    assert chapter.finish().outcome is Outcome.OK
+    assert chapter.finish().outcome is Outcome.SKIPPED
 
 
 def test_a_plan_shows_the_gate_of_the_drill_as_apply_asks_it(opened: Opener) -> None:
@@ -153,7 +153,7 @@ def test_a_refused_gate_skips_the_drill_and_the_chapter_continues(opened: Opener
     assert [event["status"] for event in opened.recorded("step")] == ["skipped"]
     opened.fake.apps["/hello"]["tasks"] = []
     assert skipped(chapter.crash()) == "no task of the app is running"
-    assert chapter.finish().outcome is Outcome.OK
+    assert chapter.finish().outcome is Outcome.SKIPPED
 
 
 def test_without_marathon_a_plan_evaluates_no_check_and_apply_fails(opened: Opener) -> None:

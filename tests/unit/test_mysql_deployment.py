@@ -3,20 +3,23 @@
 from __future__ import annotations
 
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
 from fake_marathon import FakeMarathon, marathon_site, parameters
+from opening import opener
 
 from runbook.errors import CheckFailed, GateRefused, HostUnreachable
+from runbook.records import journal
 from runbook.remote.gates import Approval
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import Mode, Status
 from runbook.remote.step import Change
 from runbook.services.marathon.apps import App
 from runbook.services.mysql import deployment, prerequisites
+from runbook.services.mysql.chapter import MySql
 from runbook.services.mysql.deployment import DeployedMySql
 from runbook.services.mysql.durability import DurabilityTest
 from runbook.services.mysql.host import DataHost
@@ -36,9 +39,11 @@ class Cluster:
     port: int
     marathon: FakeMarathon
 
+    def text(self, mysql: str = "") -> str:
+        return parameters(self.port).replace("}]\n", "}" + SECOND, 1) + IMAGE + f"mysql: {{{mysql}}}\n"
+
     def site(self, mysql: str = "") -> Site:
-        text = parameters(self.port).replace("}]\n", "}" + SECOND, 1) + IMAGE + f"mysql: {{{mysql}}}\n"
-        return Site.parse(text, Path("test.yml"))
+        return Site.parse(self.text(mysql), Path("test.yml"))
 
     def initialise(self, host: str) -> None:
         (self.root / host / "opt/mysql/mysql").mkdir(parents=True)
@@ -144,6 +149,34 @@ def test_durability_test_kills_no_server_that_may_lose_its_data(cluster: Cluster
 def test_gate_of_the_durability_test_names_task_host_and_data(cluster: Cluster) -> None:
     with Hosts.of(cluster.site()) as hosts, pytest.raises(GateRefused, match=r"node1 +mysql\.0 +/opt/mysql"):
         DurabilityTest(hosts).approved_place()
+
+
+@pytest.fixture
+def open_chapter(working_directory: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[..., MySql]:
+    monkeypatch.setenv("RUNBOOK_MYSQL_PASSWORD", "otter-over-sand")
+    monkeypatch.setenv("RUNBOOK_MYSQL_ROOT_PASSWORD", "heron-under-ice")
+    return opener(MySql, working_directory)
+
+
+def test_section_of_the_deployment_refuses_without_the_sections_before_it(
+    cluster: Cluster, open_chapter: Callable[..., MySql], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("runbook.services.mysql.diagnose.ended_containers", lambda hosts: ())
+    with pytest.raises(CheckFailed, match="would start empty"):
+        open_chapter(cluster.text("host: node2"), "apply").deploy()
+    assert cluster.changes == []
+
+
+@pytest.mark.parametrize(("mode", "gates"), [("plan", ["kill-task"]), ("verify", [])])
+def test_durability_that_was_not_tried_is_skipped(
+    cluster: Cluster, open_chapter: Callable[..., MySql], mode: str, gates: list[str]
+) -> None:
+    cluster.marathon.apps.clear()
+    chapter = open_chapter(cluster.text(), mode)
+    chapter.outlives_its_container()
+    events = list(journal.read(chapter.directory / journal.NAME))
+    assert [event["name"] for event in events if event["event"] == "gate_expected"] == gates
+    assert [event["status"] for event in events if event["event"] == "step"] == ["skipped"]
 
 
 def test_password_file_is_kept_while_the_app_names_it(cluster: Cluster) -> None:

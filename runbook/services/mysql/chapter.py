@@ -116,13 +116,12 @@ class MySql(Chapter):
         """6.4: write a row, kill the container behind the gate `kill-task`, and read the row from the next container.
 
         If a row of an earlier rollout proves this for the app as configured, nothing is killed unless `again` is set. A
-        refused gate skips the test. Modes `plan` and `verify` only show the rows. Raises CheckFailed, also if the
+        refused gate skips the test. Modes `plan` and `verify` only read the rows. Raises CheckFailed, also if the
         server might not restart on its data.
         """
         test = DurabilityTest(self.hosts(), again)
-        if self.mode is Mode.PLAN:
-            test.foresee()
         if self.mode is not Mode.APPLY:
+            test.review()
             return if_available(self.mode, lambda: tables.proofs_table(rows_at(self.site, Placement.find(self.site))))
         place = Placement.find(self.site)
         if (row := test.earlier_proof(place)) is not None:

@@ -8,6 +8,7 @@ from __future__ import annotations
 import time
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
+from functools import partial
 
 import pandas as pd
 
@@ -20,6 +21,7 @@ from runbook.remote.modes import Mode
 from runbook.remote.shell import quote
 from runbook.secrets import mask
 from runbook.services.common.host_data import data_volumes, host_data
+from runbook.services.common.sections import skipped
 from runbook.services.marathon.app_data import AppTransition
 from runbook.services.marathon.apps import app_id
 from runbook.services.marathon.client import Marathon
@@ -56,19 +58,26 @@ class DurabilityTest:
             return None
         return checks.earlier_proof(rows_at(self._site, place), place.task, checks.configured_at(self._site))
 
-    def foresee(self) -> None:
-        """Record the gate that an apply will meet, if any. It names no task if the server is still to be deployed."""
+    def review(self) -> None:
+        """In plan and verify mode: record the earlier proof, or else that the test is skipped.
+
+        A plan also records the gate that its apply will meet. That names no task if the server is still to be deployed.
+        """
+        mode, host = self.hosts.mode, data_host(self._site).name
         try:
             with Marathon.of(self._site) as marathon:
                 _, differences = marathon.compare(mysql_app(self._site))
             place = None if differences else Placement.find(self._site)
-            if place and self.earlier_proof(place):
-                return
-        except RunbookError:
-            place = None
-        if self.hosts.targets.include(data_host(self._site).name):
+            row = place and self.earlier_proof(place)
+        except RunbookError:  # before the first rollout; the table of the section shows the error
+            place = row = None
+        if place and row:
+            check(DURABILITY, partial(checks.proved_earlier, row, place), mode=mode)
+            return
+        if mode is Mode.PLAN and self.hosts.targets.include(host):
             request = self._request(place) if place else self._request_before_deployment()
             self.hosts.approval.foresee(request.name, request.question, request.evidence)
+        skipped(mode, host, STEP, "the test kills the server and runs in mode apply only")
 
     def approved_place(self) -> Placement:
         """Return the server's place, once the kill there is approved. Raises GateRefused and CheckFailed."""

@@ -143,8 +143,8 @@ class Prerequisites:
             why = [e.message if len(e.message) < 100 else e.message.partition(": ")[0] for e in self.errors]
             why = why or [finding.cause.removeprefix("unknown: ") for finding in unknown]
             text = f"unknown: {', '.join(finding.subject for finding in unknown)} ({'; '.join(why)})"
-            hints = (item.hint for item in (*self.errors, *unknown) if item.hint)
-            hint = next(hints, "run the chapters before this one")
+            hints = [error.hint for error in self.errors] + [finding.hint for finding in unknown]
+            hint = next(filter(None, hints), "run the chapters before this one")
             return CheckOutcome(False, text, table, hint, evaluated=False)
         names = ", ".join(finding.subject for finding in warnings)
         text = f"nothing keeps it from starting on {self._host_name}{names and f'; warnings: {names}'}"
