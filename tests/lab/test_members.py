@@ -106,7 +106,7 @@ def test_master_leaves_and_returns(operate: Operate, site: Site, lab: Lab, ask: 
     assert ask(node, f"systemctl is-active mesos-master; ls -d /etc/mesos-master/quorum {log} 2>&-; :") == "inactive"
 
     returned = operate("change_members", previous=str(two))
-    assert returned.having("check", name=f"1 of {standby.name} vote", holds=True)
+    assert returned.having("check", name="3 of node1, node2, node3 vote", holds=True)
     ask(node, f"rm -r {log}.*")
     ensemble = MasterEnsemble.ask(site)
     assert (ensemble.complete().holds, ensemble.leader, task_ids(site)) == (True, leader, tasks)

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 from asking import Ask
+from certificates import Authority, write
 from chapters import Operate, changed
 
 from rehearsal import Lab
@@ -21,13 +22,18 @@ from runbook.site import Site
 
 
 def test_registry_moves_and_returns(operate: Operate, site: Site, lab: Lab, ask: Ask, tmp_path: Path) -> None:
-    """An app is pinned to an image that has lost its tag, and another tag moves on before the registry returns."""
-    first, second, _ = site.hosts
-    roles = {"node1": [role for role in first.roles if role != "registry"], "node2": [*second.roles, "registry"]}
-    moved = Site.load(changed(site.file, tmp_path, hosts={name: {"roles": own} for name, own in roles.items()}))
+    """An app is pinned to an image without a tag, and a tag moves on before the registry returns.
+
+    The new registry uses TLS, which Docker trusts without a restart. Neither file has the web UI, which stays as it is.
+    """
+    authority, (first, second, _) = Authority(), site.hosts
+    write(tmp_path, *authority.sign(second.address), authority.pem)
+    tls = {"security": "tls", "tls": {"certificate": "c.pem", "key": "k.pem", "ca": "ca.pem"}}
+    plain = [role for role in first.roles if not role.startswith("registry")]
+    before = changed(site.file, tmp_path, hosts={"node1": {"roles": [*plain, "registry"]}}).rename(tmp_path / "old.yml")
+    roles = {"node1": {"roles": plain}, "node2": {"roles": [*second.roles, "registry"]}}
+    moved = Site.load(changed(site.file, tmp_path, hosts=roles, registry=tls))
     repository, _, tag = site.images["userland"].tag.partition(":")
-    for node in lab.nodes:
-        ask(node, "cp -p /etc/docker/daemon.json /run/")
 
     with Registry.of(site) as old, Registry.of(moved) as new, Marathon.of(site) as marathon:
         tags, original = tags_of(old), old.manifest(repository, tag)
@@ -38,30 +44,26 @@ def test_registry_moves_and_returns(operate: Operate, site: Site, lab: Lab, ask:
         container = {"type": "DOCKER", "docker": {"image": f"{site.registry_address}/{image}"}}
         follow(marathon, marathon.put({"id": "pinned", "cmd": "true", "instances": 0, "container": container}))
 
-        plan = operate("move_registry", moved.file, "plan", previous=str(site.file))
-        there = operate("move_registry", moved.file, previous=str(site.file))
-        foreseen = {event["plan"] for event in plan.having("gate_expected")}
-        assert {gate["name"] for gate in there.having("gate") if gate["plan"] in foreseen} >= {
-            "move-registry",
-            "change-app",
-        }
+        plan = operate("move_registry", moved.file, "plan", previous=str(before))
+        gates = operate("move_registry", moved.file, previous=str(before)).having("gate")
+        assert [gate["name"] for gate in gates] == ["move-registry", "change-app"]
+        assert [gate["plan"] for gate in gates] == [gate["plan"] for gate in plan.having("gate_expected")]
         assert (tags_of(new), new.find_digest(repository, pinned.digest)) == (tags, pinned.digest)
         assert image_of(marathon.app("pinned")) == f"{moved.registry_address}/{image}"
 
-        old_tag = f"{repository}:{tag}"
         new.retag(repository, pinned.digest, tag)
-        back = operate("move_registry", previous=str(moved.file), retire=True)
+        back = operate("move_registry", before, previous=str(moved.file), retire=True)
         (gate,) = back.having("gate", name="overwrite-tags")
-        assert gate["table"] == [{"tag": old_tag, "now": original.digest, "afterwards": pinned.digest}]
+        assert gate["table"] == [{"tag": f"{repository}:{tag}", "now": original.digest, "afterwards": pinned.digest}]
 
         follow(marathon, marathon.delete("pinned"))
         old.retag(repository, original.digest, tag)
         old.delete(repository, pinned.digest)
         assert tags_of(old) == tags
-    ask(lab.nodes[1], "docker rm registry; rm -r /opt/registry /var/lib/runbook/registry-moved-to")
+    ask(lab.nodes[1], "docker rm registry; rm -r /opt/registry /etc/registry /var/lib/runbook/registry-moved-to")
     ask(lab.nodes[0], "rm /var/lib/runbook/registry-moved-to")
     for node in lab.nodes:
-        ask(node, "cp -p /run/daemon.json /etc/docker/; systemctl kill -s HUP --kill-who=main docker")
+        ask(node, f"rm -r /etc/docker/certs.d/{moved.registry_address}")
 
 
 @pytest.mark.operations

@@ -6,7 +6,6 @@ from collections.abc import Callable
 
 import pytest
 from mesos_site import site
-from runbook.services.mesos.workload import Workload
 
 from runbook.errors import CheckFailed, HostUnreachable, StepFailed
 from runbook.operations.members import ChangeMembers
@@ -15,6 +14,7 @@ from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import Mode
 from runbook.services.mesos.client import Masters
 from runbook.services.mesos.maintenance import MachineState
+from runbook.services.mesos.workload import Workload
 
 Remove = Callable[[Output], None]
 

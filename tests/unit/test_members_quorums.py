@@ -10,7 +10,6 @@ from pathlib import Path
 import pytest
 from local_host import LocalHost
 from mesos_site import site
-from runbook.services.zookeeper.running import RunningMember
 
 from runbook.errors import (
     CheckFailed,
@@ -38,6 +37,7 @@ from runbook.services.mesos.client import Masters
 from runbook.services.mesos.election import Election, MasterView
 from runbook.services.zookeeper.checks import Ensemble, EnsembleMember
 from runbook.services.zookeeper.config import ZooCfg, server_lines
+from runbook.services.zookeeper.running import RunningMember
 from runbook.site import Site
 
 THREE, FIVE = site(3, 0), site(5, 0)

@@ -90,9 +90,13 @@ class MoveRegistry(Operation):
 
     @section("1", "Run the new registry")
     def run(self) -> Table:
-        """Run the registry on its new host, as chapter 7 does."""
+        """Make Docker trust the new address, and run the registry on its new host, as chapter 7 does.
+
+        Docker restarts before any container of the move exists, so that its gate lists what a plan has listed.
+        """
         registry = self._include(RegistryChapter, self.site, self.site.hosts)
         registry.image()
+        registry.trust()
         registry.run()
         registry.answers()
         return self._changes()
@@ -112,11 +116,9 @@ class MoveRegistry(Operation):
 
     @section("3", "Move the clients")
     def clients(self) -> Table:
-        """Configure Docker and the web UI for the new address, and update the image names of the apps."""
+        """Check that Docker reaches the new address, and give it to the web UI and to the apps."""
         self._require_copy()
-        registry = self._include(RegistryChapter, self.site, self.site.hosts)
-        registry.trust()
-        registry.reached()
+        self._include(RegistryChapter, self.site, self.site.hosts).reached()
         if self.site.having("registry_web"):
             web = self._include(RegistryWeb, self.site, self.site.hosts)
             web.image()
