@@ -78,6 +78,7 @@ from runbook.services.mysql import client as mysql_client
 from runbook.services.mysql import diagnose as mysql_diagnose
 from runbook.services.mysql import host as mysql_host
 from runbook.services.mysql import steps as mysql_steps
+from runbook.services.mysql.places import DataPlaces
 from runbook.services.overview import host_report, leftovers
 from runbook.services.overview.chapter import Overview
 from runbook.services.registry import chapter as registry_chapter
@@ -404,12 +405,13 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
             "/var/log", "x", {"x": DESTROYED}
         ),
         "services.mysql.chapter.MySql._in_container": lambda: mysql_client.exec_script(ID, 3306, account, ("x",)),
-        "services.mysql.chapter.MySql._kill": lambda: f"docker kill {ID}",
+        "services.mysql.durability.DurabilityTest.perform": lambda: f"docker kill {ID}",
         "services.mesos.workload.Workload.ask": lambda: workload.PROBE,
         "services.mysql.checks.runs": lambda: mysql_checks.options_question(ID),
         "services.mysql.diagnose.ended_containers": lambda: mysql_diagnose.log_script(ID),
         "services.mysql.diagnose.exposed_passwords": ask(mysql_diagnose.exposed_passwords),
         "services.mysql.host.DataHost.ask": ask(mysql_host.DataHost.ask),
+        "services.mysql.places.DataPlaces.ask": ask(lambda hosts: DataPlaces.ask(hosts, mysql_host.DataHost(), ())),
         "services.overview.chapter.Overview.addresses": ask_in(Overview, "addresses"),
         "services.overview.chapter.Overview.software": ask_in(Overview, "software"),
         "services.overview.host_report.ask": lambda: "".join(

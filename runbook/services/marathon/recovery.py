@@ -102,7 +102,7 @@ class CrashDrill:
 
         This is not a `Step`, because there is no desired state: Marathon replaces the task.
         """
-        begin_change(self.host, f"crash of {self.app['id']}")
+        begin_change(self.host, f"kill the process of {self.task['id']}")
         output = hosts.only(self.host).run(self.script(), deadline=30.0)[self.host]
         if output.error is not None:
             raise output.error

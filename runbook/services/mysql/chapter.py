@@ -134,7 +134,7 @@ class MySql(Chapter):
             return skipped(
                 self.mode, place.host, STEP, f"gate '{KILL}' was not approved: nothing was written or killed"
             )
-        return test.run(approved, self.directory.name)
+        return test.perform(approved, self.directory.name)
 
     @section("6.4 diagnosis", "Why it does not run or refuses clients")
     def diagnose(self) -> Findings:

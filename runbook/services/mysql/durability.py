@@ -94,7 +94,7 @@ class DurabilityTest:
 
         return approval.agree(Mode.APPLY, find, requests)
 
-    def run(self, place: Placement, record: str) -> CheckResult:
+    def perform(self, place: Placement, record: str) -> CheckResult:
         """Write the row of `record`, kill the container at `place`, and check that the next container has the row."""
         container = DataHost.ask(self.hosts).of_task(place.task)
         place = replace(place, container=container.short)
