@@ -1,0 +1,81 @@
+"""The long run: `python -m tests.simulation --scenarios 100000 --seed 1`."""
+
+from __future__ import annotations
+
+import gc
+import multiprocessing
+import sys
+import time
+from collections import Counter
+from functools import partial
+
+import click
+
+from . import drawing, search
+from .defects import DEFECTS, hunt
+from .simulation import simulated
+
+BATCH = 250
+"""Scenarios between two lines of progress."""
+
+
+def _batch(seed: int, subjects: tuple[str, ...], numbers: range) -> tuple[Counter[str], dict[str, str]]:
+    """Play some scenarios. Return the counts, and a reduced example of each kind of violation."""
+    counts: Counter[str] = Counter()
+    examples: dict[str, str] = {}
+    began = time.process_time()
+    with simulated():
+        for number in numbers:
+            if example := search.scenario(seed, number, counts, subjects):
+                counts["violations"] += 1
+                if example.kind not in examples:
+                    examples[example.kind] = f"seed {seed}, scenario {number}: {search.shrunk(example)}"
+    counts["ms of CPU"] = round(1000 * (time.process_time() - began))
+    return counts, examples
+
+
+def _search(seed: int, subjects: tuple[str, ...], numbers: range, jobs: int) -> bool:
+    total: Counter[str] = Counter(scenarios=0, violations=0)
+    shown: set[str] = set()
+    batches = [numbers[start : start + BATCH] for start in range(0, len(numbers), BATCH)]
+    with multiprocessing.get_context("fork").Pool(jobs) as pool:
+        for counts, examples in pool.imap(partial(_batch, seed, subjects), batches):
+            total.update(counts)
+            for kind in examples.keys() - shown:
+                click.echo(examples[kind])
+            shown |= examples.keys()
+            click.echo(f"{total['scenarios']:,} scenarios, {total['violations']} violations", err=True)
+    click.echo("\n".join(f"{count:>12,} {name}" for name, count in total.items()))
+    return not total["violations"]
+
+
+def _hunt(seed: int, limit: int) -> bool:
+    missed = False
+    for name, defect in DEFECTS.items():
+        began = time.process_time()
+        number, example = hunt(defect, seed, limit)
+        found = f"found by scenario {number}" if example else f"NOT FOUND in {limit} scenarios"
+        click.echo(f"{name}: {found}, {time.process_time() - began:.1f} s of CPU")
+        with simulated(defect.put_back):
+            example = example and search.shrunk(example)
+        click.echo(f"{example or ''}\n")
+        missed |= example is None
+    return not missed
+
+
+@click.command()
+@click.option("--scenarios", default=2000, show_default=True, envvar="SCENARIOS", help="How many scenarios to play.")
+@click.option("--seed", default=1, show_default=True, envvar="SEED", help="The same seed gives the same scenarios.")
+@click.option("--first", default=1, show_default=True, help="The number of the first scenario.")
+@click.option("--subject", type=click.Choice(sorted(set(drawing.SUBJECTS))), help="Only scenarios about this.")
+@click.option("--jobs", default=1, show_default=True, help="How many processes search.")
+@click.option("--defects", is_flag=True, help="Put known defects back, one at a time, and search for each.")
+def main(scenarios: int, seed: int, first: int, subject: str | None, jobs: int, defects: bool) -> None:
+    """Search for violations of the invariants. Exit with 1 if there is one, or if a known defect is not found."""
+    gc.freeze()
+    subjects = (subject,) if subject else drawing.SUBJECTS
+    ok = _hunt(seed, scenarios) if defects else _search(seed, subjects, range(first, first + scenarios), jobs)
+    sys.exit(not ok)
+
+
+main()

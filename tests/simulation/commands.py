@@ -1,0 +1,236 @@
+"""Run a command of the operator in this process: the cells of the real notebooks, with a journal in memory."""
+
+from __future__ import annotations
+
+import functools
+import json
+import os
+import re
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+import pytest
+
+from runbook import chapters
+from runbook.chapter import Chapter
+from runbook.errors import RunbookError
+from runbook.records.history import History
+from runbook.remote.gate_request import GateAnswer, GateRequest
+from runbook.rollout import resuming
+from runbook.rollout.approving import Approving
+from runbook.rollout.interval import Span
+from runbook.rollout.notebooks import Notebook, notebooks_in
+from runbook.rollout.resuming import Resumption
+from runbook.rollout.reviewed_plan import ReviewedPlan
+from runbook.rollout.scope import Scope
+from runbook.rollout.supervision import Supervisor, Terms
+from runbook.site import Site
+
+from .invariants import Entry, Judge, consequences
+from .model import Cluster
+from .moves import Command
+from .parameters import Parameters, nodes
+from .seams import World
+
+NOTEBOOKS = Path(__file__).parents[2] / "notebooks"
+MODELLED = {
+    "ZooKeeper": "connection_string identities server_lines start every_member_serves one_leader",
+    "MesosMasters": "quorum identities settings start one_leader",
+    "MesosSlaves": "start registered leftovers",
+    "MySql": "prepare nothing_is_in_the_way deploy",
+    "DrainSlaves": "drain",
+    "ReturnSlaves": "bring_up",
+    "ChangeMembers": "grow_ensemble masters marathon slaves shrink_ensemble complete",
+}
+"""The sections that run. The others install packages, show tables, or check what the model lacks."""
+TIME = "2016-01-01T00:00:00+00:00"
+
+
+class Crash(BaseException):
+    """The process of the command was killed."""
+
+
+@functools.cache
+def _cells(notebook: Path) -> tuple[type[Chapter], tuple[str, ...]]:
+    """Return the chapter that a notebook opens, and the modelled sections in the order of its cells."""
+    cells = json.loads(notebook.read_text())["cells"]
+    code = "\n".join("".join(cell["source"]) for cell in cells if cell["cell_type"] == "code")
+    variable, name = re.search(r"(\w+) = (\w+)\.open\(", code).groups()
+    methods = [method for method in re.findall(rf"{variable}\.(\w+)\(", code) if method in MODELLED[name].split()]
+    assert sorted(methods) == sorted(MODELLED[name].split()), f"{notebook} has other sections"
+    return getattr(chapters, name), tuple(methods)
+
+
+@functools.cache
+def _notebooks(subject: str) -> tuple[Notebook, ...]:
+    if not subject.isdecimal():
+        return (Notebook(NOTEBOOKS / "operations" / f"{subject}.ipynb"),)
+    return tuple(notebook for notebook in notebooks_in(NOTEBOOKS) if notebook.number in subject)
+
+
+@dataclass
+class Record:
+    """The journal of a command, with all its attempts."""
+
+    command: Command
+    entries: list[Entry] = field(default_factory=list)
+
+    @property
+    def history(self) -> History:
+        return History.of(self.entries)
+
+
+class Run:
+    """One process of the product. `counts` gets its changes, gates, refusals and crashes.
+
+    `record` is the one that it resumes or retries, `plan` the one that `--plan` names.
+    """
+
+    def __init__(
+        self, cluster: Cluster, command: Command, counts: Counter[str], record: Record | None, plan: Record | None
+    ) -> None:
+        self.cluster, self.command, self.counts = cluster, command, counts
+        self.record = record if record and command.again == "resume" else Record(command)
+        self.disturbed = False
+        """Whether the incident `meanwhile` has happened."""
+        self.crashed = self.accepts_changes = False
+        self.error: BaseException | None = None
+        self._earlier = record
+        self._expected = [entry for entry in (plan.entries if plan else ()) if entry["event"] == "gate_expected"]
+        self._moments = 0
+
+    def execute(self, subject: str, parameters: Parameters, site_file: Path, **arguments: str) -> bool:
+        """Run the chapters or the operation, as `runbook.rollout.run` does. Return whether the command succeeded."""
+        World.process, World.naps = self, 0
+        operation = self.record.command.operation
+        try:
+            self.scope = self._scope()
+            notebooks = _notebooks(operation or subject)
+            spans = dict.fromkeys(notebooks, Span()) if operation else self.scope.spans(notebooks)
+        except RunbookError as error:
+            self.error = error
+            self.counts["commands refused"] += 1
+            return False
+        lost = nodes(self.record.command.lost)
+        self.judge = Judge(self.cluster, parameters, self._may_change(), self._consent(), lost)
+        resumed = self._open(parameters, site_file, [notebook.number for notebook in spans])
+        succeeded = True
+        for notebook, span in spans.items():
+            if resumed is None or not resumed.is_completed(notebook.number):
+                scope = replace(self.scope, span=span)
+                scope = resumed.scope(scope, notebook.number) if resumed else scope
+                succeeded &= self._run_notebook(notebook, scope, site_file, arguments)
+                if self.crashed or (not succeeded and self.command.mode == "apply"):
+                    break
+        self.counts["changes"] += len(self.judge.changes)
+        self.counts["crashes"] += self.crashed
+        return succeeded
+
+    def _open(self, parameters: Parameters, site_file: Path, selected: list[str]) -> Resumption | None:
+        """Write the first entry of an attempt, and return the earlier attempts. Changed parameters are accepted."""
+        entry = {"event": "record_opened", "record": "record", "site": "model", "mode": self.command.mode, "time": TIME}
+        entry |= {"operator": "", "commit": None, "dirty": None, "format": 4, "site_file": str(site_file)}
+        entry |= {"parameters": {"hosts": [{"name": name} for name in parameters.hosts]}, "sources": {}}
+        entry |= {"options": {"operation": self.record.command.operation, **self.scope.options()}}
+        entry |= {"selection": {"chapters": selected, "unselected": []}}
+        resumed = None
+        if self.record.entries:
+            history = self.record.history
+            self.accepts_changes = history.inputs["site_file"] != str(site_file)
+            resumed = Resumption(Path("record"), history, (site_file.name,) * self.accepts_changes)
+            entry |= {"event": "attempt_started", **resumed.entry(Site.load(site_file))}
+        self.record.entries.append(entry)
+        return resumed
+
+    def _scope(self) -> Scope:
+        if self.command.again == "retry":
+            return resuming.failed_part(Path("record"), self._earlier.history)
+        if self.command.again == "resume":
+            return resuming.scope_of(self.record.history)
+        command, hosts = self.command, ",".join(nodes(self.command.hosts))
+        options = {"from": command.first, "to": command.last, "hosts": hosts, "max_errors": command.max_errors}
+        return Scope.of_options({name: value for name, value in options.items() if value})
+
+    def _may_change(self) -> frozenset[str] | None:
+        if self.command.mode != "apply":
+            return frozenset()
+        return frozenset(nodes(self.record.command.hosts) or self.scope.hosts) or None
+
+    def _consent(self) -> frozenset[str] | None:
+        option, *gates = self.command.approval.split() or [""]
+        if option == "--plan":
+            return frozenset().union(*map(consequences, self._expected))
+        return None if option == "--yes" else frozenset(gates)
+
+    def _run_notebook(self, notebook: Notebook, scope: Scope, site_file: Path, arguments: dict[str, str]) -> bool:
+        kind, methods = _cells(notebook.path)
+        os.environ.update(scope.environment())
+        try:
+            chapter = kind.open(site_file, mode=self.command.mode, yes=self.command.approval == "--yes", **arguments)
+            for method in methods:
+                getattr(chapter, method)()
+            chapter.finish()
+        except (RunbookError, Crash) as error:
+            self.error = error
+            return False
+        finally:
+            if Chapter.current is not None:
+                Chapter.current.close()
+        return True
+
+    # what the chapter calls in place of its `Supervisor`, and what the seams call
+
+    def terms(self, chapter: str) -> Terms:
+        option, *gates = self.command.approval.split() or [""]
+        plan = ReviewedPlan(Path("plan"), History(), self._expected) if option == "--plan" else None
+        return Terms(Approving(tuple(gates), plan).consent(chapter), self.command.asks)
+
+    def ask(self, request: GateRequest, require_reason: bool) -> GateAnswer:
+        approved = self.command.approval[self._moments : self._moments + 1] != "n"
+        self._pass_moment()
+        self.cluster.wait(20.0)
+        self.judge.answered = approved
+        return GateAnswer(approved, "terminal")
+
+    def between_changes(self) -> None:
+        if not self.command.asks:
+            self._pass_moment()
+
+    def _pass_moment(self) -> None:
+        self._moments += 1
+        if self.command.meanwhile is not None and self._moments == self.command.when:
+            self.command.meanwhile.happen(self.cluster)
+            self.disturbed = True
+            self.counts["incidents during a command"] += 1
+
+    @contextmanager
+    def acting(self, host: str, what: str) -> Iterator[None]:
+        if self.crashed:
+            raise Crash
+        with self.judge.acting(host, what):
+            yield
+        self._die_if(len(self.judge.changes) == self.command.crash_after)
+
+    def append(self, entry: Entry) -> None:
+        self._die_if(len(self.judge.entries) + 1 == self.command.crash)
+        self.record.entries.append(entry | {"time": TIME})
+        self.judge.read(entry)
+        if entry["event"] == "gate":
+            self.counts[f"gates {entry['answer']}"] += 1
+        elif entry["event"] == "check" and not entry["holds"] and self.command.mode == "apply":
+            self.counts["stops by a guard or check"] += 1
+
+    def _die_if(self, due: bool) -> None:
+        self.crashed |= due
+        if self.crashed:
+            raise Crash
+
+
+def install(patch: pytest.MonkeyPatch) -> None:
+    """Let chapters take their scope and their approvals from the command that runs."""
+    patch.setattr(Supervisor, "of_environment", lambda: World.process)
+    for name, value in Scope().environment().items():
+        patch.setenv(name, value)

@@ -1,0 +1,122 @@
+"""Defects that the product once had, as patches. A search that misses one of them would miss its like."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+
+import pytest
+
+from runbook.operations.drain.plan import DrainPlan
+from runbook.operations.drain.surplus import OriginalSizes, Surplus
+from runbook.remote import waves
+from runbook.remote.checks import CheckOutcome
+from runbook.remote.engine import HostRun
+from runbook.remote.hosts import Hosts
+from runbook.remote.presence import Presence
+from runbook.rollout.scope import Scope
+from runbook.services.marathon.deployments import AppStep
+from runbook.services.mesos.checks import MasterEnsemble
+from runbook.services.mesos.workload import Workload
+from runbook.services.zookeeper.checks import Ensemble
+
+from . import drawing, search
+from .simulation import Patching, simulated
+
+
+@dataclass(frozen=True)
+class Defect:
+    """`put_back` patches the product. Scenarios about `subject` can then violate the invariant `violates`.
+
+    A `rare` one takes seconds to find, and is left to the long run.
+    """
+
+    put_back: Patching
+    subject: str
+    violates: str
+    rare: bool = False
+
+
+def _unguarded_deployment(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(AppStep, "guarded", lambda step, change, app: change)
+    patch.setattr(AppStep, "preconditions", lambda step, client, change: ())
+
+
+def _limit_of_the_parameters(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(MasterEnsemble, "_can_start", lambda masters, host: masters._fits(host, masters.quorum, "is stopped"))
+
+
+def _range_by_numbers(patch: pytest.MonkeyPatch) -> None:
+    excludes = Scope.excludes
+    patch.setattr(Scope, "excludes", lambda scope, section, after=(): excludes(replace(scope, span=None), section))
+
+
+def _stale_sizes(patch: pytest.MonkeyPatch) -> None:
+    def surplus(sizes: OriginalSizes, app: dict[str, object], tasks_here: int) -> Surplus | None:
+        before, now = sizes.sizes[app["id"]], app["instances"]
+        return Surplus(app["id"], before, now) if now > before else None
+
+    requests = DrainPlan.requests
+    patch.setattr(OriginalSizes, "surplus", surplus)
+    patch.setattr(DrainPlan, "requests", lambda plan: requests(replace(plan, surpluses={})))
+
+
+def _closed_port(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(Workload, "empty", lambda workload: CheckOutcome(True, "its port is closed"))
+
+
+def _approval_by_host(patch: pytest.MonkeyPatch) -> None:
+    unapproved = waves.Waves._unapproved
+
+    def by_host(self: waves.Waves, run: HostRun) -> Iterator[tuple[str, tuple[str, str, str]]]:
+        approved = {(gate, row[0]) for gate, row in self._approved}
+        return (item for item in unapproved(self, run) if (item[0], run.host) not in approved)
+
+    patch.setattr(waves.Waves, "_unapproved", by_host)
+
+
+def _silent_member(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(Ensemble, "presence", lambda members, host: _runs(members[host].runs))
+
+
+def _silent_master(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(MasterEnsemble, "presence", lambda masters, host: _runs(host in masters.answering))
+
+
+def _no_earlier_hosts(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(Hosts, "_watched", lambda hosts, steps, deadline: set())
+
+
+def _runs(answers: bool) -> Presence:
+    return Presence.PRESENT if answers else Presence.ABSENT
+
+
+DEFECTS = {
+    "only a section guards MySQL's data": Defect(_unguarded_deployment, "6", "data"),
+    "the limit on masters follows the parameters": Defect(_limit_of_the_parameters, "2", "quorum", rare=True),
+    "--from and --to compare the numbers of sections": Defect(_range_by_numbers, "1", "record"),
+    "a stale draining.json wins over Marathon": Defect(_stale_sizes, "drain", "tasks"),
+    "a stopped slave is taken to run no task": Defect(_closed_port, "drain", "record"),
+    "an approval is kept by gate and host": Defect(_approval_by_host, "3", "tasks"),
+    "a silent member counts as stopped": Defect(_silent_member, "1", "quorum"),
+    "a silent master counts as stopped": Defect(_silent_master, "2", "quorum", rare=True),
+    "a rerun does not look at earlier hosts": Defect(_no_earlier_hosts, "3", "rolling"),
+}
+
+
+def hunt(
+    defect: Defect, seed: int, limit: int, subjects: Sequence[str] = drawing.SUBJECTS
+) -> tuple[int, search.Counterexample | None]:
+    """Search the product with a defect put back. Return the number of the last scenario, and what it found.
+
+    A violation counts only if it is of the expected invariant, and if the same scenario passes without the defect.
+    """
+    for number in range(1, limit + 1):
+        with simulated(defect.put_back):
+            example = search.scenario(seed, number, Counter(), subjects)
+        if example is not None and example.violation.invariant == defect.violates:
+            with simulated():
+                if search.scenario(seed, number, Counter(), subjects) is None:
+                    return number, example
+    return limit, None

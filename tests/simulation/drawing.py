@@ -1,0 +1,158 @@
+"""Draw the moves of a scenario. The first alternative of each choice is the simplest, to which Hypothesis shrinks."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
+from typing import Any
+
+from .model import MASTER, SLAVE, ZOOKEEPER
+from .moves import Command, Edit, Incident, Move, Setup
+from .parameters import Parameters, nodes
+from .simulation import Simulation
+
+Choose = Callable[[Sequence[Any]], Any]
+"""Returns one of the alternatives: `random.Random.choice`, or a draw of Hypothesis."""
+
+SUBJECTS = (*"1111112222223366", "123", "drain", "drain", "members")
+"""What scenarios are about. The cheap ones are drawn more often."""
+
+_WITH_APPS = Parameters(marathons="1", mysql="1")
+_SITES = {
+    "1": [Parameters(), Parameters(), Parameters(zookeepers="12345")],
+    "2": [Parameters(), Parameters(), Parameters(masters="12345")],
+    "3": [Parameters(marathons="1"), _WITH_APPS],
+    "6": [_WITH_APPS],
+    "123": [Parameters()],
+    "drain": [Parameters(marathons="1"), _WITH_APPS],
+    "members": [Parameters(), Parameters(zookeepers="12345", masters="12345")],
+}
+_EDITS = {
+    "1": [Edit("sync_limit", 6), Edit("sync_limit", 6), Edit("sync_limit", 7), Edit("zookeepers", "12345")],
+    "2": [Edit("cluster", "b"), Edit("cluster", "c"), *[Edit("masters", "12345")] * 2, Edit("masters", "123")],
+    "3": [Edit("timeout", "6mins"), Edit("cpus", 3)],
+    "6": [Edit("mem", 2048), Edit("mysql", "2"), Edit("mysql", "1"), Edit("volume", "/srv/other")],
+    "123": [Edit("sync_limit", 6), Edit("cluster", "b"), Edit("timeout", "6mins"), Edit("cpus", 3)],
+}
+_DAEMONS = {"1": [ZOOKEEPER], "2": [MASTER] * 5 + [ZOOKEEPER], "3": [SLAVE] * 5 + [MASTER], "6": [SLAVE, MASTER]}
+_BOUNDS = {
+    "1": ["1", "1", "2.2.1", "2.2.2", "1.2"],
+    "2": ["2", "2.2.3", "2.2.5", "2.2.6"],
+    "3": ["3", "3.2"],
+    "6": ["6", "6.1", "6.2", "6.3"],
+    "123": ["1", "2", "3", "1.2", "2.2.6"],
+}
+_GATES = {
+    "2": ["change-quorum"],
+    "3": ["reset-slave-metadata"],
+    "6": ["restart-stateful-app", "move-app-data"],
+    "drain": ["drain-slave", "drain-slave interrupt-tasks"],
+    "members": ["change-members", "change-members change-quorum"],
+}
+
+
+def _rarely(choose: Choose, one_in: int) -> bool:
+    return choose(range(one_in)) == one_in - 1
+
+
+def setup(choose: Choose, subjects: Sequence[str] = SUBJECTS) -> Setup:
+    subject = choose(subjects)
+    drawn = Setup(subject, choose(_SITES[subject]), bare=subject in ("1", "123") and _rarely(choose, 6))
+    if subject in ("3", "drain"):
+        return replace(drawn, web=choose([1, 2, 3, 4]), files=_rarely(choose, 4), packs=_rarely(choose, 4))
+    return drawn
+
+
+def turn(choose: Choose, simulation: Simulation) -> Iterator[Move]:
+    """Yield the moves around one apply. Each must be played before the next is drawn."""
+    subject = simulation.setup.subject
+    if subject == "members" and not simulation.moves:
+        yield from _transition(choose, simulation.parameters)
+    elif subject in _EDITS and (not simulation.moves or _rarely(choose, 3)):
+        yield choose([edit for edit in _EDITS[subject] if edit.name != "zookeepers" or not simulation.setup.bare])
+    for _ in range(choose([0, 1, 1, 2])):
+        yield incident(choose, simulation)
+    apply = command(choose, simulation)
+    if apply.approval == "--plan" or (not apply.again and _rarely(choose, 10)):
+        mode = "plan" if apply.approval == "--plan" else choose(["verify", "plan"])
+        yield replace(apply, mode=mode, approval="", crash=0, crash_after=0, meanwhile=None, when=1)
+        if _rarely(choose, 2):
+            yield incident(choose, simulation)
+    yield apply
+    if subject == "drain" and simulation.record is not None and _rarely(choose, 2):  # the app's owner does not wait
+        yield Incident("scale", number=choose([6, 1]))
+
+
+def _transition(choose: Choose, parameters: Parameters) -> Iterator[Move]:
+    role = choose(["masters", "zookeepers", "slaves"])
+    current = getattr(parameters, role)
+    if role == "slaves":
+        yield Incident("batch", "node3")
+        yield Edit(role, choose(["12", "124"]))
+    elif _rarely(choose, 2):
+        yield Edit(role, "12345" if current == "123" else choose(["123", "345"]))
+    elif _rarely(choose, 3):  # the last host is replaced in all its roles, and is lost or said to be
+        yield Incident(choose(["lose", "lose", "firewall"]), f"node{current[-1]}")
+        for name in ("masters", "zookeepers", "slaves"):
+            yield Edit(name, getattr(parameters, name).replace(current[-1], "6"))
+    else:
+        yield Edit(role, "".join(sorted(current.replace(choose(current), "6"))))
+
+
+def incident(choose: Choose, simulation: Simulation) -> Incident:
+    subject, parameters = simulation.setup.subject, simulation.parameters
+    kinds = ["kill", "kill", "timeout", "cut", "spoil", "slow", "firewall", "repair"]
+    kinds += ["spoil"] * 2 if subject == "3" else []
+    kinds += [] if subject == "1" else ["failover"]
+    kinds += ["scale", "scale", "scale", "batch", "replace"] if simulation.setup.web else []
+    kinds += ["copy"] * 6 if subject == "6" else []
+    kind, daemon = choose(kinds), choose(_DAEMONS.get(subject, [SLAVE, MASTER, ZOOKEEPER]))
+    if kind in ("repair", "failover", "scale"):
+        return Incident(kind, number=choose([1, 2, 4, 6]) if kind == "scale" else 0)
+    holders = {ZOOKEEPER: parameters.zookeepers, MASTER: parameters.masters, SLAVE: parameters.slaves}
+    host = choose(nodes(holders[daemon]))
+    if kind in ("slow", "firewall", "batch", "replace", "copy"):
+        return Incident(kind, host, number=choose([25, 100]) if kind == "slow" else 0)
+    return Incident(kind, host, daemon)
+
+
+def command(choose: Choose, simulation: Simulation) -> Command:
+    subject = simulation.setup.subject
+    approvals = ["--yes"]
+    if subject in _GATES:
+        approvals += ["y", "y", "n", "yn", "", "--plan", f"--approve {choose(_GATES[subject])}"]
+    drawn = Command(approval=choose(approvals))
+    if simulation.record is not None and drawn.approval != "--plan" and _rarely(choose, 2):
+        drawn = replace(drawn, again=choose(["resume", "resume", "retry"]) if subject.isdecimal() else "resume")
+    else:
+        drawn = replace(drawn, **_options(choose, simulation))
+    if _rarely(choose, 3 if subject == "drain" else 4):
+        crash = {"crash_after": choose(range(1, 10))} if _rarely(choose, 2) else {"crash": choose(range(1, 60))}
+        drawn = replace(drawn, **crash)
+    if _rarely(choose, 2 if drawn.asks else 5):
+        when = choose([1, 1, 2] if drawn.asks else range(1, 8))
+        drawn = replace(drawn, meanwhile=incident(choose, simulation), when=when)
+    return drawn
+
+
+def _options(choose: Choose, simulation: Simulation) -> dict[str, Any]:
+    subject = simulation.setup.subject
+    if subject == "drain":
+        operation = "return_slaves" if simulation.runs and _rarely(choose, 5) else "drain_slaves"
+        reboots = operation == "drain_slaves" and _rarely(choose, 4)
+        return {"operation": operation, "slaves": choose(["1", "1", "1", "2", "12"]), "reboots": reboots}
+    if subject == "members":
+        gone = set(simulation.setup.parameters.hosts) - set(simulation.parameters.hosts)
+        hosts = (simulation.cluster.hosts[name] for name in sorted(gone))
+        lost = "".join(host.name[-1] for host in hosts if host.lost or host.firewalled)
+        return {"operation": "change_members", "lost": lost}
+    options = {}
+    if _rarely(choose, 3):
+        digits = "".join(name[-1] for name in simulation.parameters.hosts)
+        options["hosts"] = choose([digits[0], digits[-2:], digits[:2], digits[1], digits[-1]])
+    for bound in ("first", "last"):
+        if _rarely(choose, 5):
+            options[bound] = choose(_BOUNDS[subject])
+    if _rarely(choose, 6):
+        options["max_errors"] = choose(["0", "1", "50%"])
+    return options

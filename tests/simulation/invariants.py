@@ -1,0 +1,214 @@
+"""The invariants. They are judged from the model and from the entries of the journal, with no code of the product."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from typing import Any
+
+from .model import MASTER, SLAVE, ZOOKEEPER, Cluster, Task
+from .parameters import Parameters, nodes
+
+Entry = dict[str, Any]
+
+APP_GATES = frozenset({"change-app", "delete-app", "move-app-data", "restart-stateful-app"})
+"""The gates that are about a whole app. To name the app there is to name its tasks."""
+
+
+class Violation(BaseException):
+    """An invariant does not hold. No handler of the product catches this."""
+
+    def __init__(self, invariant: str, text: str) -> None:
+        super().__init__(f"{invariant}: {text}")
+        self.invariant = invariant
+
+
+def require(holds: object, invariant: str, text: str) -> None:
+    if not holds:
+        raise Violation(invariant, text)
+
+
+def check_data(cluster: Cluster) -> None:
+    """No two tasks write to one directory."""
+    places = [(task.host, task.path) for task in cluster.tasks.values() if task.path]
+    for host, path in places:
+        require(places.count((host, path)) == 1, "data", f"two servers write to {path} on {host}")
+
+
+@dataclass
+class Judge:
+    """The judge of one command.
+
+    `may_change`: the hosts that the command may change; none in plan and verify mode, and None for all.
+    `consent`: the names of gates and the rows of plans that the operator approved in advance; None for all.
+    `lost`: the hosts that the operator has declared lost.
+    """
+
+    cluster: Cluster
+    parameters: Parameters
+    may_change: frozenset[str] | None
+    consent: frozenset[str] | None
+    lost: tuple[str, ...] = ()
+    entries: list[Entry] = field(default_factory=list)
+    changes: list[tuple[str, str]] = field(default_factory=list)
+    answered: bool = False
+    """Whether a person has just approved a gate."""
+
+    def __post_init__(self) -> None:
+        self._approved: list[tuple[str, str]] = []
+        self._announced: list[Entry] = []
+        self._omitted = ""  # the last thing that the section left out
+        self._open: list[tuple[str, str]] = []  # changes that have no result yet
+        self._extra: set[str] = set()  # tasks that the command added to an app, to replace others
+
+    # changes
+
+    @contextmanager
+    def acting(self, host: str, what: str) -> Iterator[None]:
+        """Judge what the product does to the model inside this context. `host` may also be a service."""
+        cluster, action = self.cluster, f"'{what}' on {host}"
+        require(self.may_change is None or host in self.may_change, "scope", f"{action} is outside mode or --hosts")
+        announced = (entry for entry in self._announced if entry["host"] == host)
+        label = next((step for entry in announced for step in entry["steps"] if step == what or " /" in what), None)
+        require(label, "record", f"{action} was not announced in the journal")
+        for name in self.lost:
+            votes = name in cluster.serving() or name in cluster.voting()
+            require(not votes, "quorum", f"{action} treats {name} as lost, while it votes")
+        self.changes.append((host, what))
+        self._open.append((host, what if host in cluster.hosts else label))
+        quorums, voting, masters = cluster.quorums(), cluster.voting(), cluster.running(MASTER)
+        needed = min((process.quorum for process in masters.values()), default=1)
+        slaves = cluster.running(SLAVE)
+        tasks = [task for task in cluster.tasks.values() if not (task.killed or task.orphan)]
+        apps = {
+            name: (app.instances, app.pinned, app.path, cluster.healthy(name)) for name, app in cluster.apps.items()
+        }
+        known = set(cluster.tasks)
+        try:
+            yield
+        finally:
+            self._judge_zookeeper(action, bool(quorums))
+            self._judge_masters(action, len(voting), needed, set(masters))
+            if host in slaves and cluster.running(SLAVE).get(host) is not slaves[host]:
+                self._judge_slaves(action, host)
+            for name, (instances, pinned, path, _) in apps.items():
+                self._judge_app(action, name, instances, pinned, path)
+            if host == "marathon":
+                self._extra |= {key for key, task in cluster.tasks.items() if key not in known and not task.path}
+            for task in tasks:
+                if task.killed or task.orphan or task.id not in cluster.tasks:
+                    self._judge_end(action, task, apps[task.app][3] if task.app else 0)
+            check_data(cluster)
+
+    def _judge_zookeeper(self, action: str, had_quorum: bool) -> None:
+        quorums = list(self.cluster.quorums().values())
+        require(quorums or not had_quorum, "quorum", f"{action} leaves ZooKeeper without a majority")
+        require(all(one & other for one in quorums for other in quorums), "quorum", f"{action} splits ZooKeeper")
+
+    def _judge_masters(self, action: str, voted: int, needed: int, ran: set[str]) -> None:
+        running, voting = self.cluster.running(MASTER), len(self.cluster.voting())
+        if self._was_approved("wait during each restart", gates={"change-quorum"}):
+            needed = min(needed, self.parameters.quorum)
+        require(voting >= needed or voted < needed, "quorum", f"{action} leaves {voting} masters, quorum is {needed}")
+        smallest = min((process.quorum for process in running.values()), default=1)
+        if any(process.started == self.cluster.now for process in running.values()) or running.keys() - ran:
+            text = f"after {action}, {len(running)} masters run with a quorum of {smallest}"
+            require(len(running) <= 2 * smallest - 1, "quorum", text)
+
+    def _judge_slaves(self, action: str, host: str) -> None:
+        """A rolling change does not go past a slave that it has left unable to register."""
+        for name, process in self.cluster.running(SLAVE).items():
+            current = all(process.files.get(path) == text for path, text in self.cluster.hosts[name].files.items())
+            watched = self.may_change is None or name in self.may_change
+            if name < host and process.stuck and current and watched and "service" in action:
+                raise Violation("rolling", f"{action}, although the slave on {name} is not back")
+
+    def _judge_app(self, action: str, name: str, instances: int, pinned: str, path: str) -> None:
+        app = self.cluster.apps[name]
+        if path and (app.pinned, app.path) != (pinned, path):
+            named = self._was_approved(name, path, gates={"move-app-data"})
+            require(named, "data", f"{action} moves {name} away from its data in {path}, and no plan said so")
+        if path and app.instances > instances:
+            require(self._was_approved(name, path), "data", f"{action} adds a task to {name}, which writes to {path}")
+        if app.instances < min(instances, app.wanted):
+            named = self._was_approved(name, gates=APP_GATES)
+            require(named, "tasks", f"{action} scales {name} to {app.instances}; its owner wants {app.wanted}")
+            app.wanted = app.instances
+
+    def _judge_end(self, action: str, task: Task, healthy: int) -> None:
+        """A task ends only if a plan named it; before its replacement is healthy, only if that plan said so."""
+        cluster, whole_app = self.cluster, task.app and self._was_approved(task.app, gates=APP_GATES)
+        gates = {gate for gate, text in self._approved if task.id in text}
+        require(gates or whole_app or task.id in self._extra, "tasks", f"{action} ends {task.id}, which no plan named")
+        if not whole_app and gates <= {"drain-slave"}:
+            replaced = task.app and cluster.healthy(task.app) >= min(healthy, cluster.apps[task.app].wanted)
+            require(replaced, "tasks", f"{action} ends {task.id} before its replacement runs")
+        if task.path:
+            named = self._was_approved(task.path)
+            require(named, "data", f"{action} ends {task.id}, and no plan named its data in {task.path}")
+
+    def _was_approved(self, *words: str, gates: frozenset[str] | set[str] | None = None) -> bool:
+        texts = (text for gate, text in self._approved if gates is None or gate in gates)
+        return any(all(word in text for word in words) for text in texts)
+
+    # the record
+
+    def read(self, entry: Entry) -> None:
+        """Judge an entry at the moment at which it is written to the journal."""
+        self.entries.append(entry)
+        if entry.get("status") == "skipped" or entry.get("answer") == "refused":
+            self._omitted = f"the {entry['event']} '{entry.get('step') or entry['name']}', which did not pass"
+        match entry["event"]:
+            case "change_started":
+                self._announced.append(entry)
+            case "step":
+                self._read_step(entry)
+            case "gate" if entry["answer"] == "approved":
+                rows = consequences(entry)
+                given = self.consent is None or entry["name"] in self.consent or self.consent >= rows or self.answered
+                require(given, "approval", f"no one approved {sorted(rows)}")
+                self._approved.append((entry["name"], f"{entry['question']} {entry['table']}"))
+                self.answered = False
+            case "check" if entry["holds"]:
+                require(self._is_true(entry["name"]), "record", f"'{entry['name']}' is recorded to hold, but is false")
+            case "section_finished":
+                require(not self._open, "record", f"the changes {self._open} have no result")
+                complete = entry["outcome"] == "ok" or (entry["outcome"] == "changed" and not entry.get("omissions"))
+                require(not (complete and self._omitted), "record", f"{entry['section']} hides {self._omitted}")
+                self._omitted = ""
+
+    def _read_step(self, entry: Entry) -> None:
+        key, status = (entry["host"], entry["step"]), entry["status"]
+        text = f"'{entry['step']}' on {entry['host']} is recorded as {status}"
+        if status == "changed":
+            require(key in self._open, "record", f"{text}, but nothing was done")
+        elif status not in ("failed", "unreachable"):
+            require(key not in self._open, "record", f"{text}, but it changed something")
+        self._open = [change for change in self._open if change != key]
+        for announced in self._announced:
+            if announced["host"] == entry["host"]:
+                announced["steps"] = [step for step in announced["steps"] if step != entry["step"]]
+
+    def _is_true(self, claim: str) -> bool:
+        """Return whether a claim is true of the model, or one that the model does not know."""
+        cluster = self.cluster
+        if claim == "every member serves":
+            standalone = {name for name, process in cluster.running(ZOOKEEPER).items() if not process.servers}
+            return cluster.serving() | standalone >= set(nodes(self.parameters.zookeepers))
+        if claim == "one member leads":
+            return cluster.zookeeper_leader is not None
+        if claim == "one master leads and works":
+            return cluster.master_leader is not None
+        if claim == "every slave is registered":
+            return all(cluster.listed.get(name) for name in nodes(self.parameters.slaves))
+        if idle := re.fullmatch(r"(node\d) runs no task", claim):
+            return not cluster.tasks_on(idle[1])
+        return True
+
+
+def consequences(entry: Entry) -> frozenset[str]:
+    """Return what the entry of a gate shows: each row of its table, or else its question."""
+    rows: Sequence[object] = entry["table"] or [entry["question"]]
+    return frozenset(f"{entry['name']}: {row}" for row in rows)

@@ -1,0 +1,117 @@
+"""The parameter files of simulated sites, and what it means for the model to have the state that one describes."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass, fields
+
+from .model import MASTER, RESOURCES, SLAVE, ZOO_CFG, ZOOKEEPER, Cluster, address_of
+
+NODES = tuple(f"node{number}" for number in range(1, 7))
+MYSQL = "/mysql"
+PORTS = {2181: ZOOKEEPER, 5050: MASTER, 5051: SLAVE, 8080: "marathon", 22: "ssh"}
+
+
+def nodes(digits: str) -> tuple[str, ...]:
+    """Return the names of hosts from their numbers: `13` stands for node1 and node3."""
+    return tuple(f"node{digit}" for digit in digits)
+
+
+def sparse_repr(value: object) -> str:
+    """Return the call that creates a dataclass, without the arguments that have their default."""
+    values = ((item, getattr(value, item.name)) for item in fields(value))
+    arguments = (f"{item.name}={given!r}" for item, given in values if given != item.default)
+    return f"{type(value).__name__}({', '.join(arguments)})"
+
+
+@dataclass(frozen=True, repr=False)
+class Parameters:
+    """What an operator may edit. The hosts of a role are given by their numbers (`nodes`).
+
+    A change of `sync_limit`, `cluster` or `timeout` restarts the members, masters or slaves; one of `cpus` resets the
+    slaves. `mysql` is the number of the host with the database; empty if there is none.
+    """
+
+    zookeepers: str = "123"
+    masters: str = "123"
+    slaves: str = "123"
+    marathons: str = ""
+    sync_limit: int = 5
+    cluster: str = "a"
+    timeout: str = "5mins"
+    cpus: int = 2
+    mysql: str = ""
+    volume: str = "/srv/mysql"
+    mem: int = 1024
+
+    __repr__ = sparse_repr
+
+    @property
+    def hosts(self) -> tuple[str, ...]:
+        return nodes("".join(sorted({*self.zookeepers, *self.masters, *self.slaves, *self.marathons})))
+
+    @property
+    def quorum(self) -> int:
+        return len(self.masters) // 2 + 1
+
+    def text(self) -> str:
+        """Return the parameter file."""
+        holders = {"zookeeper": self.zookeepers, "mesos_master": self.masters, "mesos_slave": self.slaves}
+        holders |= {"marathon": self.marathons, "docker": self.slaves if self.mysql else ""}
+        lines = ["name: model", "hosts:"]
+        for name in self.hosts:
+            roles = [role for role, digits in holders.items() if name[-1] in digits]
+            myid = f", myid: {name[-1]}" if "zookeeper" in roles else ""
+            lines.append(f"- {{name: {name}, address: {address_of(name)}, roles: [{', '.join(roles)}]{myid}}}")
+        lines += [
+            f"zookeeper: {{sync_limit: {self.sync_limit}, conf_dir: /etc/zookeeper/conf, "
+            "data_dir: /var/lib/zookeeper}",
+            "open_ports: 1-65535",
+            "marathon: {http_port: 8080}",
+            f"mesos: {{cluster: {self.cluster}, master: {{port: 5050, work_dir: /var/lib/mesos}}, slave: {{port: 5051, "
+            f"cpus: {self.cpus}, mem: 16000, executor_registration_timeout: {self.timeout}, "
+            f"containerizers: '{'docker,mesos' if self.mysql else 'mesos'}'}}}}",
+        ]
+        if self.mysql:
+            lines += [
+                f"mysql: {{app: {MYSQL}, host: node{self.mysql}, volume: {self.volume}, mem: {self.mem}, cpus: 0.5, "
+                "password: 'env:MODEL_PASSWORD', root_password: 'env:MODEL_PASSWORD'}",
+                f"images: {{mysql: {{tag: 'mysql:5.7', file: mysql.tar, sha256: '{'0' * 64}'}}}}",
+            ]
+        return "\n".join([*lines, ""])
+
+    def differences(self, cluster: Cluster, chapters: Collection[str]) -> Iterator[str]:
+        """Yield each way in which the processes of the model are not what these chapters must make them."""
+        if "1" in chapters:
+            members, serving = cluster.running(ZOOKEEPER), cluster.serving()
+            for name in nodes(self.zookeepers):
+                if name not in serving:
+                    yield f"ZooKeeper on {name} does not serve"
+                elif members[name].servers != set(map(address_of, nodes(self.zookeepers))):
+                    yield f"ZooKeeper on {name} runs with other members"
+                elif f"syncLimit={self.sync_limit}\n" not in members[name].files[ZOO_CFG]:
+                    yield f"ZooKeeper on {name} runs with another syncLimit"
+        if "2" in chapters:
+            masters = cluster.ready(MASTER)
+            for name in nodes(self.masters):
+                if name not in masters:
+                    yield f"the master on {name} does not take part"
+                elif masters[name].quorum != self.quorum:
+                    yield f"the master on {name} runs with quorum {masters[name].quorum}"
+                elif masters[name].files.get("/etc/mesos-master/cluster") != f"{self.cluster}\n":
+                    yield f"the master on {name} runs with another name of the cluster"
+        if "3" in chapters:
+            slaves = cluster.running(SLAVE)
+            for name in nodes(self.slaves):
+                if not cluster.listed.get(name):
+                    yield f"the slave on {name} is not registered"
+                elif not slaves[name].files[RESOURCES].startswith(f"cpus:{self.cpus};"):
+                    yield f"the slave on {name} offers other resources"
+                elif slaves[name].files["/etc/mesos-slave/executor_registration_timeout"] != f"{self.timeout}\n":
+                    yield f"the slave on {name} runs with another time-out"
+        if "6" in chapters:
+            places = [(task.host, task.path) for task in cluster.tasks_of(MYSQL)]
+            if places != [(f"node{self.mysql}", self.volume)]:
+                yield f"MySQL runs at {places}"
+            elif cluster.apps[MYSQL].definition["mem"] != self.mem:
+                yield "MySQL runs with another amount of memory"

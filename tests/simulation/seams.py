@@ -1,0 +1,259 @@
+"""The places at which the model replaces the world: SSH, sockets, HTTP, kazoo, the clock, threads, and the journal.
+
+Everything above them is the product's own code. While the seams are in place, no socket can be opened,
+and no process started.
+"""
+
+from __future__ import annotations
+
+import functools
+import socket
+import subprocess
+import time
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any, ClassVar, Protocol
+from urllib.parse import urlsplit
+
+import msgspec
+import pytest
+import urllib3
+from kazoo.handlers.threading import KazooTimeoutError
+
+from runbook import chapter, concurrency
+from runbook.errors import HostUnreachable, RunbookError
+from runbook.operations.drain import command
+from runbook.remote import gate_request
+from runbook.remote.engine import HostRun
+from runbook.remote.session import SshSession
+from runbook.remote.shell import Frame, Piece, Transcript
+from runbook.rollout.recording import Recording
+from runbook.services.common import http, zookeeper_session
+from runbook.services.mesos import chapter as mesos
+from runbook.services.mysql.chapter import MySql
+from runbook.services.syslog import steps as syslog
+from runbook.services.zookeeper.chapter import ZooKeeper
+from runbook.site import Site
+
+from . import network, shell
+from .invariants import Entry, check_data
+from .model import Cluster, Host, Refused
+from .network import NotModelled
+
+
+class Process(Protocol):
+    """The command that runs, as the seams see it."""
+
+    cluster: Cluster
+    acting: network.Acting
+
+    def append(self, entry: Entry) -> None:
+        """Write to the journal."""
+
+    def between_changes(self) -> None:
+        """Let happen what happens after a script has changed a host."""
+
+
+class World:
+    """What the seams lead to. `naps`: how often in a row the product has slept while nothing was going to happen."""
+
+    process: ClassVar[Process]
+    run: ClassVar[HostRun | None] = None
+    naps: ClassVar[int] = 0
+
+
+def _ignore(*arguments: object, **options: object) -> None:
+    return None
+
+
+# the clock and threads
+
+
+def _sleep(seconds: float) -> None:
+    """Sleep until the model changes. If it never will, let the second sleep in a row outlast any deadline."""
+    cluster = World.process.cluster
+    if (due := cluster.next_event) is None:
+        World.naps += 1
+        due = 0.0 if World.naps % 2 else 400.0
+    cluster.wait(max(seconds, min(due, 10.0) if cluster.next_event else due))
+    check_data(cluster)
+
+
+class _OneThread:
+    def __init__(self, *arguments: object, **options: object) -> None:
+        self.map, self.shutdown = map, _ignore
+
+
+# SSH
+
+
+def _execute(session: SshSession, pieces: Iterable[Piece], *arguments: object, **options: object) -> Transcript:
+    process, run = World.process, World.run
+    World.run, host = None, process.cluster.hosts[session.name]
+    if host.lost or host.firewalled:
+        raise HostUnreachable(f"{host.name}: no answer") from TimeoutError()
+    transcript = Transcript(done=True)
+    for piece in pieces:
+        frame = transcript.frames[piece.key] = _frame(process, host, run, piece)
+        if frame.status:
+            break
+    if any(key.startswith("change-") for key in transcript.frames):
+        process.between_changes()
+    return transcript
+
+
+def _frame(process: Process, host: Host, run: HostRun | None, piece: Piece) -> Frame:
+    if run is None:
+        return Frame(shell.answer(process.cluster, host, piece.text), status=0)
+    kind, _, index = piece.key.partition("-")
+    planned = run._runs[int(index)]
+    if kind == "probe":
+        return Frame(shell.probe(process.cluster, host, planned.step), status=0)
+    try:
+        with process.acting(host.name, planned.step.label):
+            shell.perform(process.cluster, host, planned.step, planned.attempted)
+    except Refused as refused:
+        return Frame(err=str(refused), status=1)
+    return Frame(status=0)
+
+
+def _telling_the_steps(execute: Callable[..., Transcript]) -> Callable[..., Transcript]:
+    def told(run: HostRun, pieces: Sequence[Piece], exclusive: bool = False) -> Transcript:
+        World.run = run
+        return execute(run, pieces, exclusive)
+
+    return told
+
+
+# sockets, kazoo and HTTP
+
+
+class _Connection:
+    def __init__(self, address: tuple[str, int], timeout: float | None = None) -> None:
+        self._host, _ = network.connect(World.process.cluster, *address)
+        self._word = ""
+        self.settimeout = self.close = _ignore
+
+    def __enter__(self) -> _Connection:
+        return self
+
+    __exit__ = _ignore
+
+    def sendall(self, word: bytes) -> None:
+        self._word = word.decode()
+
+    def recv(self, size: int) -> bytes:
+        word, self._word = self._word, ""
+        return network.four_letter_word(World.process.cluster, self._host, word).encode() if word else b""
+
+
+def _no_socket(*arguments: object, **options: object) -> None:
+    raise NotModelled("a socket")
+
+
+class _Kazoo:
+    def __init__(self, members: str, **options: object) -> None:
+        self._members = members
+        self.stop = self.close = _ignore
+
+    def start(self, timeout: float) -> None:
+        cluster = World.process.cluster
+        if not network.opens_session(cluster, self._members):
+            cluster.wait(timeout)
+        if not network.opens_session(cluster, self._members):
+            raise KazooTimeoutError
+
+    def get_children(self, path: str) -> list[str]:
+        self._children = network.znodes(World.process.cluster, path)
+        return list(self._children)
+
+    def get(self, path: str) -> tuple[bytes, None]:
+        return self._children[path.rpartition("/")[2]], None
+
+
+_LIBRARY_ERRORS = {
+    ConnectionRefusedError: lambda: urllib3.exceptions.NewConnectionError(None, "refused"),
+    TimeoutError: lambda: urllib3.exceptions.ConnectTimeoutError("timed out"),
+    ConnectionResetError: lambda: urllib3.exceptions.ProtocolError("reset"),
+}
+
+
+def _request(endpoint: http.Endpoint, method: str, path: str, **options: Any) -> http.Answer:
+    process, url, parts = World.process, endpoint.url + path, urlsplit(endpoint.url)
+    server, query = network.Http(process.cluster, process.acting), options.get("params") or {}
+    try:
+        status, content = server.request(parts.hostname, parts.port, method, path, query, options.get("body"))
+    except OSError as cause:
+        error = _LIBRARY_ERRORS[type(cause)]()
+        error.__cause__ = cause
+        raise endpoint._named_error(error, url, endpoint.timeouts.read) from error
+    answer = http.Answer(url, status, {"location": content} if status == 307 else {}, msgspec.json.encode(content))
+    if status not in options.get("expect", http.SUCCESS):
+        endpoint._refuse(answer, method)
+    return answer
+
+
+# the operator's maintenance command
+
+
+def _reboot(words: Sequence[str], **options: object) -> SimpleNamespace:
+    process = World.process
+    with process.acting(words[1], command.LABEL):
+        process.cluster.reboot(process.cluster.hosts[words[1]])
+    return SimpleNamespace(wait=_ignore, returncode=0)
+
+
+# the record
+
+
+def _recording(*arguments: object, **options: object) -> SimpleNamespace:
+    journal = SimpleNamespace(append=World.process.append)
+    methods = dict.fromkeys(("renew_lock", "check_lock", "note", "close"), _ignore)
+    return SimpleNamespace(directory=Path("record"), journal=journal, lock=None, **methods)
+
+
+def _raise_unexpected(section: object, error: Exception) -> None:
+    """In place of showing the error of a section in plan and verify mode, which would hide a defect."""
+    if not isinstance(error, RunbookError):
+        raise error
+
+
+_NO_DISPLAY = SimpleNamespace(send=_ignore, wake=_ignore, close=_ignore)
+_load = functools.cache(Site.load)
+
+
+@contextmanager
+def installed() -> Iterator[pytest.MonkeyPatch]:
+    """Put the seams in place. Further patches, through the object that is yielded, end with them."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(time, "monotonic", lambda: World.process.cluster.now)
+        patch.setattr(time, "sleep", _sleep)
+        patch.setattr(concurrency, "ThreadPoolExecutor", _OneThread)
+        patch.setattr(SshSession, "execute", _execute)
+        patch.setattr(HostRun, "_execute", _telling_the_steps(HostRun._execute))
+        patch.setattr(socket, "socket", _no_socket)
+        patch.setattr(socket, "create_connection", _Connection)
+        patch.setattr(zookeeper_session, "KazooClient", _Kazoo)
+        patch.setattr(zookeeper_session, "_Handler", _ignore)
+        patch.setattr(http.Endpoint, "request", _request)
+        patch.setattr(urllib3, "PoolManager", lambda **options: set())
+        patch.setattr(subprocess, "Popen", _reboot)
+        patch.setattr(Recording, "open", _recording)
+        patch.setattr(chapter.Channel, "of_environment", lambda: _NO_DISPLAY)
+        patch.setattr(Site, "load", _load)
+        patch.setattr(Site, "check_files", _ignore)
+        patch.setenv("MODEL_PASSWORD", "a-password-of-the-model")
+        patch.setattr(syslog, "steps", lambda site: ())
+        for kind in shell.SETTLED:
+            patch.setattr(kind, "probe", lambda step: ":")
+            patch.setattr(kind, "plan", _ignore)
+        # What only explains or displays something takes most of the time.
+        for kind in (ZooKeeper, mesos.MesosChapter, MySql):
+            patch.setattr(kind, "_diagnose", _ignore)
+        patch.setattr(gate_request, "folded", lambda frame: "")
+        patch.setattr(mesos, "display", _ignore)
+        patch.setattr(chapter, "display", _ignore)
+        patch.setattr(chapter, "_show", _raise_unexpected)
+        yield patch

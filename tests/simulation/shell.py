@@ -1,0 +1,248 @@
+"""What the hosts of the model print for the product's probes, and what the scripts of its steps do to them.
+
+No shell runs. A step is recognised by its class, and a read-only script by a part of its text. The product parses the
+output, plans, and decides as it does on real hosts.
+"""
+
+from __future__ import annotations
+
+import base64
+import functools
+import hashlib
+import json
+import re
+from collections.abc import Iterator
+
+from runbook.remote.step import Change, Step
+from runbook.services.common.daemon import AllowUnitStart, BlockUnitStart
+from runbook.services.common.flag_directory import FlagDirectory
+from runbook.services.common.flags import ForeignFlags
+from runbook.services.mesos.flags import ListFlag
+from runbook.services.mesos.reset import EndLeftoverTasks, EndStatefulTasks, ResetSlaveMetadata, StopSlave
+from runbook.services.mysql.steps import RetiredSecrets
+from runbook.steps import Absent, Command, CommandService, Directory, EditedFile, File, Package, Service
+from runbook.steps.images import Image
+from runbook.steps.labels import ContainerDirectory
+from runbook.steps.units import PackagedUnit, SafePaths
+
+from .model import LOG, MASTER, MYID, QUORUM, SLAVE, SNAPSHOTS, ZOO_CFG, ZOOKEEPER, Cluster, Host, Task
+from .network import EPOCH, NotModelled
+
+SETTLED = (
+    *(AllowUnitStart, BlockUnitStart, ContainerDirectory, FlagDirectory, ForeignFlags, Image, Package, PackagedUnit),
+    *(RetiredSecrets, SafePaths),
+)
+"""Steps about things that the model lacks. They never find a difference."""
+
+_OWNED = "owner=root\ngroup=root\nuid=0\ngid=0\n"
+_WORK_DIR = "/var/lib/mesos"
+
+
+def _encoded(text: str) -> str:
+    return base64.b64encode(text.encode()).decode()
+
+
+# steps
+
+
+def probe(cluster: Cluster, host: Host, step: Step) -> str:
+    """Return the output of a step's probe."""
+    match step:
+        case _ if isinstance(step, SETTLED):
+            return ""
+        case File():
+            return _file(host, step.path, step.mode.lstrip("0"))
+        case EditedFile() | Absent() | ListFlag():
+            return _file(host, step.path)
+        case Directory():
+            present = step.path in host.directories
+            return f"kind=directory\nmode={step.mode.lstrip('0')}\n{_OWNED}" if present else "kind=absent\n"
+        case StopSlave():
+            return f"{_unit(cluster, host, SLAVE)}{_executors(cluster, host)}listed=yes\n"
+        case Service():
+            return _unit(cluster, host, step.name, step.restart_if_newer)
+        case CommandService():
+            return _member(cluster, host, step.restart_if_newer)
+        case ResetSlaveMetadata():
+            return f"latest={_latest(host)}\n"
+        case EndLeftoverTasks():
+            return _executors(cluster, host)
+        case Command() if step.name.endswith(" aside"):
+            return f"holds={int(step.name.split()[1] in host.data)}\n"
+    raise NotModelled(f"the step {type(step).__name__} '{step.label}'")
+
+
+def perform(cluster: Cluster, host: Host, step: Step, change: Change) -> None:
+    """Do what the script of a step does. Raises Refused if it fails."""
+    match step:
+        case File() | EditedFile() | ListFlag() | Absent():
+            if change.content is None:
+                cluster.remove(host, step.path)
+            else:
+                cluster.write(host, step.path, change.content.decode())
+        case Directory():
+            host.directories.add(step.path)
+        case Service() | CommandService():
+            for action in change.actions:
+                if action in ("stop", "restart"):
+                    cluster.stop(host, step.name)
+                if action in ("start", "restart"):
+                    cluster.start(host, step.name)
+                if action in ("enable", "disable"):
+                    (host.enabled.add if action == "enable" else host.enabled.discard)(step.name)
+        case ResetSlaveMetadata():
+            cluster.reset(host)
+        case EndLeftoverTasks():
+            if isinstance(step, EndStatefulTasks):
+                cluster.stop(host, SLAVE)
+            for task in cluster.tasks_on(host.name):
+                if _container(task) in change.actions:
+                    del cluster.tasks[task.id]
+            cluster.settle()
+        case Command() if step.name.endswith(" aside"):
+            host.data.remove(step.name.split()[1])
+        case _:
+            raise NotModelled(f"the script of {type(step).__name__} '{step.label}'")
+
+
+def _file(host: Host, path: str, mode: str = "644") -> str:
+    """Return the state of a file, with what the steps for some files ask besides."""
+    state = f"form=file\nhas={_WORK_DIR}\nmoves=no\n{_content(host.files.get(path), mode)}"
+    if path != QUORUM:
+        return state
+    master, ran = host.processes.get(MASTER), "yes" if LOG in host.data else "no"
+    return f"{state}ran={ran}\nquorum={master.quorum if master else ''}\nwritten={host.files.get(path, '').strip()}\n"
+
+
+@functools.lru_cache(1000)
+def _content(content: str | None, mode: str) -> str:
+    if content is None:
+        return "kind=absent\n"
+    digest = hashlib.sha256(content.encode()).hexdigest()
+    return f"kind=file\nmode={mode}\n{_OWNED}size={len(content)}\nsha256={digest}\ncontent={_encoded(content)}\n"
+
+
+def _age(cluster: Cluster, host: Host, daemon: str, watched: tuple[str, ...]) -> str:
+    process = host.processes.get(daemon)
+    started = f"ticks={round(process.started * 1000)}\nhertz=1000\n" if process else ""
+    files = (f"watched={EPOCH + host.modified[path]} {path}\n" for path in watched if path in host.modified)
+    return f"{started}now={EPOCH + cluster.now}\nuptime={cluster.now}\n{''.join(files)}"
+
+
+def _unit(cluster: Cluster, host: Host, name: str, watched: tuple[str, ...] = ()) -> str:
+    process = host.processes.get(name)
+    state = "ActiveState=active\nSubState=running" if process else "ActiveState=inactive\nSubState=dead"
+    if process and name == MASTER:
+        state += f"\nscript=mesos-init-wrapper\nruns=--quorum={process.quorum}"
+    return (
+        f"LoadState=loaded\n{state}\nUnitFileState={'enabled' if name in host.enabled else 'disabled'}\n"
+        f"MainPID={process.pid if process else 0}\n{_age(cluster, host, name, watched)}"
+    )
+
+
+def _member(cluster: Cluster, host: Host, watched: tuple[str, ...]) -> str:
+    process = host.processes.get(ZOOKEEPER)
+    return f"pid={process.pid if process else ''}\n{_age(cluster, host, ZOOKEEPER, watched)}"
+
+
+def _latest(host: Host) -> str:
+    return host.registration.id if host.registration else ""
+
+
+def _container(task: Task) -> str:
+    return f"mesos-{task.slave}.{task.id.replace('.', '-')}"
+
+
+def _executors(cluster: Cluster, host: Host) -> str:
+    lines = [f"latest={_latest(host)}"]
+    for pid, task in enumerate(cluster.tasks_on(host.name), start=100):
+        name, mounts = _container(task), [{"Source": task.path, "Destination": "/data", "RW": True}] * bool(task.path)
+        sandbox = f"{_WORK_DIR}/slaves/{task.slave}/{name.rpartition('.')[2]}"
+        lines += [f"process={pid} {task.slave} {sandbox} {task.id} executor", f"container={name} image"]
+        lines += [f"mounts=/{name} {json.dumps(mounts)}"]
+    return "\n".join([*lines, ""])
+
+
+# read-only scripts
+
+
+def answer(cluster: Cluster, host: Host, script: str) -> str:
+    """Return the output of a read-only script."""
+    if "currentEpoch" in script:
+        return _member(cluster, host, (ZOO_CFG, MYID)) + "".join(_member_files(host))
+    if end := re.search(r"\necho (end-\w+\n)$", script):  # the probes of several files
+        return "".join(_file(host, re.search(r"\bp=(/\S+)", part)[1]) + end[1] for part in script.split(end[0])[:-1])
+    if "pid_of" in script:
+        return _member(cluster, host, _watched(script))
+    if "touched_at" in script:
+        return _unit(cluster, host, SLAVE, _watched(script)) + "".join(_slave_settings(host))
+    if "Registered|Re-registered" in script:
+        return "I] Registered with master master@leader\n" if cluster.listed.get(host.name) else ""
+    if "destroying container" in script:
+        return ""
+    if "VOTING" in script:
+        return "Replica is in VOTING status\n" if host.name in cluster.voting() else ""
+    if "MESOS_(SLAVE_ID|" in script:
+        return _executors(cluster, host)
+    if "directory=initialised" in script:
+        return "".join(_database_host(cluster, host, re.search(r"(?m)^d=(\S+)", script)[1]))
+    if "'initialised=%s" in script:
+        paths = re.match(r"for d in (.*?); do", script)[1].split()
+        return "".join(f"initialised={path}\n" for path in paths if path in host.data)
+    if script.startswith(f"systemctl show -p MainPID {MASTER}"):
+        return _unit(cluster, host, MASTER) + "log=yes\n" * (LOG in host.data)
+    if unit := re.fullmatch(r"systemctl is-active (\S+) \|\| :", script):
+        return "active\n" if unit[1] in host.processes else "inactive\n"
+    if path := re.fullmatch(r"\[ ! -e (\S+) \] \|\| cat \1", script):
+        return host.files.get(path[1], "")
+    if path := re.fullmatch(r"\[ ! -d (\S+) \] \|\| ls \1", script):
+        return "data\n" if path[1] in host.data else ""
+    if script == ":":
+        return ""
+    raise NotModelled(f"the script\n{script}")
+
+
+def _watched(script: str) -> tuple[str, ...]:
+    return tuple(script.partition("set --\nfor f in ")[2].partition(";")[0].split())
+
+
+def _member_files(host: Host) -> Iterator[str]:
+    yield f"cfg={_encoded(host.files[ZOO_CFG])}\nmyid={host.files.get(MYID, '').strip()}\n"
+    if SNAPSHOTS in host.data:
+        yield "served=yes\n"
+    if (process := host.processes.get(ZOOKEEPER)) and host.modified[ZOO_CFG] > process.started:
+        yield f"backup={EPOCH} {EPOCH + host.modified[ZOO_CFG]} {_encoded(process.files[ZOO_CFG])}\n"
+
+
+def _slave_settings(host: Host) -> Iterator[str]:
+    """Yield the lines from which the effect of new settings on a slave is forecast."""
+    flags = {path: text for path, text in host.files.items() if path.startswith("/etc/mesos-slave/")}
+    yield f"work_dir={flags.get('/etc/mesos-slave/work_dir', _WORK_DIR).strip()}\nlatest={_latest(host)}\n"
+    yield "boot=1\nbooted=1\ndocker=yes\nmachine=4 33554432 26214400 4096\n"
+    yield f"touched_at={max((host.modified[path] for path in flags), default=0)}\n"
+    yield from (f"flag={path.rpartition('/')[2]} {_encoded(text)}\n" for path, text in flags.items())
+    if host.registration:
+        yield f"registered_at={host.registration.at}\n"
+    if host.registration and host.refused:
+        old, new = (_slave_info(host, resources) for resources in (host.registration.resources, host.refused))
+        log = f"Incompatible slave info detected\nOld slave info:\n{old}{'-' * 60}\nNew slave info:\n{new}{'-' * 60}\n"
+        yield f"refusal={_encoded(log)}\n"
+
+
+def _slave_info(host: Host, resources: str) -> str:
+    amounts = dict(part.split(":") for part in resources.strip().split(";")) | {"disk": "97280"}
+    spans = (span.split("-") for span in amounts.pop("ports").strip("[]").split(","))
+    ranges = " ".join(f"range {{ begin: {begin} end: {end} }}" for begin, end in spans)
+    lines = [
+        f'resources {{ name: "{key}" type: SCALAR scalar {{ value: {value} }} }}' for key, value in amounts.items()
+    ]
+    lines += [f'resources {{ name: "ports" type: RANGES ranges {{ {ranges} }} }}', f'id {{ value: "{_latest(host)}" }}']
+    return "\n".join([f'hostname: "{host.address}"', *lines, "port: 5051\n"])
+
+
+def _database_host(cluster: Cluster, host: Host, path: str) -> Iterator[str]:
+    state = "initialised" if path in host.data else "empty" if path in host.directories else "absent"
+    yield f"docker=yes\nimage=sha256:0\ndirectory={state}\ndatabase=yes\n"
+    for task in cluster.tasks_on(host.name):
+        yield f"container={task.id} true 0 false 2016-01-01T00:00:00Z 0001-01-01T00:00:00Z image /{_container(task)}\n"
+        yield f"volume={task.path}\nenv=MESOS_TASK_ID={task.id}\nenv=MARATHON_APP_ID={task.app}\n"

@@ -1,0 +1,122 @@
+"""Make the product cheaper to run, without touching a decision: remember the results of pure functions."""
+
+from __future__ import annotations
+
+import functools
+import sys
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+
+from runbook import events
+from runbook.records.process import ProcessIdentity
+from runbook.remote import engine
+from runbook.remote.hosts import Hosts
+from runbook.remote.shell import Piece
+from runbook.remote.step import check_name, check_path
+from runbook.rollout import outline
+from runbook.services.common import addresses, typed_table
+from runbook.services.mesos import steps as mesos
+from runbook.services.mesos.checks import MasterEnsemble, Registrations
+from runbook.services.zookeeper import config, running
+from runbook.services.zookeeper import steps as zookeeper
+from runbook.services.zookeeper.checks import Ensemble
+from runbook.site import Site
+from runbook.steps import EditedFile, File
+from runbook.views import tables
+
+from .seams import World
+
+
+def _remembered(function: Callable[..., Any], key: Callable[..., object], size: int = 5000) -> Callable[..., Any]:
+    """Return `function`, called once for each `key` of its arguments. These are kept, so that no `id` is reused."""
+    results: dict[object, tuple[Any, object]] = {}
+
+    @functools.wraps(function)
+    def remembering(*arguments: Any, **options: Any) -> Any:
+        name = key(*arguments, **options)
+        if name not in results:
+            if len(results) == size:
+                results.clear()
+            results[name] = function(*arguments, **options), (arguments, options)
+        return results[name][0]
+
+    return remembering
+
+
+def _identities(*arguments: object, **options: object) -> object:
+    values = (*arguments, *options, *options.values())
+    return tuple(value if isinstance(value, str | int | frozenset) else id(value) for value in values)
+
+
+def _observation(function: Callable[..., Any]) -> Callable[..., Any]:
+    """Return `function`, which asks the cluster, called once while the model stays as it is."""
+
+    def key(*arguments: object, **options: object) -> object:
+        values = (*arguments, *options.values())
+        names = (
+            tuple(host.name for host in value) if isinstance(value, Hosts | list) else id(value) for value in values
+        )
+        return World.process.cluster.moment, *options, *names
+
+    return _remembered(function, key, size=50)
+
+
+def _copied(function: Callable[..., Any]) -> Callable[..., Any]:
+    return lambda *arguments: function(*arguments).copy()
+
+
+def _content(frame: Any) -> object:
+    return repr(list(frame.columns)), repr(frame.to_numpy().tolist())
+
+
+_FUNCTIONS = {
+    **{function: functools.cache(function) for function in (check_name, check_path)},
+    **{
+        function: _remembered(function, _identities)
+        for function in (
+            *(mesos.install, mesos.drift, mesos.flag_directory, mesos.quorum, mesos.identity, mesos.master_settings),
+            *(mesos.slave_settings, zookeeper.identity, zookeeper.settings, config.server_lines),
+            *(addresses.connection_file, addresses.ip_of),
+        )
+    },
+    typed_table.typed_table: _copied(_remembered(typed_table.typed_table, lambda *arguments: repr(arguments))),
+    running.running_members: _observation(running.running_members),
+    outline.sections_of: functools.cache(outline.sections_of),
+    tables.text_rows: _remembered(tables.text_rows, _content),
+}
+_METHODS = [
+    *((kind, "plan", _remembered(kind.plan, _identities)) for kind in (File, EditedFile, zookeeper.Settings)),
+    (Site, "check_secrets", _remembered(Site.check_secrets, lambda site, chapters: (id(site), *chapters))),
+    *((kind, "parse", functools.cache(kind.parse)) for kind in (config.ZooCfg, config.ServerLine)),
+    *((kind, "ask", _observation(kind.ask)) for kind in (Ensemble, MasterEnsemble, Registrations)),
+    (Registrations, "table", _remembered(Registrations.table, lambda *arguments: repr(arguments))),
+    (ProcessIdentity, "here", functools.cache(ProcessIdentity.here)),
+]
+
+
+@functools.cache
+def _references() -> list[tuple[object, str, Callable[..., Any]]]:
+    """Return each place at which a module of the product has imported one of the functions."""
+    modules = [module for name, module in sys.modules.items() if name.startswith("runbook.")]
+    return [
+        (module, function.__name__, faster)
+        for module in modules
+        for function, faster in _FUNCTIONS.items()
+        if vars(module).get(function.__name__) is function
+    ]
+
+
+def install(patch: pytest.MonkeyPatch) -> None:
+    for owner, name, faster in (*_references(), *_METHODS):
+        patch.setattr(owner, name, faster)
+    patch.setattr(events, "redact_data", lambda event: event)  # the model has no secrets
+    # No shell reads the text of a step's probe.
+    patch.setattr(engine.HostRun, "_probe_piece", staticmethod(lambda run, setup="": _piece(run.index)))
+    patch.setattr(engine, "setups", lambda queries: [""] * len(queries))
+
+
+@functools.cache
+def _piece(index: int) -> Piece:
+    return Piece(f"probe-{index}", "")

@@ -1,0 +1,235 @@
+"""A scenario: a cluster, the moves that happen to it, and the rerun that must converge at the end."""
+
+from __future__ import annotations
+
+import atexit
+import functools
+import hashlib
+import io
+import pickle
+import shutil
+import tempfile
+from collections import Counter
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, nullcontext, redirect_stderr, redirect_stdout, suppress
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from . import commands, seams, shortcuts
+from .commands import Record, Run
+from .invariants import check_data, require
+from .model import MASTER, SLAVE, TASK_CPUS, ZOOKEEPER, Cluster, Refused
+from .moves import Command, Edit, Incident, Move, Setup
+from .parameters import MYSQL, NODES, Parameters, nodes
+
+Patching = Callable[[pytest.MonkeyPatch], None]
+
+PAUSE = 15.0
+"""Seconds between two moves."""
+_converging: set[bytes] = set()
+"""Hashes of the states from which the final rerun has converged. The product would do the same again."""
+_CHAPTERS = {ZOOKEEPER: "1", MASTER: "2", SLAVE: "3"}
+
+
+@contextmanager
+def simulated(*patches: Patching) -> Iterator[None]:
+    """Put the model behind the product, and drop what the product prints. Scenarios run inside this context."""
+    with seams.installed() as patch, redirect_stdout(io.StringIO()), redirect_stderr(io.StringIO()):
+        for install in (shortcuts.install, commands.install, *patches):
+            install(patch)
+        with _afresh() if patches else nullcontext():
+            yield
+
+
+@contextmanager
+def _afresh() -> Iterator[None]:
+    """Keep what is known of a patched product apart from what is known of the real one."""
+    _converging.clear()
+    try:
+        yield
+    finally:
+        _converging.clear()
+
+
+@functools.cache
+def _directory() -> Path:
+    directory = tempfile.mkdtemp(prefix="runbook-simulation-")
+    atexit.register(shutil.rmtree, directory)
+    return Path(directory)
+
+
+@functools.cache
+def _file(parameters: Parameters) -> Path:
+    path = _directory() / f"{hashlib.sha256(parameters.text().encode()).hexdigest()[:12]}.yml"
+    path.write_text(parameters.text())
+    return path
+
+
+@functools.cache
+def _rolled_out(parameters: Parameters) -> bytes:
+    """Return the cluster after the first rollout. A second one must change nothing, and ask no gate."""
+    simulation = Simulation(Setup("1236" if parameters.mysql else "123", parameters, bare=True), Counter())
+    for command in (Command(), Command(approval="")):
+        succeeded = simulation.run(command)
+        require(succeeded, "convergence", f"the rollout on bare hosts fails: {simulation.runs[-1].error}")
+        simulation.cluster.wait(PAUSE)
+    return pickle.dumps(simulation.cluster)
+
+
+class Simulation:
+    """A cluster and its operator. `play` and `finish` raise Violation. `log` gets a line for each journal entry."""
+
+    def __init__(self, setup: Setup, counts: Counter[str]) -> None:
+        self.setup, self.counts, self.parameters = setup, counts, setup.parameters
+        self.cluster: Cluster = Cluster(NODES) if setup.bare else pickle.loads(_rolled_out(setup.parameters))
+        self.cluster.packs = setup.packs
+        self.moves: list[Move] = []
+        self.runs: list[Run] = []
+        self.record: Record | None = None
+        """That of the last apply, if it did not succeed."""
+        self._plan: Record | None = None
+        self._converged = not setup.bare  # nothing has happened since a complete rollout
+        self._undisturbed = False  # nothing has happened since `record` began
+        self._killed: list[Incident] = []
+        app = {"cmd": "serve", "cpus": TASK_CPUS, "mem": 16, "ports": []}
+        if setup.web:
+            self.cluster.deploy({"id": "/web", "instances": setup.web, **app})
+        if setup.files:
+            volume = {"containerPath": "/data", "hostPath": "/srv/files", "mode": "RW"}
+            container = {"type": "DOCKER", "docker": {"image": "files"}, "volumes": [volume]}
+            self.cluster.deploy({"id": "/files", "instances": 1, "container": container, **app})
+        self.cluster.wait(PAUSE)
+
+    def play(self, move: Move) -> None:
+        self.moves.append(move)
+        match move:
+            case Edit():
+                self.parameters = replace(self.parameters, **{move.name: move.value})
+                self._note(None)
+            case Incident():
+                move.happen(self.cluster)
+                self._note(move)
+                self.counts["incidents"] += 1
+            case Command():
+                self.run(move)
+        self.cluster.wait(PAUSE)
+        check_data(self.cluster)
+
+    def _note(self, incident: Incident | None) -> None:
+        self._converged = self._undisturbed = False
+        if incident is not None and incident.kind == "kill":
+            self._killed.append(incident)
+
+    def run(self, command: Command) -> bool:
+        """Run a command, judge its outcome, and return whether it succeeded."""
+        if command.again and self.record is None:
+            return False
+        self.counts["commands"] += 1
+        run = Run(self.cluster, command, self.counts, self.record if command.again else None, self._plan)
+        self.runs.append(run)
+        original = run.record.command
+        arguments = {"hosts": ",".join(nodes(original.slaves))} if original.slaves else {}
+        if original.reboots:
+            arguments["command"] = "true"
+        if original.operation == "change_members":
+            arguments = {"previous": str(_file(self.setup.parameters)), "lost": ",".join(nodes(original.lost))}
+        succeeded = run.execute(self.setup.subject, self.parameters, _file(self.parameters), **arguments)
+        if not run.record.entries:
+            return False
+        if command.mode == "apply":
+            self._undisturbed |= original is command or run.accepts_changes
+            self.record = None if succeeded else run.record
+        elif command.mode == "plan":
+            self._plan = run.record if succeeded else None
+        if run.disturbed:
+            self._note(command.meanwhile)
+        elif not original.operation:
+            self._judge_rollout(run, succeeded)
+        return succeeded
+
+    def _judge_rollout(self, run: Run, succeeded: bool) -> None:
+        """A rollout that succeeds has done the chapters in its scope; after that, it finds nothing to do."""
+        command, original = run.command, run.record.command
+        if self._converged:
+            require(not run.judge.changes, "convergence", f"a second rollout changes {run.judge.changes}")
+        whole = "." not in original.first + original.last and not original.hosts and not original.again
+        if succeeded and whole and (command.mode == "verify" or (command.mode == "apply" and self._undisturbed)):
+            chapters = [key for key in self.setup.subject if (original.first or "0") <= key <= (original.last or "9")]
+            differences = "; ".join(self.parameters.differences(self.cluster, chapters))
+            require(not differences, "record", f"{command.mode} of {chapters} succeeds, although {differences}")
+            self._converged |= command.mode == "apply" and len(chapters) == len(self.setup.subject)
+
+    # the end
+
+    def finish(self) -> None:
+        """End the faults, and rerun with `--yes`: the cluster must reach the state that the parameters describe."""
+        if self._converged:
+            return
+        self._repair()
+        drains = [run.command for run in self.runs if run.command.slaves]
+        state = f"{self.setup.subject} {self.setup.parameters} {self.parameters} {drains} {self.cluster.essence()}"
+        if (digest := hashlib.sha256(state.encode()).digest()) in _converging:
+            self.counts["final states met before"] += 1
+        else:
+            self._converge()
+            _converging.add(digest)
+
+    def _converge(self) -> None:
+        subject = self.setup.subject
+        if subject == "drain":
+            self._return_slaves()
+        elif subject == "members":
+            lost = "".join(name[-1] for name, host in self.cluster.hosts.items() if host.lost)
+            if self.parameters == self.setup.parameters or set(nodes(lost)) & set(self.parameters.hosts):
+                return  # there is no transition, or none that replaces the lost host
+            self._rerun(Command("change_members", lost=lost))
+        else:
+            self._rerun(Command())
+        chapters = subject if subject.isdecimal() else "123"
+        differences = "; ".join(self.parameters.differences(self.cluster, chapters))
+        require(not differences, "convergence", differences)
+
+    def _rerun(self, command: Command) -> None:
+        """Run a command that must succeed.
+
+        It gets a second try for what shows only when a stopped slave starts: that it refuses its settings, or that a
+        task ends which was killed meanwhile.
+        """
+        pending = any(task.killed and not task.orphan for task in self.cluster.tasks.values())
+        succeeded = self.run(command)
+        if not succeeded and (pending or any(host.refused for host in self.cluster.hosts.values())):
+            succeeded = self.run(command)
+        require(succeeded, "convergence", f"without faults, {command} fails: {self.runs[-1].error}")
+        self.cluster.wait(PAUSE)
+
+    def _return_slaves(self) -> None:
+        """Complete a drain that failed, unless Marathon keeps filling the slave; then return all slaves."""
+        cluster = self.cluster
+        if self.record is not None and self.record.command.operation == "drain_slaves" and not cluster.packs:
+            self._rerun(Command("drain_slaves", slaves=self.record.command.slaves))
+        if drained := sorted({digit for run in self.runs for digit in run.command.slaves}):
+            self._rerun(Command("return_slaves", slaves="".join(drained)))
+        require(not cluster.windows, "convergence", f"{cluster.windows} is still scheduled")
+        for name, app in cluster.apps.items():
+            require(app.instances == app.wanted, "convergence", f"{name} has {app.instances}, not {app.wanted} tasks")
+
+    def _repair(self) -> None:
+        """Do what the product leaves to the operator, as its hints say."""
+        cluster, parameters = self.cluster, self.parameters
+        Incident("repair").happen(cluster)
+        for incident in self._killed:
+            host, daemon = cluster.hosts[incident.host], incident.daemon
+            if _CHAPTERS[daemon] not in self.setup.subject and (daemon == ZOOKEEPER or daemon in host.enabled):
+                with suppress(Refused):
+                    if not host.lost:
+                        cluster.start(host, daemon)
+        if self.setup.subject.isdecimal():
+            for name in cluster.running(MASTER).keys() - set(nodes(parameters.masters)):
+                cluster.stop(cluster.hosts[name], MASTER)
+            parameters = replace(parameters, zookeepers=self.setup.parameters.zookeepers)
+            if database := cluster.apps.get(MYSQL):
+                parameters = replace(parameters, mysql=database.pinned[-1], volume=database.path)
+            self.parameters = parameters
+        cluster.wait(300.0)

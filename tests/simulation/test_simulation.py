@@ -1,0 +1,121 @@
+"""The search in `make test`: a state machine of Hypothesis, and the proof that the search finds known defects."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import contextmanager
+from random import Random
+
+import pytest
+from hypothesis import HealthCheck, Phase, note, settings
+from hypothesis import strategies as st
+from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition, rule, run_state_machine_as_test
+
+from . import drawing
+from .defects import DEFECTS, hunt
+from .invariants import Violation
+from .model import MASTER
+from .moves import Command, Edit, Incident, Move, Setup
+from .parameters import Parameters
+from .search import replay
+from .simulation import Simulation, simulated
+
+SCENARIOS = {"1": 40, "2": 40, "3": 25, "6": 25, "123": 8, "drain": 25, "members": 15}
+"""How many scenarios are played about each subject."""
+FOUND = {
+    "a rerun asks before it restarts masters with a smaller quorum": (
+        Setup("2", Parameters(masters="12345")),
+        Edit("masters", "123"),
+        Command(),
+    ),
+    "the masters grow while one of them is stopped": (
+        Setup("2", Parameters()),
+        Edit("masters", "12345"),
+        Incident("kill", "node3", MASTER),
+    ),
+    "a reset of a slave does not start a second database": (
+        Setup("3", Parameters(marathons="1", mysql="1")),
+        Edit("cpus", 3),
+    ),
+}
+"""Scenarios in which the search found a defect."""
+
+
+class Operator(RuleBasedStateMachine):
+    """One scenario. The invariants are judged inside the rules, at each change and each entry of the journal."""
+
+    def __init__(self, subject: str, counts: Counter[str]) -> None:
+        super().__init__()
+        self.subject, self.counts = subject, counts
+
+    @initialize(dice=st.randoms())
+    def begin(self, dice: Random) -> None:
+        setup = drawing.setup(dice.choice, [self.subject])
+        note(f"    {setup!r},")
+        with simulated():
+            self.simulation = Simulation(setup, self.counts)
+
+    @rule(dice=st.randoms())
+    def operate(self, dice: Random) -> None:
+        """An edit, incidents, perhaps a plan, and an apply."""
+        for move in drawing.turn(dice.choice, self.simulation):
+            self._play(move)
+
+    @precondition(lambda self: self.simulation.runs)
+    @rule(dice=st.randoms())
+    def disturb(self, dice: Random) -> None:
+        self._play(drawing.incident(dice.choice, self.simulation))
+
+    def _play(self, move: Move) -> None:
+        note(f"    {move!r},")
+        simulation, self.simulation = self.simulation, None  # one that has failed is not finished
+        with _failing():
+            simulation.play(move)
+        self.simulation = simulation
+
+    def teardown(self) -> None:
+        super().teardown()
+        if getattr(self, "simulation", None) is not None:
+            with _failing():
+                self.simulation.finish()
+
+
+@contextmanager
+def _failing() -> Iterator[None]:
+    """Run the product on the model. Turn a violation into the kind of error that Hypothesis shrinks."""
+    try:
+        with simulated():
+            yield
+    except Violation as violation:
+        raise AssertionError(str(violation)) from violation
+
+
+@pytest.mark.parametrize("subject", SCENARIOS)
+def test_no_scenario_violates_an_invariant(subject: str) -> None:
+    counts: Counter[str] = Counter()
+    options = settings(
+        max_examples=SCENARIOS[subject],
+        stateful_step_count=3,
+        derandomize=True,
+        database=None,
+        deadline=None,
+        phases=[Phase.generate, Phase.shrink],
+        suppress_health_check=list(HealthCheck),
+    )
+    run_state_machine_as_test(lambda: Operator(subject, counts), settings=options)
+    assert counts["commands"] > SCENARIOS[subject]
+    assert counts["changes"] > 0
+
+
+@pytest.mark.parametrize("name", FOUND)
+def test_scenario_that_revealed_a_defect_passes(name: str) -> None:
+    with _failing():
+        replay(*FOUND[name])
+
+
+@pytest.mark.parametrize("name", [name for name, defect in DEFECTS.items() if not defect.rare])
+def test_search_finds_a_defect_that_is_put_back(name: str) -> None:
+    defect = DEFECTS[name]
+    _, example = hunt(defect, seed=1, limit=300, subjects=[defect.subject])
+    assert example is not None
