@@ -62,6 +62,7 @@ def _cells(row: RecordRow) -> tuple[object, ...]:
         return row.record, "", row.problem
     outcome = row.outcome if row.closed else f"{row.outcome} (not closed)"
     ran = ",".join(dict.fromkeys(row.chapters))  # numbers of chapters, or the name of an operation
+    ran += " (limited)" * row.limited
     return row.record, row.mode, outcome, ran, *(getattr(row, name) for name in COUNTS), row.operator
 
 

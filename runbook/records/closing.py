@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 from collections.abc import Callable, Iterator, Mapping
+from datetime import datetime
 from pathlib import Path
 from typing import Any
 
@@ -12,11 +13,13 @@ from runbook.concurrency import poll
 from runbook.errors import RecordError
 from runbook.hashing import sha256
 from runbook.interactive import operator
+from runbook.outcomes import Outcome
 from runbook.records import attempts, files, index, journal, notification, record, record_json, statement, verification
 from runbook.records.history import History
 from runbook.records.process import ProcessIdentity
 from runbook.records.record import RECORD, REPORT, SEAL
 from runbook.records.statement import PROVENANCE, STATEMENTS
+from runbook.remote.modes import Mode
 from runbook.site import Site
 from runbook.stdio import print_note
 
@@ -157,19 +160,36 @@ def resumable(directory: Path) -> History:
     return history
 
 
+def overtaken(directory: Path, history: History) -> tuple[str, ...]:
+    """Return the other applies beside a record that changed the site after its last attempt began, or may have."""
+    began = datetime.fromisoformat(history.attempts[-1].started)
+    return tuple(
+        row.record
+        for row in index.rows(record.parent_of(directory))
+        if (row.site, row.mode) == (history.opened["site"], Mode.APPLY)
+        and row.record != record.name_of(directory)
+        and (row.changed or row.failed or row.outcome == Outcome.DIED)
+        and datetime.fromisoformat(row.finished) > began
+    )
+
+
 def reopen(directory: Path, entry: Mapping[str, Any]) -> None:
     """Reopen a closed record: start the next attempt in its journal, and move the closing files to `attempts/N/`.
 
     `entry` has extra fields for the journal entry, in addition to those of `record.origin`. Raises RecordError if
-    another process is writing the record, or has made the `attempt` that `entry` names.
+    another process is writing the record, or if `attempt` or `overtaken` of `entry`, which were determined before the
+    cluster was locked, are no longer true.
     """
     if not record.claim(directory):
         raise RecordError(f"{directory}: another process writes this record", "wait until it ends")
     try:
-        earlier = len(record.history_of(directory).attempts)
+        history = record.history_of(directory)
+        earlier = len(history.attempts)
         if not record.is_closed(directory) or entry.get("attempt", earlier + 1) != earlier + 1:
             message = f"{directory}: another process has resumed this record in the meantime"
             raise RecordError(message, f"run: runbook record show {directory}")
+        if "overtaken" in entry and (more := set(overtaken(directory, history)) - set(entry["overtaken"])):
+            raise RecordError(f"{min(more)} has changed the site in the meantime", "run the command again")
         started = {"event": "attempt_started", "attempt": earlier + 1, "format": record.FORMAT}
         with record.journal_of(directory) as file:
             file.append({**started, **record.origin(), **entry})

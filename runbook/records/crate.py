@@ -52,6 +52,8 @@ def _metadata(name: str, content: Mapping[str, Any], paths: Mapping[str, Path]) 
     """Return the metadata. `content` is that of `record.json`."""
     ids = {file: f"{name}/{quote(file)}" for file in paths}
     summary = f"{content['mode']} of the site {content['site']}: {content['outcome']}"
+    if "scope" in content and not content["scope"]["whole"]:
+        summary += ", within the scope that record.json names"
     operator, software = f"#{quote(content['operator'])}", "#runbook"
     root = {
         "@id": "./",

@@ -22,7 +22,7 @@ class RecordRow(msgspec.Struct, frozen=True, kw_only=True):
     """A record in a list. `problem` states why it cannot be read; then only `record` and `seal` are known.
 
     `hosts` are those on which steps ran, `drift` is the number of differences that `verify` found, `seal` the SHA-256
-    of `record.json`.
+    of `record.json`. `limited` is set if the outcome covers only some chapters, sections or hosts (since format 4).
     """
 
     record: str
@@ -41,6 +41,7 @@ class RecordRow(msgspec.Struct, frozen=True, kw_only=True):
     closed: bool = True
     problem: str = ""
     seal: str = ""
+    limited: bool = False
 
 
 class _ListedStep(msgspec.Struct):
@@ -58,6 +59,11 @@ class _ListedChapter(msgspec.Struct):
     sections: list[_ListedSection]
 
 
+class _ListedScope(msgspec.Struct):
+    whole: bool = True
+    operation: str = ""
+
+
 class _ListedRecord(msgspec.Struct):
     """The fields of `record.json` that a row needs."""
 
@@ -71,6 +77,7 @@ class _ListedRecord(msgspec.Struct):
     failed: int
     checks: int
     chapters: list[_ListedChapter]
+    scope: _ListedScope = msgspec.field(default_factory=_ListedScope)
 
 
 def rows(outputs: Path, known: Mapping[str, RecordRow]) -> list[RecordRow]:
@@ -123,6 +130,7 @@ def _of_content(name: str, content: _ListedRecord, closed: bool, seal: str) -> R
         hosts=tuple(dict.fromkeys(step.host for section in sections for step in section.steps)),
         closed=closed,
         seal=seal,
+        limited=not (content.scope.whole or content.scope.operation),
     )
 
 

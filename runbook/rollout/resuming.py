@@ -10,7 +10,7 @@ from typing import Any, Self
 
 from runbook.errors import ParameterError, Problem, RecordError
 from runbook.outcomes import Outcome, is_omitted, of_event
-from runbook.records import attempts, closing, index, record
+from runbook.records import attempts, closing, record
 from runbook.records.history import ChapterHistory, History, SectionHistory
 from runbook.remote.modes import Mode
 from runbook.rollout.notebooks import Notebook, hashes, notebooks_in, operations_in, sources
@@ -59,7 +59,7 @@ class Resumption:
                 for name in changed
             )
         return cls(
-            directory, history, changed, _rebooted(Site.load(site_file), history), _overtaken(directory, history)
+            directory, history, changed, _rebooted(Site.load(site_file), history), closing.overtaken(directory, history)
         )
 
     @property
@@ -72,6 +72,7 @@ class Resumption:
         parameters = redact_data(site.model_dump(mode="json"))
         changed = parameters != self.history.opened["parameters"]
         entry = {"attempt": self.attempt, "accepted": list(self.accepted), "afresh": bool(self.notes)}
+        entry["overtaken"] = list(self.overtaken)
         return {**entry, **({"parameters": parameters} if changed else {})}
 
     @property
@@ -136,19 +137,6 @@ def _rebooted(site: Site, history: History) -> tuple[str, ...]:
     with Hosts.of(site, "zookeeper") as hosts:
         outputs = hosts.run(UPTIME, deadline=10.0)
     return tuple(host for host, output in outputs.items() if output.ok and output.sent - int(output.stdout) > began)
-
-
-def _overtaken(directory: Path, history: History) -> tuple[str, ...]:
-    """Return the other applies beside a record that changed the site after its last attempt began, or may have."""
-    began = datetime.fromisoformat(history.attempts[-1].started)
-    return tuple(
-        row.record
-        for row in index.rows(record.parent_of(directory))
-        if (row.site, row.mode) == (history.opened["site"], Mode.APPLY)
-        and row.record != record.name_of(directory)
-        and (row.changed or row.failed or row.outcome == Outcome.DIED)
-        and datetime.fromisoformat(row.finished) > began
-    )
 
 
 def failed_part(directory: Path, history: History) -> Scope:

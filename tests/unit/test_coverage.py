@@ -12,7 +12,7 @@ import pytest
 from sample_records import SITE, Event, chapter, check, section, small, step, write
 
 from runbook.hashing import file_sha256
-from runbook.records import closing, record, statement, terminal
+from runbook.records import closing, index, record, statement, terminal
 from runbook.records.coverage import Coverage
 from runbook.records.pruning import Pruning
 from runbook.records.record import RECORD, REPORT
@@ -75,6 +75,7 @@ def test_every_view_of_a_record_names_its_scope(tmp_path: Path) -> None:
     assert all(line.removeprefix("scope: ") in (directory / REPORT).read_text() for line in lines)
     assert (scope["whole"], scope["hosts"], scope["omitted"]) == (False, ["node1"], {"not evaluated": ["1.2"]})
     provenance = predicate(directory, statement.PROVENANCE)["buildDefinition"]["externalParameters"]
+    assert [row.limited for row in index.rows(tmp_path)] == [True]
     assert predicate(directory)["scope"] == provenance["scope"] == scope
 
 
