@@ -26,6 +26,7 @@ SINCE = 3
 BUILD_TYPE = "urn:runbook:rollout:v1"
 VERIFIER = "urn:runbook:verify:v1"
 _PREFIX = "RUNBOOK"
+_SELECTING = {"from": "first", "to": "last", "hosts": "hosts"}  # options of the command, and their fields in `scope`
 
 Content = Mapping[str, Any]
 
@@ -63,7 +64,7 @@ def derive(data: bytes) -> dict[str, bytes]:
 
 
 def _provenance(content: Content) -> dict[str, Any]:
-    previous = content["previous"] or {}
+    previous, scope = content["previous"] or {}, content.get("scope", {})
     byproducts = [_descriptor("journal head", content["journal"]["last"], line=content["journal"]["lines"])]
     if envelope := previous.get("envelope"):
         byproducts.append(_descriptor(f"{previous['record']}/{PROVENANCE}", envelope))
@@ -75,8 +76,9 @@ def _provenance(content: Content) -> dict[str, Any]:
                 "mode": content["mode"],
                 "chapters": [chapter["number"] for chapter in content["chapters"]],
                 "gates": list(_gates(content)),
-                **_scope(content),
+                **{option: scope[name] for option, name in _SELECTING.items() if scope.get(name)},
             },
+            **({"internalParameters": {"scope": scope}} if scope else {}),
             "resolvedDependencies": list(_dependencies(content)),
         },
         "runDetails": {
@@ -119,12 +121,8 @@ def _verification(content: Content) -> dict[str, Any]:
         "verifier": {"id": VERIFIER},
         "timeCreated": content["finished"],
         "properties": _properties(content),
-        **_scope(content),
+        **({"scope": content["scope"]} if "scope" in content else {}),
     }
-
-
-def _scope(content: Content) -> dict[str, Any]:
-    return {"scope": content["scope"]} if "scope" in content else {}
 
 
 def _properties(content: Content) -> list[str]:

@@ -74,9 +74,10 @@ def test_every_view_of_a_record_names_its_scope(tmp_path: Path) -> None:
     assert set(lines) <= set(map(str, terminal.lines(history)))
     assert all(line.removeprefix("scope: ") in (directory / REPORT).read_text() for line in lines)
     assert (scope["whole"], scope["hosts"], scope["omitted"]) == (False, ["node1"], {"not evaluated": ["1.2"]})
-    provenance = predicate(directory, statement.PROVENANCE)["buildDefinition"]["externalParameters"]
+    provenance = predicate(directory, statement.PROVENANCE)["buildDefinition"]
+    assert provenance["externalParameters"]["hosts"] == ["node1"]
     assert [row.limited for row in index.rows(tmp_path)] == [True]
-    assert predicate(directory)["scope"] == provenance["scope"] == scope
+    assert predicate(directory)["scope"] == provenance["internalParameters"]["scope"] == scope
 
 
 def test_change_without_a_result_is_unknown(tmp_path: Path) -> None:

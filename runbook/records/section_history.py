@@ -1,0 +1,136 @@
+"""The runs of sections: their events, what they left out, and which of several runs count."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+
+from runbook import outcomes
+from runbook.outcomes import Outcome
+from runbook.records.journal import Entry
+from runbook.remote.modes import Mode
+from runbook.wording import plural
+
+
+@dataclass
+class SectionHistory:
+    """One run of a section. `number` is empty for events outside any section.
+
+    `drift` is the message of the DriftFound error that ended the section, if any. `attempt` counts from 1.
+    `call` identifies the method and its arguments, since format 4: sections may share a number and a title.
+    `expected` has the gates that a plan foresees.
+    """
+
+    number: str
+    title: str
+    mode: Mode
+    outcome: Outcome = Outcome.DIED  # until it reports another one
+    error: str | None = None
+    drift: str | None = None
+    seconds: float | None = None
+    started: str = ""
+    attempt: int = 1
+    steps: list[Entry] = field(default_factory=list)
+    checks: list[Entry] = field(default_factory=list)
+    gates: list[Entry] = field(default_factory=list)
+    call: str = ""
+    expected: list[Entry] = field(default_factory=list)
+    _awaited: dict[tuple[str, str], None] = field(default_factory=dict, repr=False)
+
+    def add(self, event: Entry) -> None:
+        """Add the event of a step, a check, a gate, or a change that begins; others are ignored."""
+        match event["event"]:
+            case "step":
+                self.steps.append(event)
+                self._awaited.pop((event.get("host", ""), event.get("step", "")), None)
+            case "check":
+                self.checks.append(event)
+            case "gate":
+                self.gates.append(event)
+            case "gate_expected":
+                self.expected.append(event)
+            case "change_started":
+                self._awaited |= dict.fromkeys((event["host"], label) for label in event["steps"])
+
+    @property
+    def ended_well(self) -> bool:
+        """Whether the section reached its end and did not fail."""
+        return self.seconds is not None and not self.outcome.is_failure
+
+    @property
+    def completed(self) -> bool:
+        """Whether the section ended well and left nothing out: a resumed rollout does not run it again."""
+        return self.ended_well and not self.omissions
+
+    @property
+    def worst(self) -> Outcome:
+        refused = filter(outcomes.is_omitted, self.gates)
+        return outcomes.of_section((*self.steps, *self.checks, *refused), self.mode)
+
+    @property
+    def omissions(self) -> str:
+        """What the section left out, such as `2 steps skipped, 1 check not evaluated`; empty if nothing."""
+        kinds = (
+            (self.steps, "step", "skipped"),
+            (self.checks, "check", "not evaluated"),
+            (self.gates, "gate", "refused"),
+        )
+        counts = ((sum(map(outcomes.is_omitted, events)), noun, word) for events, noun, word in kinds)
+        return ", ".join(f"{plural(count, noun)} {word}" for count, noun, word in counts if count)
+
+    @property
+    def unknown(self) -> list[tuple[str, str]]:
+        """The host and label of each change that was started, and has no result because the section was cut short."""
+        return [] if self.ended_well else list(self._awaited)
+
+    def repeats(self, earlier: SectionHistory) -> bool:
+        """Return whether this is another run of the same call. Records before format 4 know only number and title."""
+        return (self.number, self.title) == (earlier.number, earlier.title) and earlier.call in ("", self.call)
+
+    def failures(self, hosts: Sequence[str]) -> list[str]:
+        """Return a line for each failure, with hosts in the given order."""
+        if self.outcome is Outcome.DIED:
+            return self._numbered(["stopped before its end"])
+        if self.outcome is not Outcome.FAILED:
+            return []
+        return self._numbered(self._describe(Outcome.FAILED, hosts) or [self.error or "failed"])
+
+    def differences(self, hosts: Sequence[str]) -> list[str]:
+        """Return a line for each difference from the parameters that was found but not removed."""
+        outcome = Outcome.DRIFT if self.mode is Mode.VERIFY else Outcome.WOULD_CHANGE
+        lines = [*self._describe(outcome, hosts), *filter(None, [self.drift])]
+        return self._numbered([f"{outcome}: {line}" for line in lines])
+
+    def _describe(self, outcome: Outcome, hosts: Sequence[str]) -> list[str]:
+        events = (*self.steps, *self.checks)
+        return outcomes.describe_all((e for e in events if outcomes.of_event(e, self.mode) is outcome), hosts)
+
+    def _numbered(self, lines: Iterable[str]) -> list[str]:
+        return [f"section {self.number}: {line}" if self.number else line for line in lines]
+
+
+def expected_gates(sections: Iterable[SectionHistory]) -> list[Entry]:
+    """Return the gates that the plan in these sections foresees: outages first, otherwise in order, and each once."""
+    gates: list[Entry] = []
+    seen: set[tuple[str, str]] = set()
+    for gate in (gate for section in sections for gate in section.expected):
+        consequences = {(gate["chapter"], part) for part in gate.get("consequences", [gate["plan"]])}
+        if not consequences <= seen:  # a plan repeats a change in later sections that depend on it
+            gates.append(gate)
+            seen |= consequences
+    return sorted(gates, key=lambda gate: not gate.get("outage"))
+
+
+def last_runs(sections: Iterable[SectionHistory]) -> list[SectionHistory]:
+    """Return the runs that decide the outcome of a chapter. A run takes the place of an earlier one of the same call.
+
+    A run that left something out does not replace a failure or drift: it has not shown that the cause is gone.
+    """
+    runs: list[SectionHistory] = []
+    for section in sections:
+        earlier = [run for run in runs if section.repeats(run)]
+        position = runs.index(earlier[0]) if earlier else len(runs)
+        unresolved = [run for run in earlier if run.outcome.is_failure or run.outcome is Outcome.DRIFT]
+        runs = [run for run in runs if not section.repeats(run)]
+        runs[position:position] = [*(unresolved if section.omissions and section.ended_well else ()), section]
+    return runs
