@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
+import itertools
 from pathlib import Path
 
 import nbformat
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 from nbformat.v4 import new_code_cell, new_notebook
 
 from runbook.errors import ParameterError
@@ -73,13 +72,12 @@ def test_range_that_selects_nothing_is_refused(outline: Outline, first: str, las
         select(outline, first, last)
 
 
-@given(st.lists(st.sampled_from(["1.1", "1.2", "1.2 x", "2.1"]), min_size=1, max_size=8), st.data())
-def test_range_is_an_interval_even_if_numbers_repeat(order: list[str], data: st.DataObject) -> None:
-    start = data.draw(st.integers(0, len(order) - 1))
-    end = data.draw(st.integers(start, len(order) - 1))
-    span = Span(tuple(order), start, end)
-    inside = [position for position, section in enumerate(order) if span.includes(section, order[:position])]
-    assert inside == list(range(start, end + 1))
+def test_range_is_an_interval_even_if_numbers_repeat() -> None:
+    for order in itertools.product(["1.1", "1.2", "1.2 x", "2.1"], repeat=4):
+        for start, end in itertools.combinations_with_replacement(range(4), 2):
+            span = Span(order, start, end)
+            inside = [position for position, section in enumerate(order) if span.includes(section, order[:position])]
+            assert inside == list(range(start, end + 1)), span
 
 
 def test_unforeseen_section_runs_only_between_two_that_run() -> None:
