@@ -1,0 +1,47 @@
+"""The command on the lab, without `--yes`: a range, a refused gate, and the apply of a reviewed plan."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from asking import Ask
+from chapters import CHECKOUT, Journal, Operate
+from click.testing import CliRunner, Result
+
+from rehearsal import Lab
+from runbook.cli import main
+
+QUORUM = "/etc/mesos-master/quorum"
+
+
+def rollout(directory: Path, *options: object) -> tuple[Result, Path]:
+    places = ("--notebooks", CHECKOUT / "notebooks", "--outputs", directory / "outputs")
+    result = CliRunner().invoke(main, list(map(str, ("rollout", *places, *options))))
+    return result, Path(result.stdout.splitlines()[-1])
+
+
+def test_a_gate_is_passed_by_the_plan_that_showed_it(
+    lab: Lab, ask: Ask, operate: Operate, site_file: Path, tmp_path: Path
+) -> None:
+    node, sections = lab.nodes[1], ("--from", "2.2.3", "--to", "2.2.6")
+    ask(node, f"echo 1 > {QUORUM}")
+    try:
+        refused, _ = rollout(tmp_path, site_file, "--mode", "apply", *sections)
+        assert (refused.exit_code, ask(node, f"cat {QUORUM}")) == (1, "1")
+        planned, plan = rollout(tmp_path, site_file, "--mode", "plan", *sections)
+        assert "change-quorum in 2.2.3" in planned.stdout
+        applied, directory = rollout(tmp_path, "--mode", "apply", "--plan", plan)
+        assert (applied.exit_code, ask(node, f"cat {QUORUM}")) == (0, "2"), applied.output
+        assert {gate["how"] for gate in Journal.of(directory).having("gate")} == {f"reviewed plan {plan.name}"}
+    finally:
+        if ask(node, f"cat {QUORUM}") != "2":
+            operate(2)
+
+
+def test_a_bound_that_names_a_chapter_includes_all_its_sections(
+    operate: Operate, site_file: Path, tmp_path: Path
+) -> None:
+    result, directory = rollout(tmp_path, site_file, "--mode", "verify", "--from", "1", "--to", "1")
+    journal = Journal.of(directory)
+    assert (result.exit_code, journal.having("section_skipped")) == (0, []), result.output
+    assert {"2.2.1", "2.2.2"} <= {event["section"] for event in journal.having("step")}
