@@ -9,9 +9,10 @@ from typing import Any, Self
 
 from runbook.errors import COMMAND_LINE, ParameterError, Problem
 from runbook.hashing import file_sha256
-from runbook.records import journal, record, verification
+from runbook.records import record, verification
 from runbook.records.history import History
 from runbook.records.journal import Entry
+from runbook.records.section_history import expected_gates
 from runbook.remote.modes import Mode
 
 FIXED = ("chapters", "from", "to", "hosts", "operation", "parameters")
@@ -39,7 +40,7 @@ class ReviewedPlan:
             raise _refusal(message, "find the plan with: runbook record list")
         if history.stopped or not all(chapter.finished for chapter in history.chapters):
             raise _refusal(f"{directory}: the plan did not run to its end", AGAIN)
-        return cls(directory, history, expected_gates(directory))
+        return cls(directory, history, expected_gates(history.sections))
 
     @property
     def name(self) -> str:
@@ -80,22 +81,9 @@ class ReviewedPlan:
         return frozenset(part for gate in self.gates if gate["chapter"] == chapter for part in gate["consequences"])
 
 
-def expected_gates(directory: Path) -> list[Entry]:
-    """Return the entries `gate_expected` of a plan's journal: outages first, otherwise in order, and each once."""
-    gates: list[Entry] = []
-    seen: set[tuple[str, str]] = set()
-    for entry in journal.read(directory / journal.NAME):
-        if entry["event"] == "gate_expected":
-            consequences = {(entry["chapter"], part) for part in entry["consequences"]}
-            if not consequences <= seen:  # a plan repeats a change in later sections that depend on it
-                gates.append(entry)
-                seen |= consequences
-    return sorted(gates, key=lambda gate: not gate["outage"])
-
-
-def gate_lines(directory: Path) -> Iterator[str]:
+def gate_lines(directory: Path, history: History) -> Iterator[str]:
     """Yield the end of a plan: the gates that its apply will meet, if any, with their consequences."""
-    if not (gates := expected_gates(directory)):
+    if not (gates := expected_gates(history.sections)):
         return
     yield f"gates that the apply will meet (--mode apply --plan {directory} approves exactly these):"
     for gate in gates:

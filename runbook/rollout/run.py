@@ -83,7 +83,7 @@ class Finished:
         history = self.history
         failures = [f"{chapter.number} {chapter.outcome}: {reason}" for chapter, reason in history.failures]
         counts = ", ".join(f"{count} {name.replace('_', ' ')}" for name, count in history.counts.items())
-        gates = gate_lines(self.directory) if history.mode is Mode.PLAN else ()
+        gates = gate_lines(self.directory, history) if history.mode is Mode.PLAN else ()
         limits = [*history.unknown, *Coverage.of(history).lines(), *history.unfinished]
         return [*history.differences, *failures, *limits, *gates, f"{history.outcome}: {counts}", str(self.directory)]
 

@@ -24,6 +24,11 @@ from .simulation import Simulation, simulated
 SCENARIOS = {"1": 40, "2": 40, "3": 25, "6": 25, "123": 8, "drain": 25, "members": 15}
 """How many scenarios are played about each subject."""
 FOUND = {
+    "an election of ZooKeeper is no outage": (
+        Setup("1", Parameters()),
+        Edit("sync_limit", 6),
+        Command(meanwhile=Incident("kill", "node2", "zookeeper")),
+    ),
     "a rerun asks before it restarts masters with a smaller quorum": (
         Setup("2", Parameters(masters="12345")),
         Edit("masters", "123"),

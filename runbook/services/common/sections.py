@@ -7,15 +7,20 @@ from collections.abc import Callable
 import pandas as pd
 
 from runbook.errors import RunbookError
+from runbook.remote.checks import CheckOutcome, check
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import ApplyResult, StepResult
 from runbook.views.tables import Table
 
 
 def unavailable(mode: Mode, error: RunbookError) -> Table:
-    """Return a table that shows `error`: before the first rollout no service answers. In apply mode, raise it."""
+    """Return a table that shows `error`: before the first rollout no service answers. In apply mode, raise it.
+
+    The section counts as not evaluated.
+    """
     if mode is Mode.APPLY:
         raise error
+    check("the service answers", lambda: CheckOutcome.not_evaluated(error.message), mode=mode)
     return Table(pd.DataFrame({"not available": [error.message]}))
 
 

@@ -9,6 +9,7 @@ import pandas as pd
 from IPython.display import display
 
 from runbook.chapter import Chapter, section
+from runbook.concurrency import poll
 from runbook.errors import ApplyFailed, CheckFailed, RunbookError
 from runbook.findings import Findings
 from runbook.remote.checks import CheckOutcome, CheckResult
@@ -31,6 +32,9 @@ from runbook.services.syslog import steps as syslog
 from runbook.site import HostParameters
 from runbook.views.tables import Table
 from runbook.views.usage import Usage
+
+FAILOVER = 30.0
+"""Seconds after which masters without a leader count as down. A failover takes 9 to 12 s on Mesos 0.28.0."""
 
 
 class MesosChapter(Chapter):
@@ -136,7 +140,11 @@ class MesosMasters(MesosChapter):
         """
         leaderless = False
         try:
-            leaderless = MasterEnsemble.ask(self.site, self.members).leaderless
+            leaderless = poll(
+                lambda: MasterEnsemble.ask(self.site, self.members),
+                until=lambda ensemble: not ensemble.may_be_electing,
+                seconds=FAILOVER if self.mode is Mode.APPLY else 0.0,
+            ).leaderless
         except RunbookError as error:
             display(unavailable(self.mode, error))
         return self.members.rolling(

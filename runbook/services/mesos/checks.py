@@ -140,6 +140,12 @@ class MasterEnsemble:
         return self.leader is None and not self.unknown and not self.strangers
 
     @property
+    def may_be_electing(self) -> bool:
+        """Whether no master leads, although a quorum of them runs. One look cannot tell a failover from an outage."""
+        quorum = min((view.quorum or self.quorum for view in self.answering.values()), default=self.quorum)
+        return self.leader is None and len(self.answering) >= quorum
+
+    @property
     def leader(self) -> str | None:
         """The host of the working leader: elected, named by ZooKeeper, and with the registry recovered; or None."""
         record = self.election.leader

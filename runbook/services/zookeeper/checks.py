@@ -137,6 +137,12 @@ class Ensemble:
         """The following members."""
         return [member for member in self.members if member.mode == "follower"]
 
+    @property
+    def may_be_electing(self) -> bool:
+        """Whether no member leads, although enough run to elect one. One look cannot tell that from an outage."""
+        running = [voter for voter in self.voters if voter.runs and voter.mode != "standalone"]
+        return not self.leaders and len(running) >= self.majority
+
     def __getitem__(self, host: str) -> EnsembleMember:
         return next(member for member in self.members if member.host == host)
 

@@ -6,6 +6,7 @@ import base64
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
+from runbook.concurrency import poll
 from runbook.errors import ServiceError, StepFailed
 from runbook.remote.hosts import Hosts
 from runbook.remote.probes import COMMAND_OF, values
@@ -148,7 +149,11 @@ def running_members(site: Site, hosts: Hosts) -> dict[str, RunningMember]:
 
 
 def ensemble_of(site: Site, running: Mapping[str, RunningMember]) -> Ensemble:
-    """Ask all members, and add what their hosts showed (`running_members`): processes, lists in force, and groups."""
+    """Ask all members, and add what their hosts showed (`running_members`): processes, lists in force, and groups.
+
+    If they may be electing a leader, wait for the result: a restart would otherwise find "no quorum to lose". An
+    election is limited by initLimit (ZooKeeper Administrator's Guide), so a longer state without a leader is an outage.
+    """
     grouped = next((member.config for member in running.values() if member.config.groups), None)
 
     def completed(member: EnsembleMember) -> EnsembleMember:
@@ -157,7 +162,9 @@ def ensemble_of(site: Site, running: Mapping[str, RunningMember]) -> Ensemble:
         listed = len(shown.in_force.voters) if shown.pid else 0
         return replace(member, has_process=bool(shown.pid), listed=listed, outdated=shown.outdated)
 
-    return Ensemble(tuple(map(completed, Ensemble.ask(site).members)), grouped)
+    election = site.zookeeper.init_limit * site.zookeeper.tick_time / 1000
+    asked = poll(lambda: Ensemble.ask(site), until=lambda ensemble: not ensemble.may_be_electing, seconds=election)
+    return Ensemble(tuple(map(completed, asked.members)), grouped)
 
 
 def refuse_split(site: Site, members: Mapping[str, RunningMember], former: HostParameters | None = None) -> None:
