@@ -73,6 +73,7 @@ def _hunt(seed: int, limit: int) -> bool:
 def main(scenarios: int, seed: int, first: int, subject: str | None, jobs: int, defects: bool) -> None:
     """Search for violations of the invariants. Exit with 1 if there is one, or if a known defect is not found."""
     gc.freeze()
+    gc.set_threshold(50_000)
     subjects = (subject,) if subject else drawing.SUBJECTS
     ok = _hunt(seed, scenarios) if defects else _search(seed, subjects, range(first, first + scenarios), jobs)
     sys.exit(not ok)

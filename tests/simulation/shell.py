@@ -63,9 +63,7 @@ def probe(cluster: Cluster, host: Host, step: Step) -> str:
             return _unit(cluster, host, step.name, step.restart_if_newer)
         case CommandService():
             return _member(cluster, host, step.restart_if_newer)
-        case ResetSlaveMetadata():
-            return f"latest={_latest(host)}\n"
-        case EndLeftoverTasks():
+        case ResetSlaveMetadata() | EndLeftoverTasks():
             return _executors(cluster, host)
         case Command() if step.name.endswith(" aside"):
             return f"holds={int(step.name.split()[1] in host.data)}\n"
