@@ -70,14 +70,14 @@ def test_mysql_is_not_stopped_without_its_own_approval(
 
 
 def test_stopped_slave_is_not_drained_while_its_tasks_run(
-    operate: Operate, site: Site, marathon: Marathon, lab: Lab, ask: Ask
+    operate: Operate, site: Site, marathon: Marathon, lab: Lab, ask: Ask, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr(chapter, "REGISTRATION", 0.0)
     host = busy_host(site, marathon)
     ask(lab.node(host), "systemctl stop mesos-slave")
     try:
         wait_for(lambda: not Registrations.ask(site).registered([host]).holds)
-        with pytest.MonkeyPatch.context() as patch, pytest.raises(CheckFailed, match="the host still runs"):
-            patch.setattr(chapter, "REGISTRATION", 0.0)
+        with pytest.raises(CheckFailed, match="the host still runs"):
             operate("drain_slaves", hosts=host)
     finally:
         ask(lab.node(host), "systemctl start mesos-slave")
