@@ -406,7 +406,7 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
         ),
         "services.mysql.chapter.MySql._in_container": lambda: mysql_client.exec_script(ID, 3306, account, ("x",)),
         "services.mysql.durability.DurabilityTest.perform": lambda: f"docker kill {ID}",
-        "services.mesos.workload.Workload.ask": lambda: workload.PROBE,
+        "services.mesos.workload.MesosWorkload.ask": lambda: workload.PROBE,
         "services.mysql.checks.runs": lambda: mysql_checks.options_question(ID),
         "services.mysql.diagnose.ended_containers": lambda: mysql_diagnose.log_script(ID),
         "services.mysql.diagnose.exposed_passwords": ask(mysql_diagnose.exposed_passwords),

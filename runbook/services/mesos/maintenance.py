@@ -29,7 +29,7 @@ from runbook.services.common.addresses import ip_of
 from runbook.services.mesos.checks import Registrations
 from runbook.services.mesos.client import Masters, MesosMaster
 from runbook.services.mesos.tables import tasks_table
-from runbook.services.mesos.workload import Workload
+from runbook.services.mesos.workload import MesosWorkload
 from runbook.site import HostParameters, Site
 from runbook.steps.api import ApiStep
 from runbook.wording import first, plural
@@ -98,7 +98,7 @@ class MachineState:
         text = f"its slave is not {'registered' if self.slave is None else 'active'}"
         if hosts is None:
             return CheckOutcome(False, f"{text}, and its tasks are unknown", hint="start the slave, then drain it")
-        outcome = Workload.ask(hosts, host).empty()
+        outcome = MesosWorkload.ask(hosts, host).empty()
         return replace(outcome, text=f"{text}, and {outcome.text}")
 
     @property
@@ -205,4 +205,4 @@ def is_idle(site: Site, masters: Masters, host: HostParameters, hosts: Hosts | N
         if state != "DRAINED":
             return CheckOutcome(False, f"{machine.slave['id']} is {state}", hint=hint)
     with Hosts.of(site) if hosts is None else nullcontext(hosts) as connections:
-        return Workload.ask(connections, host.name).empty()
+        return MesosWorkload.ask(connections, host.name).empty()

@@ -30,14 +30,14 @@ printf '%s\\n' "$names" | sed -n 's/^mesos-/container=mesos-/p'
 
 
 @dataclass(frozen=True)
-class Workload:
+class MesosWorkload:
     """The names of a host's `mesos-*` containers, and `PID NAME` of each process of an executor or a task."""
 
     containers: tuple[str, ...] = ()
     processes: tuple[str, ...] = ()
 
     @classmethod
-    def ask(cls, hosts: Hosts, host: str) -> Workload:
+    def ask(cls, hosts: Hosts, host: str) -> MesosWorkload:
         """Ask one of `hosts` over SSH. Raises HostUnreachable, and StepFailed if the answer would be incomplete."""
         output = hosts.only(host).run_checked(PROBE)[host]
         return cls(values(output, "container"), values(output, "process"))
@@ -49,3 +49,6 @@ class Workload:
             return CheckOutcome(True, "the host has no executor, and no container of Mesos")
         hint = "start mesos-slave there, which takes over or ends its tasks, and run this again; or end them by hand"
         return CheckOutcome(False, f"the host still runs {first(running, 5)}", hint=hint)
+
+
+Workload = MesosWorkload
