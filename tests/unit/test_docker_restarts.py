@@ -102,7 +102,7 @@ REPLACED = MarathonTasks({"b": frozenset({"db.2"})}, {"/db": 1}, instances={"/db
     [
         (BACK, REPLACED, ""),
         (replace(BACK, containers=()), REPLACED, "registry (registry:2.3.0) did not come back"),
-        (replace(BACK, restarting=frozenset({"registry"})), REPLACED, "registry (registry:2.3.0) did not come back"),
+        (replace(BACK, unsteady=frozenset({"registry"})), REPLACED, "registry (registry:2.3.0) did not come back"),
         (BACK, replace(REPLACED, at={}, running={}), "/db has 0 of 1 tasks"),
         (BACK, replace(REPLACED, at={"a": frozenset({"db.1"})}), "Marathon has not noticed the end of db.1"),
         (BACK, MarathonTasks(problem="no leader"), "Marathon does not answer: no leader"),
@@ -119,6 +119,15 @@ def test_a_host_that_an_earlier_run_restarted_is_well_once_its_workload_is_back(
     outcome = DockerSnapshot({"node2": now}, tasks).compare(NODE2, now, lambda: tasks)
     assert outcome.holds is not bool(missing)
     assert outcome.text.endswith(missing)
+
+
+def test_a_container_is_not_back_until_it_has_run_for_a_while() -> None:
+    """Seen on Docker 20.10: right after the restart, a container that always crashes is listed as running."""
+    text = (
+        "started=/young false 2016-06-03T09:12:58.123456789Z\nstarted=/old false 2016-06-03T09:12:40.1Z\n"
+        "started=/crashing true 2016-06-03T09:12:00Z\nclock=1464945180\n"
+    )
+    assert DaemonState.read(Output(text, "", 0)).unsteady == {"young", "crashing"}
 
 
 def test_an_app_that_lacked_tasks_before_the_restart_does_not_block() -> None:

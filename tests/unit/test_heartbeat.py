@@ -15,6 +15,7 @@ from runbook.remote.heartbeat import BEAT, BEATING
 from runbook.remote.session import DeadlinePassed, SshSession
 from runbook.remote.shell import Frame, Piece
 from runbook.remote.step import Upload
+from runbook.services.registry import client
 
 LIMIT = 2.5
 SLOW = "slow() { for n in 1 2 3 4 5 6 7 8; do echo $n; sleep 0.5; done; return 7; }\n"
@@ -59,3 +60,9 @@ def test_an_upload_that_stalls_is_ended(session: SshSession, artifact: Upload) -
     ask(session, ":")
     with within(15), pytest.raises(DeadlinePassed):
         session.upload(artifact, soon(1.0), lambda done, total: time.sleep(2.0))
+
+
+def test_the_copy_of_a_blob_reports_progress(monkeypatch: pytest.MonkeyPatch, emitted: list[events.Event]) -> None:
+    monkeypatch.setattr(client, "REPORT_INTERVAL", 0.0)
+    assert list(client._reported([b"ab", b"c"], "copy")) == [b"ab", b"c"]
+    assert [event["step"] for event in emitted] == ["copy: 2 Bytes", "copy: 3 Bytes"]

@@ -171,11 +171,11 @@ def _still_awaited(
 
     An app that lost a task there must run as many as in `counts`, or, if that is None, all its instances.
     """
-    running = {container.name for container in now.containers} - now.restarting
-    gone = [container for container in awaited.containers if container.name not in running]
-    if missing := sorted({str(container) for container in gone if container.restart in RETURNING}):
+    running = {container.name for container in now.containers}
+    returning = (container for container in awaited.containers if container.restart in RETURNING)
+    if missing := sorted({str(own) for own in returning if own.name not in running - now.unsteady}):
         return f"{', '.join(missing)} did not come back"
-    ended = [container for container in gone if container.app]
+    ended = [container for container in awaited.containers if container.app and container.name not in running]
     if not ended and not awaited.incomplete:
         return ""
     tasks = ask()

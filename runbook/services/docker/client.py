@@ -11,8 +11,9 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
+from datetime import datetime
 from typing import Any, Self
 
 import pandas as pd
@@ -25,6 +26,11 @@ from runbook.services.docker.workload import READ_AWAITED, Awaited
 from runbook.services.docker.workload import RunningContainer as RunningContainer
 
 SETTINGS = "/etc/docker/daemon.json"
+STEADY = 10
+"""Seconds after which a container counts as started: one that crashes again and again is running most of the time.
+
+Docker's own limit; source: 'Start containers automatically' of its documentation.
+"""
 NOT_INSTALLED = "not installed"
 REQUIRE_DOCKER = f"command -v docker >/dev/null 2>&1 || {{ echo '{NOT_INSTALLED}' >&2; exit 1; }}\n"
 """The sh text that ends a query with an error on a host without Docker."""
@@ -43,8 +49,8 @@ class DaemonState:
     """The Docker daemon of one host: process id and version while it runs, and its running containers.
 
     `installed`: systemd has its unit. `live_restore`: containers keep running while the daemon restarts. `problem`: why
-    the state could not be determined. `restarting`: the names of the containers that crash again and again. `awaited`:
-    what ran before a restart from which the host is not yet known to have recovered.
+    the state could not be determined. `unsteady`: the names of the containers that crash, or have run for less than
+    `STEADY` seconds. `awaited`: what ran before a restart from which the host is not yet known to have recovered.
     """
 
     installed: bool = False
@@ -53,7 +59,7 @@ class DaemonState:
     live_restore: bool = False
     containers: tuple[RunningContainer, ...] = ()
     problem: str = ""
-    restarting: frozenset[str] = field(default=frozenset(), kw_only=True)
+    unsteady: frozenset[str] = field(default=frozenset(), kw_only=True)
     awaited: Awaited | None = field(default=None, kw_only=True)
 
     @classmethod
@@ -74,7 +80,7 @@ class DaemonState:
             "version": fields.get("version", ""),
             "live_restore": live_restore,
             "containers": tuple(map(RunningContainer.read, values(text, "container"))),
-            "restarting": frozenset(values(text, "restarting")),
+            "unsteady": frozenset(_unsteady(text)),
             "awaited": Awaited.read(text),
         }
 
@@ -82,6 +88,13 @@ class DaemonState:
     def stopped(self) -> tuple[RunningContainer, ...]:
         """The containers that a restart of Docker would stop; none with live-restore."""
         return () if self.live_restore else self.containers
+
+
+def _unsteady(text: str) -> Iterator[str]:
+    for name, restarting, started in map(str.split, values(text, "started")):
+        seconds = int(facts(text)["clock"]) - datetime.fromisoformat(started).timestamp()
+        if restarting == "true" or abs(seconds) < STEADY:
+            yield name.removeprefix("/")
 
 
 def daemon_states(hosts: Hosts) -> dict[str, DaemonState]:
@@ -100,9 +113,9 @@ case $unit in (*ActiveState=active*)
   echo "arguments=$(content "/proc/$pid/cmdline")"
   echo "version=$(docker version -f '{{{{.Server.Version}}}}' 2>/dev/null)"
   echo "live=$(docker info -f '{{{{.LiveRestoreEnabled}}}}' 2>/dev/null)"
-  inspect_each 'container={{{{.Name}}}} {{{{.HostConfig.RestartPolicy.Name}}}} {{{{.Config.Image}}}}' \\
-    $(docker ps -q --no-trunc 2>/dev/null)
-  docker ps --filter status=restarting --format 'restarting={{{{.Names}}}}' 2>/dev/null
+  inspect_each 'container={{{{.Name}}}} {{{{.HostConfig.RestartPolicy.Name}}}} {{{{.Config.Image}}}}
+started={{{{.Name}}}} {{{{.State.Restarting}}}} {{{{.State.StartedAt}}}}' $(docker ps -q --no-trunc 2>/dev/null)
+  echo "clock=$(date +%s)"
 esac
 {READ_AWAITED}:
 """
