@@ -7,11 +7,13 @@ from pathlib import Path
 
 from runbook.operations.drain.chapter import DRAIN, INTERRUPT
 from runbook.operations.drills.scenario import DRILLS
+from runbook.operations.lost import ABANDON
 from runbook.operations.members.chapter import MEMBERS
 from runbook.operations.move_registry.chapter import MOVE
-from runbook.operations.move_registry.steps import RETIRE
+from runbook.operations.move_registry.steps import OVERWRITE, RETIRE
 from runbook.services.common.flags import ACTIVATE
 from runbook.services.docker.steps import RESTART
+from runbook.services.marathon.app_data import MOVE_DATA, RESTART_STATEFUL
 from runbook.services.marathon.deployments import CHANGE
 from runbook.services.marathon.deployments import DELETE as DELETE_APP
 from runbook.services.marathon.recovery import KILL
@@ -32,7 +34,7 @@ def test_every_gate_is_documented() -> None:
     assert listed == set(GATES)
     assert listed == {
         *(QUORUM, ACTIVATE, RESET, KILL, CHANGE, DELETE_APP, RESTART, RECREATE, DELETE_TAG, COLLECT),
-        *(ABDICATE, DRAIN, INTERRUPT, MEMBERS, MOVE, RETIRE),
+        *(ABDICATE, DRAIN, INTERRUPT, MEMBERS, MOVE, RETIRE, OVERWRITE, ABANDON, RESTART_STATEFUL, MOVE_DATA),
         *(off(program, "")[-1].gate for program in ROLES),
         *(f"drill-{drill}" for drill in DRILLS),
     }
