@@ -25,6 +25,8 @@ ATTEMPTS = 5
 AFTERMATH = 90.0
 """Seconds after a request or a fault in which Marathon and Mesos still end tasks because of it."""
 STATEFUL = "mysql"
+CANARY = "runbook-canary"
+"""The app that a check starts and removes, to see that Marathon receives offers."""
 APP_GATES = ("change-app", "delete-app", "restart-stateful-app", "move-app-data")
 """The gates that are about all tasks of an app. Other gates must name each task or its container."""
 STOPS = {"mesos-slave": "registration of the slave"}
@@ -141,6 +143,8 @@ def ended_tasks(seen: Observations) -> Iterator[tuple[Task, str]]:
 def _cause_in(run: Run, task: Task) -> str:
     if run.command.mode != "apply" or not _ended_in(task, run.begin, run.end + AFTERMATH):
         return ""
+    if task.app == CANARY:
+        return "the check that started it"
     for gate in run.having("gate", answer="approved"):
         shown = json.dumps([gate["question"], gate["table"]])
         named = task.id in shown or (task.container and task.container in shown)
