@@ -88,7 +88,7 @@ test: environment ## everything: checks, unit, contract, lab and browser tests
 	@$(MAKE) --no-print-directory -j 2 lab check $(VENV)/.third-party
 	$(call need,$(CHROMIUM) shellcheck busybox:busybox-static dash jq ssh-agent:openssh-client)
 	$(BIN)/pytest --rerun-show-tracebacks -rfEsR --durations 15 -n 2 --no-loadscope-reorder \
-		tests/lab tests/unit rehearsal/tests/unit tests/browser tests/contract rehearsal/tests/contract
+		tests/lab tests/unit tests/simulation rehearsal/tests/unit tests/browser tests/contract rehearsal/tests/contract
 
 .PHONY: docs
 docs: environment ## the documentation site, in build/docs
