@@ -68,7 +68,7 @@ from runbook.services.marathon.recovery import CrashDrill
 from runbook.services.mesos import forecast, workload
 from runbook.services.mesos import steps as mesos_steps
 from runbook.services.mesos.chapter import MesosMasters
-from runbook.services.mesos.checks import master_probe
+from runbook.services.mesos.checks import REPLICA, master_probe
 from runbook.services.mesos.diagnose import DESTROYED, REGISTRATION
 from runbook.services.mesos.flags import ListFlag, flag_source
 from runbook.services.mesos.reset import EndLeftoverTasks, EndStatefulTasks, ResetSlaveMetadata
@@ -401,6 +401,7 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
         "services.mesos.chapter.MesosChapter._versions": ask_in(MesosMasters, "_versions"),
         "services.mesos.forecast.forecasts": lambda: forecast.probe_of(site),
         "services.mesos.checks.MasterEnsemble.ask": lambda: master_probe(site),
+        "services.mesos.checks.catching_up": lambda: logs.milestones_probe(directory, masters, REPLICA),
         "services.mesos.slaves._RollingSlaves.is_back": lambda: logs.milestones_probe(
             "/var/log", "x", {"x": DESTROYED}
         ),

@@ -9,6 +9,7 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from fleet import Fleet
@@ -17,14 +18,14 @@ from mesos_site import site
 
 from runbook.errors import EndpointTimeout, EndpointUnreachable, RunbookError, StepFailed
 from runbook.remote.checks import CheckOutcome
-from runbook.remote.hosts import Hosts
+from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import Mode
 from runbook.remote.presence import Presence
 from runbook.remote.step import Change, Step
 from runbook.services.common.configured import in_place
 from runbook.services.common.known_failures import find_failures
 from runbook.services.mesos import guards, slaves, steps
-from runbook.services.mesos.checks import MasterEnsemble, Registrations
+from runbook.services.mesos.checks import MasterEnsemble, Registrations, catching_up
 from runbook.services.mesos.diagnose import KNOWN
 from runbook.services.mesos.election import Election, MasterRecord, MasterView
 from runbook.services.mesos.forecast import Forecast, running_tasks
@@ -93,6 +94,29 @@ def test_a_master_without_an_answer_is_touched_only_if_it_is_absent(
     assert ensemble.presence("node3") is presence
     assert ensemble.can_spare("node3").holds is (presence is Presence.ABSENT)
     assert (ensemble.order(SITE.hosts)[0].name == "node3") is (presence is Presence.ABSENT)
+
+
+def test_a_master_that_still_copies_the_log_is_no_vote() -> None:
+    empty, joined = "Replica is in EMPTY status\n", "Successfully joined the Paxos group\n"
+    outputs = {
+        "node1": Output("", status=0),
+        "node2": Output(empty + joined, status=0),
+        "node3": Output(empty, status=0),
+    }
+    ensemble = replace(masters(2, 2, 2), catching_up=catching_up(SITE, Mock(run=lambda *_: outputs)))
+    assert [ensemble.can_spare(host).holds for host in outputs] == [False, False, True]
+
+
+def test_a_master_without_a_log_waits_for_the_new_quorum() -> None:
+    stopped = replace(masters(2, 2, REFUSED, REFUSED, REFUSED, quorum=3), with_log=frozenset({"node3"}))
+    ensemble = replace(stopped, processes={"node3": False, "node4": False, "node5": False})
+    assert (ensemble.can_spare("node3").holds, ensemble.can_spare("node4").holds) == (True, False)
+
+
+def test_a_failover_is_not_yet_an_outage() -> None:
+    assert masters(REFUSED, 2, 2, replicas=[1, 2, 3]).may_be_electing
+    assert not masters(REFUSED, REFUSED, 2, replicas=[1, 3]).may_be_electing
+    assert not masters(2, 2, REFUSED).may_be_electing
 
 
 def test_the_znode_of_a_master_that_does_not_answer_is_no_vote() -> None:

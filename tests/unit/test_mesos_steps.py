@@ -235,6 +235,9 @@ def test_a_reset_shows_the_lost_tasks_and_needs_a_gate() -> None:
     unknown = changed(ResetSlaveMetadata("/var/lib/mesos", OLD, (PORTS,), None).plan(f"latest={OLD}\n"))
     assert unknown.summary == "reset: unknown tasks lost"
     assert "no master leads" in unknown.consequence
+    state = f"latest={OLD}\nprocess=7 {OLD} /var/lib/mesos/slaves/{OLD}/run web.1 sleep 9\n"
+    listed = changed(ResetSlaveMetadata("/var/lib/mesos", OLD, (PORTS,), None).plan(state))
+    assert "the host runs web.1" in listed.consequence
 
 
 @pytest.mark.parametrize("latest", ["", NEW])

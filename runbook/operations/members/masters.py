@@ -7,18 +7,17 @@ a metric. Sources: `src/log/recover.cpp` of 0.28.0; `src/log/metrics.cpp`.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
 
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
 from runbook.remote.presence import Presence
 from runbook.services.common import logs
-from runbook.services.mesos.checks import MasterEnsemble, masters_of
+from runbook.services.mesos.checks import REPLICA, MasterEnsemble, masters_of
 from runbook.services.mesos.flags import MASTER
 from runbook.site import HostParameters, Site
 
-VOTING = {"votes": re.compile("Replica is in VOTING status|Successfully joined the Paxos group")}
+VOTING = {"votes": REPLICA["votes"]}
 
 
 def voters(site: Site, hosts: Hosts, needed: int) -> CheckOutcome:

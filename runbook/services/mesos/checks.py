@@ -10,6 +10,7 @@ Sources: 'Operational Guide' of Mesos' documentation (how many masters a quorum 
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
@@ -24,6 +25,7 @@ from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
 from runbook.remote.presence import Presence, presence_of
 from runbook.remote.shell import facts, quote
+from runbook.services.common import logs
 from runbook.services.common.addresses import ip_of
 from runbook.services.common.typed_table import shared_frame
 from runbook.services.common.zookeeper_session import session
@@ -39,6 +41,11 @@ _UNKNOWN = (
     "check the firewall and the load of the host; if the master hangs or listens at another address, stop it by hand "
     f"(systemctl stop {MASTER}), then run this again"
 )
+REPLICA = {
+    "copies": re.compile("Replica is in (EMPTY|STARTING|RECOVERING) status"),
+    "votes": re.compile("Replica is in VOTING status|Successfully joined the Paxos group"),
+}
+"""The lines in which a master logs the state of its replica."""
 _START_OTHERS = "start the masters that do not run, and wait until each announces its replica"
 
 
@@ -51,6 +58,16 @@ def master_probe(site: Site) -> str:
     """Return the sh text that prints the process of a master (`MainPID=0` for none), and whether it has a log."""
     log = quote(f"{site.mesos.master.work_dir}/replicated_log")
     return f"systemctl show -p MainPID {MASTER} || exit 1\n[ ! -d {log} ] || echo log=yes\n"
+
+
+def catching_up(site: Site, hosts: Hosts) -> frozenset[str]:
+    """Return the hosts whose master, by its current log, is still copying the registry's log from the others.
+
+    Such a master announces its replica at once, but does not vote. Source: `src/log/recover.cpp` of Mesos 0.28.0.
+    """
+    outputs = hosts.run(logs.milestones_probe(site.mesos.master.log_dir, MASTER, REPLICA), 20.0)
+    last = {host: output.stdout.rstrip().rpartition("\n")[2] for host, output in outputs.items()}
+    return frozenset(host for host, line in last.items() if REPLICA["copies"].search(line))
 
 
 def is_one_step(before: int, after: int) -> bool:
@@ -70,7 +87,8 @@ class MasterEnsemble:
     `views`: the report of each master, or the error if it does not answer, by host name. `election`: the znodes of the
     masters. `addresses`: the `ip:port` that each master announces, by host name. `quorum`: the quorum set in the
     parameters. `processes`: whether a probe over SSH found the process of a master that does not answer, by host name.
-    `with_log`: those of these hosts that have a log replica on disk.
+    `with_log`: those of these hosts that have a log replica on disk. `catching_up`: the hosts whose master announces a
+    replica that does not vote yet.
     """
 
     views: Mapping[str, MasterView | RunbookError]
@@ -79,6 +97,7 @@ class MasterEnsemble:
     quorum: int
     processes: Mapping[str, bool] = field(default_factory=dict)
     with_log: frozenset[str] = frozenset()
+    catching_up: frozenset[str] = frozenset()
 
     @classmethod
     def ask(cls, site: Site, hosts: Hosts | None = None, *, also: Sequence[HostParameters] = ()) -> MasterEnsemble:
@@ -230,8 +249,9 @@ class MasterEnsemble:
         return self._outcome(remaining >= needed, text, _START_OTHERS)
 
     def _replicas_besides(self, host: str) -> int:
-        """Count the replicas of the other masters that answer. The znode of a dead master stays for 10 s."""
-        return sum(name != host and self.addresses[name] in self.replicas for name in self.answering)
+        """Count the replicas of the other masters that answer and vote. The znode of a dead master stays for 10 s."""
+        others = self.answering.keys() - self.catching_up - {host}
+        return sum(self.addresses[name] in self.replicas for name in others)
 
     def _can_start(self, host: str) -> CheckOutcome:
         quorums = [view.quorum for view in self.answering.values()]
@@ -240,7 +260,13 @@ class MasterEnsemble:
             quorums.append(None)
         # A master whose quorum cannot be read may still have the one before: it changes by one, and never from 1.
         earlier = max(self.quorum - 1, 2)
-        return self._fits(host, min([self.quorum, *(quorum or earlier for quorum in quorums)]), "does not run")
+        smallest = min([self.quorum, *(quorum or earlier for quorum in quorums)])
+        fits = self._fits(host, smallest, "does not run")
+        if fits.holds and smallest < self.quorum and host in self.processes and host not in self.with_log:
+            # It would wait for `self.quorum` voters to copy the log from, and look like a voter meanwhile.
+            text = f"{host} has no log replica, and a master still runs with a quorum of {smallest}"
+            return self._outcome(False, text, "first restart the running masters with the new quorum")
+        return fits
 
     def _fits(self, host: str, quorum: int, state: str) -> CheckOutcome:
         """Check that with the master on `host` no more masters run than `quorum` allows."""

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 
 from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.hosts import Hosts
 from runbook.remote.step import Change, Step
 from runbook.services.common.configured import connected, in_place
-from runbook.services.mesos.checks import MasterEnsemble
+from runbook.services.mesos.checks import MasterEnsemble, catching_up
 from runbook.services.mesos.flags import MASTER, SLAVE
 from runbook.services.mesos.forecast import Forecast, forecasts
 from runbook.services.mesos.reset import latest_path
@@ -54,7 +54,10 @@ class MasterGuard:
 
     def _can_spare(self, host: str) -> CheckOutcome:
         with connected(self.site, self.hosts) as hosts:
-            return MasterEnsemble.ask(self.site, hosts).can_spare(host, leaderless=self.leaderless)
+            ensemble = MasterEnsemble.ask(self.site, hosts)
+            if host in ensemble.answering:
+                ensemble = replace(ensemble, catching_up=catching_up(self.site, hosts.only(*ensemble.answering)))
+            return ensemble.can_spare(host, leaderless=self.leaderless)
 
 
 def before_stop_of_master(site: Site | None, host: str, change: Change) -> Sequence[Precondition]:

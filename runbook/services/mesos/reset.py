@@ -40,7 +40,8 @@ class ResetSlaveMetadata(Step):
 
     The step stops the slave and removes only the link `<work_dir>/meta/slaves/latest`, because a work_dir may also
     contain the replicated log of a master. `differences`: the settings that Mesos refuses. `tasks`: the tasks that will
-    be lost; None if no leader can list them. `requires`: what must hold just before the reset.
+    be lost; None if no leader can list them, in which case the host lists its executors. `requires`: what must hold
+    just before the reset.
     """
 
     work_dir: str
@@ -63,7 +64,7 @@ class ResetSlaveMetadata(Step):
         return "registration of the slave"
 
     def probe(self) -> str:
-        return _probe_latest(self.path)
+        return _probe_latest(self.path) + (_PROBE_EXECUTORS if self.tasks is None else "")
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         if facts(state)["latest"] != self.slave_id:
@@ -73,12 +74,15 @@ class ResetSlaveMetadata(Step):
             f"+{difference.what}: {difference.desired or '(none)'}\n"
             for difference in self.differences
         )
+        loss = describe_loss(self.tasks)
+        if executors := [executor for executor in _executors(state) if executor.slave_id == self.slave_id]:
+            loss += f"; the host runs {_names(executors)}"
         return Change(
             f"reset: {'unknown tasks' if self.tasks is None else plural(len(self.tasks), 'task')} lost",
             f"{diff}-{self.path} -> {self.slave_id}\n" + "".join(f"-task {task}\n" for task in self.tasks or ()),
             observed=self.slave_id,
             gate=RESET,
-            consequence=f"{describe_loss(self.tasks)}; Mesos refuses {'; '.join(map(str, self.differences))}",
+            consequence=f"{loss}; Mesos refuses {'; '.join(map(str, self.differences))}",
         )
 
     def preconditions(self, host: str, change: Change) -> Sequence[Precondition]:
@@ -86,7 +90,7 @@ class ResetSlaveMetadata(Step):
 
     def script(self, change: Change) -> str:
         return (
-            f'{self.probe()}[ "${{latest##*/}}" = {quote(change.observed)} ] || {{\n'
+            f'{_probe_latest(self.path)}[ "${{latest##*/}}" = {quote(change.observed)} ] || {{\n'
             '  echo "the slave registered again in the meantime: run this again" >&2; exit 1\n}\n'
             f"systemctl stop {SLAVE} || exit 1\n"
             f"rm -f -- {quote(self.path)}\n"
