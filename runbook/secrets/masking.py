@@ -141,8 +141,8 @@ _ENV_OPTION = r"-(?<![\w.-]-)(?:(?:e|-env)(?:=|(?:[ \t]|\\\n)++)|e(?=(?-i:[A-Z][
 _PROSE = "passw|passphrase|secret|credential|token|private[_-]?key"
 # Messages such as sudo's "a password is required" and MySQL's "(using password: YES)" must stay readable.
 _NO_VALUE = (
-    r"(?:is|was|are|has|must|for|of|from|in|to|and|or|not|required|expired|authentication|server|option|file|files)"
-    r"(?![^\s.,:;])"
+    r"(?:is|was|are|has|must|for|of|from|in|to|and|or|not|required|expired|authentication|server|option|files?"
+    r"|attempts?)(?![^\s.,:;])"
 )
 
 

@@ -18,7 +18,7 @@ from runbook.remote.presence import Presence
 from runbook.rollout.scope import Scope
 from runbook.services.marathon.deployments import AppStep
 from runbook.services.mesos.checks import MasterEnsemble
-from runbook.services.mesos.workload import Workload
+from runbook.services.mesos.workload import MesosWorkload
 from runbook.services.zookeeper.checks import Ensemble
 
 from . import drawing, search
@@ -63,7 +63,7 @@ def _stale_sizes(patch: pytest.MonkeyPatch) -> None:
 
 
 def _closed_port(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(Workload, "empty", lambda workload: CheckOutcome(True, "its port is closed"))
+    patch.setattr(MesosWorkload, "empty", lambda workload: CheckOutcome(True, "its port is closed"))
 
 
 def _approval_by_host(patch: pytest.MonkeyPatch) -> None:

@@ -118,6 +118,7 @@ def test_texts_keep_everything_but_the_secret(text: str, masked: str) -> None:
     "text",
     [
         "sudo: a password is required",
+        "sudo: 1 incorrect password attempt",
         "Access denied for user 'root'@'node1' (using password: YES)",
         "x -enable=true --node-e A=b",
         'got {"id":"/x","labels":[{"key":"rack","value":"a"}]}',

@@ -14,7 +14,7 @@ from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import Mode
 from runbook.services.mesos.client import Masters
 from runbook.services.mesos.maintenance import MachineState
-from runbook.services.mesos.workload import Workload
+from runbook.services.mesos.workload import MesosWorkload
 
 Remove = Callable[[Output], None]
 
@@ -27,7 +27,7 @@ def actions(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     monkeypatch.setattr(MachineState, "ask", lambda leader, host: MachineState({"id": "S4"}, (), None, ()))
     monkeypatch.setattr(ChangeMembers, "_drain", lambda *_: actions.append("drain"))
     monkeypatch.setattr(Hosts, "apply", lambda *_: actions.append("stop"))
-    monkeypatch.setattr(Workload, "ask", lambda *_: Workload())
+    monkeypatch.setattr(MesosWorkload, "ask", lambda *_: MesosWorkload())
     return actions
 
 
@@ -61,7 +61,7 @@ def test_stopped_slave_is_not_drained(remove: Remove, actions: list[str], state:
 def test_stopped_slave_whose_tasks_still_run_is_not_removed(
     remove: Remove, actions: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(Workload, "ask", lambda *_: Workload(processes=("4711 mysqld",)))
+    monkeypatch.setattr(MesosWorkload, "ask", lambda *_: MesosWorkload(processes=("4711 mysqld",)))
     with pytest.raises(CheckFailed, match="still runs process 4711 mysqld"):
         remove(Output("failed\n", status=0))
     assert actions == []

@@ -30,7 +30,7 @@ from runbook.services.mesos.checks import MasterEnsemble, masters_of
 from runbook.services.mesos.flags import SLAVE
 from runbook.services.mesos.maintenance import MachineState, MaintenanceMode
 from runbook.services.mesos.steps import QUORUM, quorum_consequence, replicated_log
-from runbook.services.mesos.workload import Workload
+from runbook.services.mesos.workload import MesosWorkload
 from runbook.services.registry.chapter import RegistryChapter
 from runbook.services.zookeeper.chapter import ZooKeeper
 from runbook.services.zookeeper.marathon import canary
@@ -230,7 +230,7 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
         if not state:
             hint = f"check `systemctl status {SLAVE}` there, then run this again"
             raise StepFailed(f"{host.name}: could not determine whether {SLAVE} runs", hint)
-        idle = Precondition(f"{host.name} runs no task", lambda: Workload.ask(self.hosts(), host.name).empty())
+        idle = Precondition(f"{host.name} runs no task", lambda: MesosWorkload.ask(self.hosts(), host.name).empty())
         with masters_of(site) as clients:
             # A slave that runs may not have registered again yet after the restarts of the masters.
             if state not in STOPPED:
