@@ -45,7 +45,7 @@ def _search(seed: int, subjects: tuple[str, ...], numbers: range, jobs: int) -> 
                 click.echo(examples[kind])
             shown |= examples.keys()
             click.echo(f"{total['scenarios']:,} scenarios, {total['violations']} violations", err=True)
-    click.echo("\n".join(f"{count:>12,} {name}" for name, count in total.items()))
+    click.echo("\n".join(f"{count:>12,} {name}" for name, count in sorted(total.items())))
     return not total["violations"]
 
 

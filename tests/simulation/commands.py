@@ -112,7 +112,7 @@ class Run:
             spans = dict.fromkeys(notebooks, Span()) if operation else self.scope.spans(notebooks)
         except RunbookError as error:
             self.error = error
-            self.counts["commands refused"] += 1
+            self.counts["commands (options refused)"] += 1
             return False
         lost = nodes(self.record.command.lost)
         self.judge = Judge(self.cluster, parameters, self._may_change(), self._consent(), lost)
@@ -125,6 +125,7 @@ class Run:
                 succeeded &= self._run_notebook(notebook, scope, site_file, arguments)
                 if self.crashed or (not succeeded and self.command.mode == "apply"):
                     break
+        self.counts[f"commands ({self.command.again or self.command.mode})"] += 1
         self.counts["changes"] += len(self.judge.changes)
         self.counts["crashes"] += self.crashed
         return succeeded
@@ -185,7 +186,7 @@ class Run:
 
     def terms(self, chapter: str) -> Terms:
         option, *gates = self.command.approval.split() or [""]
-        plan = ReviewedPlan(Path("plan"), History(), self._expected) if option == "--plan" else None
+        plan = ReviewedPlan(Path("record"), History(), self._expected) if option == "--plan" else None
         return Terms(Approving(tuple(gates), plan).consent(chapter), self.command.asks)
 
     def ask(self, request: GateRequest, require_reason: bool) -> GateAnswer:
@@ -219,7 +220,7 @@ class Run:
         self.record.entries.append(entry | {"time": TIME})
         self.judge.read(entry)
         if entry["event"] == "gate":
-            self.counts[f"gates {entry['answer']}"] += 1
+            self.counts[f"gates {entry['answer']} ({entry['how'] or 'no one'})"] += 1
         elif entry["event"] == "check" and not entry["holds"] and self.command.mode == "apply":
             self.counts["stops by a guard or check"] += 1
 

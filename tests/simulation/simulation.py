@@ -79,7 +79,7 @@ def _rolled_out(parameters: Parameters) -> bytes:
 
 
 class Simulation:
-    """A cluster and its operator. `play` and `finish` raise Violation. `log` gets a line for each journal entry."""
+    """A cluster and its operator. `play` and `finish` raise Violation."""
 
     def __init__(self, setup: Setup, counts: Counter[str]) -> None:
         self.setup, self.counts, self.parameters = setup, counts, setup.parameters

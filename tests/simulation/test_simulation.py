@@ -15,7 +15,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition,
 from . import drawing
 from .defects import DEFECTS, hunt
 from .invariants import Violation
-from .model import MASTER
+from .model import MASTER, ZOOKEEPER
 from .moves import Command, Edit, Incident, Move, Setup
 from .parameters import Parameters
 from .search import replay
@@ -42,6 +42,11 @@ FOUND = {
     "a reset of a slave does not start a second database": (
         Setup("3", Parameters(marathons="1", mysql="1")),
         Edit("cpus", 3),
+    ),
+    "no member is restarted during an election": (
+        Setup("1", Parameters()),
+        Edit("sync_limit", 6),
+        Command(meanwhile=Incident("kill", "node2", ZOOKEEPER)),
     ),
 }
 """Scenarios in which the search found a defect."""
