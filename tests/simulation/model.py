@@ -12,6 +12,7 @@ is due. It follows ZooKeeper 3.4.6, Mesos 0.28 and Marathon 1.1, as recorded in 
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field
@@ -23,6 +24,8 @@ QUORUM, LOG = "/etc/mesos-master/quorum", "/var/lib/mesos/replicated_log"
 RESOURCES = "/etc/mesos-slave/resources"
 SESSION = 10.0
 """Seconds until ZooKeeper removes the znodes of a process that has ended."""
+RESTART = 20.0
+"""RestartSec of the unit of a slave."""
 TASK_CPUS = 0.5
 
 
@@ -78,6 +81,8 @@ class Host:
     registration: Registration | None = None
     refused: str = ""
     """The resources with which the slave last refused to start."""
+    restarts_at: float | None = None
+    """When systemd next starts a slave that exits because its machine is down (Restart=always)."""
     silent: dict[str, str] = field(default_factory=dict)
     firewalled: bool = False
     lost: bool = False
@@ -209,6 +214,7 @@ class Cluster:
                     sorted(host.directories),
                     sorted(host.enabled),
                     host.refused,
+                    host.restarts_at,
                     host.lost,
                 ),
                 {name: (p.files, _newer(host, p.started)) for name, p in sorted(host.processes.items())},
@@ -243,7 +249,7 @@ class Cluster:
             if host.registration and host.registration.resources != host.files[RESOURCES]:
                 host.refused = host.files[RESOURCES]
                 raise Refused("Incompatible slave info detected")
-            host.refused = ""
+            host.refused, host.restarts_at = "", None
             if host.name in self.down:
                 self._shut_down(host)
                 return
@@ -254,6 +260,8 @@ class Cluster:
         self.settle()
 
     def stop(self, host: Host, daemon: str) -> None:
+        if daemon == SLAVE:
+            host.restarts_at = None
         if (process := host.processes.pop(daemon, None)) and process.pid in self.candidates:
             self.candidates[process.pid] = (host.name, self._after(SESSION))
         self.settle()
@@ -351,6 +359,9 @@ class Cluster:
     # slaves
 
     def _settle_slaves(self) -> None:
+        for host in self.hosts.values():
+            if host.restarts_at is not None and host.restarts_at <= self.now:
+                self.start(host, SLAVE)
         ready = self.ready(SLAVE)
         self.listed = {name: name in ready for name in self.listed}
         for name, process in ready.items() if self.master_leader else ():
@@ -378,7 +389,14 @@ class Cluster:
     def _shut_down(self, host: Host) -> None:
         self.tasks = {key: task for key, task in self.tasks.items() if task.host != host.name}
         host.processes.pop(SLAVE, None)
-        host.registration = None
+        host.registration, host.restarts_at = None, math.inf
+        self.moment = object()
+
+    def set_up(self, host: Host) -> None:
+        """End the maintenance of a machine."""
+        self.down.discard(host.name)
+        if host.restarts_at is not None:
+            host.restarts_at = self._after(RESTART)
 
     def _forget(self, host: Host) -> None:
         for task in self.tasks_on(host.name):

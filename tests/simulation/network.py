@@ -153,7 +153,7 @@ class Http:
         elif request == "down":
             cluster.set_down(cluster.at[body[0]["ip"]])
         else:
-            cluster.down.discard(cluster.at[body[0]["ip"]].name)
+            cluster.set_up(cluster.at[body[0]["ip"]])
             cluster.windows = [window for window in cluster.windows if window["machine_ids"] != body]
 
     def _resources(self) -> Json:

@@ -130,6 +130,8 @@ def _age(cluster: Cluster, host: Host, daemon: str, watched: tuple[str, ...]) ->
 def _unit(cluster: Cluster, host: Host, name: str, watched: tuple[str, ...] = ()) -> str:
     process = host.processes.get(name)
     state = "ActiveState=active\nSubState=running" if process else "ActiveState=inactive\nSubState=dead"
+    if name == SLAVE and host.restarts_at is not None:
+        state = "ActiveState=activating\nSubState=auto-restart"
     if process and name == MASTER:
         state += f"\nscript=mesos-init-wrapper\nruns=--quorum={process.quorum}"
     return (
@@ -179,7 +181,9 @@ def answer(cluster: Cluster, host: Host, script: str) -> str:
     if "destroying container" in script:
         return ""
     if "VOTING" in script:
-        return "Replica is in VOTING status\n" if host.name in cluster.voting() else ""
+        if MASTER in host.processes and LOG in host.data:
+            return "Replica is in VOTING status\n"
+        return "Replica is in EMPTY status\n" if MASTER in host.processes and "EMPTY" in script else ""
     if "MESOS_(SLAVE_ID|" in script:
         return _executors(cluster, host)
     if "directory=initialised" in script:
@@ -190,7 +194,7 @@ def answer(cluster: Cluster, host: Host, script: str) -> str:
     if script.startswith(f"systemctl show -p MainPID {MASTER}"):
         return _unit(cluster, host, MASTER) + "log=yes\n" * (LOG in host.data)
     if unit := re.fullmatch(r"systemctl is-active (\S+) \|\| :", script):
-        return "active\n" if unit[1] in host.processes else "inactive\n"
+        return re.search("ActiveState=(.*\n)", _unit(cluster, host, unit[1]))[1]
     if path := re.fullmatch(r"\[ ! -e (\S+) \] \|\| cat \1", script):
         return host.files.get(path[1], "")
     if path := re.fullmatch(r"\[ ! -d (\S+) \] \|\| ls \1", script):

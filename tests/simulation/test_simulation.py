@@ -15,7 +15,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition,
 from . import drawing
 from .defects import DEFECTS, hunt
 from .invariants import Violation
-from .model import MASTER, ZOOKEEPER
+from .model import MASTER, SLAVE, ZOOKEEPER
 from .moves import Command, Edit, Incident, Move, Setup
 from .parameters import Parameters
 from .search import replay
@@ -27,7 +27,7 @@ FOUND = {
     "an election of ZooKeeper is no outage": (
         Setup("1", Parameters()),
         Edit("sync_limit", 6),
-        Command(meanwhile=Incident("kill", "node2", "zookeeper")),
+        Command(meanwhile=Incident("kill", "node2", ZOOKEEPER)),
     ),
     "a rerun asks before it restarts masters with a smaller quorum": (
         Setup("2", Parameters(masters="12345")),
@@ -43,10 +43,17 @@ FOUND = {
         Setup("3", Parameters(marathons="1", mysql="1")),
         Edit("cpus", 3),
     ),
-    "no member is restarted during an election": (
-        Setup("1", Parameters()),
-        Edit("sync_limit", 6),
-        Command(meanwhile=Incident("kill", "node2", ZOOKEEPER)),
+    "a new master does not stand in for a stopped one": (
+        Setup("2", Parameters()),
+        Edit("masters", "12345"),
+        Incident("kill", "node2", MASTER),
+        Command(hosts="5"),
+    ),
+    "a reset names the tasks of a slave that the leader does not list": (
+        Setup("3", Parameters(marathons="1"), web=4),
+        Edit("cpus", 3),
+        Incident("kill", "node3", SLAVE),
+        Incident("kill", "node1", MASTER),
     ),
 }
 """Scenarios in which the search found a defect."""
