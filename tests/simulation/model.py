@@ -222,7 +222,8 @@ class Cluster:
             )
             for host in self.hosts.values()
         ]
-        apps = [(app.definition, app.wanted, bool(app.deployment)) for app in self.apps.values()]
+        dated = any("draining.json" in path for host in self.hosts.values() for path in host.files)  # names versions
+        apps = [(app.definition, app.wanted, bool(app.deployment), dated and app.version) for app in self.apps.values()]
         tasks = [(task.app, task.host, task.path, task.killed, task.orphan) for task in self.tasks.values()]
         leaders = self.zookeeper_leader, bool(self.master_leader), [name for name, _ in self.candidates.values()]
         return repr((hosts, apps, tasks, leaders, self.windows, sorted(self.down), self.packs))

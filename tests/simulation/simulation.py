@@ -168,7 +168,7 @@ class Simulation:
         if self._converged:
             return
         self._repair()
-        drains = [run.command for run in self.runs if run.command.slaves]
+        drains = self._drained, self._unfinished_drain
         state = f"{self.setup.subject} {self.setup.parameters} {self.parameters} {drains} {self.cluster.essence()}"
         if (digest := hashlib.sha256(state.encode()).digest()) in _converging:
             self.counts["final states met before"] += 1
@@ -204,13 +204,23 @@ class Simulation:
         require(succeeded, "convergence", f"without faults, {command} fails: {self.runs[-1].error}")
         self.cluster.wait(PAUSE)
 
+    @property
+    def _drained(self) -> str:
+        """The numbers of all slaves that a command has named."""
+        return "".join(sorted({digit for run in self.runs for digit in run.command.slaves}))
+
+    @property
+    def _unfinished_drain(self) -> str:
+        """The slaves of the last apply, if it was a drain that did not succeed."""
+        return self.record.command.slaves if self.record and self.record.command.operation == "drain_slaves" else ""
+
     def _return_slaves(self) -> None:
         """Complete a drain that failed, unless Marathon keeps filling the slave; then return all slaves."""
         cluster = self.cluster
-        if self.record is not None and self.record.command.operation == "drain_slaves" and not cluster.packs:
-            self._rerun(Command("drain_slaves", slaves=self.record.command.slaves))
-        if drained := sorted({digit for run in self.runs for digit in run.command.slaves}):
-            self._rerun(Command("return_slaves", slaves="".join(drained)))
+        if self._unfinished_drain and not cluster.packs:
+            self._rerun(Command("drain_slaves", slaves=self._unfinished_drain))
+        if self._drained:
+            self._rerun(Command("return_slaves", slaves=self._drained))
         require(not cluster.windows, "convergence", f"{cluster.windows} is still scheduled")
         for name, app in cluster.apps.items():
             require(app.instances == app.wanted, "convergence", f"{name} has {app.instances}, not {app.wanted} tasks")
