@@ -49,6 +49,3 @@ class MesosWorkload:
             return CheckOutcome(True, "the host has no executor, and no container of Mesos")
         hint = "start mesos-slave there, which takes over or ends its tasks, and run this again; or end them by hand"
         return CheckOutcome(False, f"the host still runs {first(running, 5)}", hint=hint)
-
-
-Workload = MesosWorkload
