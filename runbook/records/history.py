@@ -250,6 +250,8 @@ class History:
                 self.stopped, self.closed = None, False
                 self.opened["parameters"] = entry.get("parameters", self.opened["parameters"])
                 self.inputs |= {name: entry[name] for name in INPUTS}
+                if entry.get("accepted"):  # the plan was made for other files
+                    self.inputs["plan"] = None
                 self.inputs |= {name: entry[name] for name in FURTHER_INPUTS if entry.get(name)}
                 self.format = entry.get("format", self.format)
                 if entry.get("afresh") or entry.get("accepted"):

@@ -7,6 +7,7 @@ import re
 from collections.abc import Mapping
 
 from runbook.hashing import sha256
+from runbook.secrets import mask
 
 ABSENT = "-"
 """The value of something that does not exist, or should not."""
@@ -35,7 +36,7 @@ def before_after(changes: Differences) -> str:
 def unified_diff(path: str, before: bytes | None, after: bytes | None) -> str:
     """Return the unified diff of two contents of the file `path`; None means that the file does not exist.
 
-    For binary contents, only sizes and hashes are shown.
+    For binary contents, only sizes and hashes are shown. Secrets are masked.
     """
     if b"\0" in (before or b"") or b"\0" in (after or b""):
         return before_after({path: (described(before), described(after))})
@@ -43,7 +44,17 @@ def unified_diff(path: str, before: bytes | None, after: bytes | None) -> str:
     names = ("/dev/null" if before is None else path, "/dev/null" if after is None else path)
     lines = difflib.unified_diff(old, new, *names)
     text = "".join(line if line.endswith("\n") else f"{line}\n\\ No newline at end of file\n" for line in lines)
-    return text.translate(_VISIBLE)
+    return _masked(text).translate(_VISIBLE)
+
+
+def _masked(diff: str) -> str:
+    """Mask the lines of a diff without their signs: `-password x` would be read as an option."""
+    lines = lines_of(diff)
+    header, body = lines[:2], lines[2:]
+    masked = lines_of(mask("".join(line[1:] for line in body)))
+    if len(masked) != len(body):  # a secret of several lines, such as a private key
+        return "".join(header) + mask("".join(body))
+    return "".join([*header, *(line[0] + rest for line, rest in zip(body, masked, strict=True))])
 
 
 def described(content: bytes | None) -> str:

@@ -224,11 +224,21 @@ class HostRun:
     def skip(self, reason: str, steps: Sequence[Step] = ()) -> None:
         """Skip the remaining steps because of `reason`.
 
-        If `steps` is given, `reason` concerns only these; the other steps report it as that of another step.
+        If `steps` is given, `reason` concerns only these; the other steps report it as that of another step. A step
+        whose script was cut off by a lost connection is not skipped: it is changed if the host shows that, or failed.
         """
         for run in self._left:
             concerned = not steps or run.step.label in {step.label for step in steps}
-            self._finish(run, Status.SKIPPED, reason if concerned else f"another step of this host: {reason}")
+            why = reason if concerned else f"another step of this host: {reason}"
+            if run.attempted is None:
+                self._finish(run, Status.SKIPPED, why)
+            elif run in self._wave and run.pending is None:
+                self._accept(run)
+            else:
+                summary = (
+                    f"{run.attempted.summary}: interrupted, and may be partly made; the second try was skipped: {why}"
+                )
+                self._finish(run, Status.FAILED, summary, run.attempted.diff)
 
     # the script
 

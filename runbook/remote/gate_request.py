@@ -8,14 +8,14 @@ from functools import cached_property
 from typing import TYPE_CHECKING
 
 from runbook.hashing import sha256
-from runbook.secrets import redact_data
+from runbook.secrets import redact, redact_data
 from runbook.views.tables import folded, text_rows
 
 if TYPE_CHECKING:
     import pandas as pd
 
 RECORDED = 200
-"""Maximum number of rows of a gate's table that are shown and recorded. Garbage, for instance, may have thousands."""
+"""Maximum number of rows of a gate's table that are shown, and recorded with the answer. Garbage may have thousands."""
 STEP_COLUMNS = ("host", "step", "consequence")
 """The columns of the table for steps on hosts, in which each row is a consequence of its own."""
 
@@ -36,10 +36,10 @@ class GateRequest:
 
     @property
     def text(self) -> str:
-        """The question and the table, for a terminal."""
-        if self.evidence is None or self.evidence.empty:
-            return self.question
-        return f"{self.question}\n{folded(self.evidence)}"
+        """The question and the table, for a terminal. Secrets are masked before lines are wrapped."""
+        import pandas as pd
+
+        return "\n".join([redact(self.question), *([folded(pd.DataFrame(self.rows))] if self.rows else [])])
 
     @property
     def hosts(self) -> list[str]:

@@ -27,9 +27,7 @@ BUTTON_DEADLINE = 600.0
 """Seconds to wait for the press of a button."""
 ROUNDS = 5
 """How often a change is planned again before its plan counts as unsteady."""
-WITHOUT_OUTAGE = frozenset(
-    {"abdicate-marathon", "collect-garbage", "delete-tag", "drain-slave", "move-registry", "overwrite-tags"}
-)
+WITHOUT_OUTAGE = frozenset({"abdicate-marathon", "collect-garbage", "delete-tag", "drain-slave", "overwrite-tags"})
 """The gates whose changes end no task before it is replaced, and stop no daemon. Any other may cause an outage."""
 
 Plan = TypeVar("Plan")
@@ -90,7 +88,9 @@ class Approval:
             question=request.question,
             outage=request.name not in WITHOUT_OUTAGE,
             consequences=sorted(request.consequences),
-            **_shown(request),
+            hosts=request.hosts,
+            plan=request.plan,
+            table=request.rows,  # all of them: this entry may approve them
         )
 
     def agree(self, mode: Mode, plan: Callable[[], Plan], requests: Callable[[Plan], Iterable[GateRequest]]) -> Plan:
@@ -139,7 +139,10 @@ class Approval:
             by=operator() if answer.how else "",
             how=answer.how,
             reason=answer.reason,
-            **_shown(request),
+            hosts=request.hosts,
+            plan=request.plan,
+            table=request.rows[:RECORDED],
+            **({"rows": len(request.rows)} if len(request.rows) > RECORDED else {}),
             **({} if second is None else {"second": second}),
         )
 
@@ -168,12 +171,6 @@ class Approval:
         for approval in self.approvals:
             if approval.gate == request.name and (why := mismatch(approval, request)):
                 yield f"the approval in the parameters does not count: {why}"
-
-
-def _shown(request: GateRequest) -> dict[str, object]:
-    """Return the fields of a journal entry that describe a request."""
-    cut = {"rows": len(request.rows)} if len(request.rows) > RECORDED else {}
-    return {"hosts": request.hosts, "plan": request.plan, "table": request.rows[:RECORDED], **cut}
 
 
 def unsteady(subject: str) -> StepFailed:

@@ -13,7 +13,9 @@ from runbook.records import record, verification
 from runbook.records.history import History
 from runbook.records.journal import Entry
 from runbook.records.section_history import expected_gates
+from runbook.remote.gate_request import RECORDED
 from runbook.remote.modes import Mode
+from runbook.secrets import MASK
 
 FIXED = ("chapters", "from", "to", "hosts", "operation", "parameters")
 """The options that determine what a plan showed. Its apply has the same."""
@@ -38,8 +40,12 @@ class ReviewedPlan:
         if history.mode is not Mode.PLAN or not history.inputs.get("options"):
             message = f"{directory} is not the record of a command with --mode plan"
             raise _refusal(message, "find the plan with: runbook record list")
-        if history.stopped or not all(chapter.finished for chapter in history.chapters):
-            raise _refusal(f"{directory}: the plan did not run to its end", AGAIN)
+        if history.outcome.is_failure:
+            message = f"{directory}: the plan {history.outcome}, so it does not show all changes"
+            raise _refusal(message, f"fix the cause, {AGAIN}")
+        if MASK in str(history.inputs["options"].get("parameters", "")):
+            message = f"{directory}: a value of -p contained a secret, which the record does not keep"
+            raise _refusal(message, f"pass the secret in the environment, {AGAIN}")
         return cls(directory, history, expected_gates(history.sections))
 
     @property
@@ -88,10 +94,10 @@ def gate_lines(directory: Path, history: History) -> Iterator[str]:
     yield f"gates that the apply will meet (--mode apply --plan {directory} approves exactly these):"
     for gate in gates:
         yield f"  {gate['name']} in {gate['section']}{', OUTAGE' if gate['outage'] else ''}: {gate['question']}"
-        for row in gate["table"]:
+        for row in gate["table"][:RECORDED]:
             yield f"    {' | '.join(filter(None, row.values()))}"
-        if "rows" in gate:
-            yield f"    and {gate['rows'] - len(gate['table']):,} more"
+        if (more := len(gate["table"]) - RECORDED) > 0:
+            yield f"    and {more:,} more: see {directory / 'report.html'}"
 
 
 def _refusal(message: str, hint: str) -> ParameterError:

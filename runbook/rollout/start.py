@@ -84,7 +84,8 @@ def retry_failed(directory: Path, site_file: Path | None, given: Options) -> Fin
     scope = resuming.failed_part(directory, history)
     options = {**_inherited(history), "mode": history.mode, **scope.options(), **given}
     unfinished = resuming.unfinished(history, Scope.of_options(options))
-    options["retried"] = {"record": str(directory), "unfinished": unfinished}
+    earlier = history.inputs["retried"] or {"record": str(directory), "unfinished": []}  # it was a retry itself
+    options["retried"] = {**earlier, "unfinished": list(dict.fromkeys([*earlier["unfinished"], *unfinished]))}
     return start(site_file or _site_file(history), options)
 
 

@@ -22,7 +22,6 @@ from runbook.errors import LockHeld, LockUnavailable, RecordError, RunbookError
 from runbook.hashing import file_sha256
 from runbook.remote.consent import Consent
 from runbook.remote.gate_request import GateAnswer, GateRequest
-from runbook.secrets import redact
 
 if TYPE_CHECKING:
     from runbook.rollout.terminal import Terminal
@@ -75,7 +74,7 @@ class Supervisor:
 
     def ask(self, request: GateRequest, require_reason: bool) -> GateAnswer:
         """Return the answer of the person at the terminal."""
-        return self._call(GateAnswer, "gate", request.name, redact(request.text), require_reason)
+        return self._call(GateAnswer, "gate", request.name, request.text, require_reason)
 
     def _call(self, kind: type[Answer], *question: object) -> Answer:
         try:

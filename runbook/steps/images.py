@@ -23,9 +23,9 @@ from runbook.paths import cached_until_modified
 from runbook.remote.checks import CheckOutcome, check
 from runbook.remote.diff import before_after
 from runbook.remote.hosts import UPLOAD_DEADLINE, Hosts, Steps
-from runbook.remote.modes import Mode
+from runbook.remote.modes import Mode, Status
 from runbook.remote.queries import Queries, Query
-from runbook.remote.results import ApplyResult
+from runbook.remote.results import ApplyResult, StepResult
 from runbook.remote.shell import Facts, facts, quote
 from runbook.remote.step import Change, Step, Upload, artifact_path
 from runbook.site import HostParameters, ImageParameters, Role
@@ -235,6 +235,8 @@ def apply_images(hosts: Hosts, steps: Steps, roles: Collection[Role] = (), name:
     if lacking := sorted({f"{image.tag} ({image.file})" for image in images if image.without_archive}):
         text = f"only the tag is verified of {', '.join(lacking)}: the archive is missing, or has another SHA-256"
         check("the images are those of their archives", lambda: CheckOutcome.not_evaluated(text), mode=hosts.mode)
+        # A part of the desired state is left out, so the record must not attest that there is no drift.
+        StepResult("archives", "ids of the images", Status.SKIPPED, text).record()
     return hosts.apply(of_host, name=name, deadline=UPLOAD_DEADLINE)
 
 

@@ -10,7 +10,7 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
-from contextlib import nullcontext
+from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -140,6 +140,25 @@ def test_a_reviewed_plan_approves_exactly_what_it_showed(cluster: Cluster) -> No
     assert "modified" in refusal("--plan", plan.directory)
 
 
+def test_a_plan_that_died_approves_nothing(cluster: Cluster) -> None:
+    cluster.write(CELLS[0], "import os\n\nos._exit(1)")
+    result = cluster.run("--mode", "apply", "--plan", cluster.run("--mode", "plan").directory).result
+    assert (result.exit_code, cluster.things) == (2, ["tag-1", "task-1"])
+    assert "the plan died" in result.output
+
+
+def test_accepted_changes_end_the_link_to_the_plan(cluster: Cluster) -> None:
+    plan = cluster.run("--mode", "plan")
+    cluster.add("task-2")
+    applied = cluster.run("--mode", "apply", "--plan", plan.directory)
+    assert applied.content["plan"]["record"] == plan.directory.name
+    cluster.write(CELLS[1])
+    resumed = Rollout(
+        CliRunner().invoke(main, ["rollout", "--resume", str(applied.directory), "--accept-changes", "--yes"])
+    )
+    assert (resumed.result.exit_code, "plan" in resumed.content) == (0, False)
+
+
 @pytest.mark.parametrize(
     ("options", "message"),
     [
@@ -203,9 +222,15 @@ def screen() -> Iterator[Screen]:
     os.close(screen.inside)
 
 
-def started(cluster: Cluster, screen: Screen, *options: str) -> subprocess.Popen[bytes]:
+@contextmanager
+def started(cluster: Cluster, screen: Screen, *options: str) -> Iterator[subprocess.Popen[bytes]]:
     command = [Path(sys.executable).with_name("runbook"), *cluster.arguments("--mode", "apply", *options)]
-    return subprocess.Popen(command, stdin=screen.inside, stdout=screen.inside, stderr=screen.inside)
+    with subprocess.Popen(command, stdin=screen.inside, stdout=screen.inside, stderr=screen.inside) as process:
+        try:
+            yield process
+            process.wait(120)
+        finally:
+            process.kill()
 
 
 def test_a_gate_asks_on_the_terminal_and_again_if_the_consequences_change(cluster: Cluster, screen: Screen) -> None:
@@ -231,12 +256,12 @@ def test_no_input_refuses_on_a_terminal(cluster: Cluster, screen: Screen) -> Non
     assert (process.returncode, cluster.things) == (1, ["tag-1", "task-1"])
 
 
-def test_ctrl_c_at_a_gate_closes_the_record(cluster: Cluster, screen: Screen) -> None:
+def test_a_signal_at_a_gate_closes_the_record(cluster: Cluster, screen: Screen) -> None:
     with started(cluster, screen) as process:
         screen.read_until("Type yes or no")
-        process.send_signal(2)
+        process.terminate()
         screen.read_until(str(cluster.directory / "outputs"))
-    assert (process.returncode, cluster.things) == (130, ["tag-1", "task-1"])
+    assert (process.returncode, cluster.things) == (143, ["tag-1", "task-1"])
 
 
 @pytest.mark.parametrize(

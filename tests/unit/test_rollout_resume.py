@@ -129,8 +129,9 @@ def test_partial_verification_names_its_scope_and_attests_only_that() -> None:
 def test_retry_says_what_is_unfinished_and_resume_finishes_it() -> None:
     Path("order").write_text("fail")
     failed = invoke("site.yml", "--mode", "apply")
+    failed_again = invoke("--retry-failed", str(failed.directory))
     Path("order").unlink()
-    retried = invoke("--retry-failed", str(failed.directory))
+    retried = invoke("--retry-failed", str(failed_again.directory))
     assert retried.result.exit_code == 0, retried.result.output
     assert "still unfinished: chapter 2, not started" in retried.result.stdout
     assert f"to finish it, run: runbook rollout --resume {failed.directory}" in retried.result.stdout

@@ -47,6 +47,7 @@ def test_only_the_tag_is_verified_without_the_archive(
     }
     (check,) = (event for event in emitted if event["event"] == "check")
     assert (check["holds"], check["evaluated"]) == (False, False)
+    assert [event["status"] for event in emitted if event["event"] == "step"] == ["skipped"]
     assert ("mysql.tar" in check["evidence"], "centos" in check["evidence"]) == (True, False)
     assert planned(site, Mode.VERIFY, "", monkeypatch)["image mysql:5.7.13"] == (
         "load mysql.tar, once it is on this machine"

@@ -12,10 +12,11 @@ import pytest
 from fleet import Fleet
 from test_api_step import Service, Value
 
-from runbook import events
+from runbook import events, secrets
 from runbook.errors import ApplyFailed, CheckFailed, EndpointTimeout, GateRefused, LockHeld, StepFailed
 from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.consent import Consent
+from runbook.remote.diff import unified_diff
 from runbook.remote.gate_request import GateAnswer, GateRequest
 from runbook.remote.gates import ROUNDS, Approval
 from runbook.remote.modes import Mode, Status
@@ -171,6 +172,43 @@ def test_a_wait_for_a_precondition_is_followed_by_a_new_plan(fleet: Fleet) -> No
     with fleet.hosts() as hosts, pytest.raises(GateRefused, match="ends db"):
         hosts.rolling([Restart()], until=lambda host: WELL, before=before)
     assert restarted(fleet) == []
+
+
+class CutOff(Restart):
+    """Its script ends the tasks, and does not get further."""
+
+    def script(self, change):
+        return "echo 'what is left' > tasks"
+
+
+def test_a_change_that_was_cut_off_is_not_recorded_as_skipped(fleet: Fleet) -> None:
+    tasks(fleet, "node1").write_text("web")
+
+    def cut_next_script() -> None:
+        fleet["node1"].faults.drop_after_marks, fleet["node1"].faults.times = 3, 1
+
+    unsubscribe = events.subscribe(lambda event: event["event"] == "change_started" and cut_next_script())
+    try:
+        with fleet.hosts() as hosts, pytest.raises(ApplyFailed, match="interrupted, and may be partly made") as failed:
+            replace(hosts, approval=Approval(terminal=Person(patience=1))).only("node1").apply([CutOff()])
+    finally:
+        unsubscribe()
+    assert "gate 'restart' was not approved" in failed.value.message
+
+
+def test_a_secret_is_masked_before_the_table_of_a_gate_is_wrapped() -> None:
+    secret = "correct horse battery staple of the waves"
+    secrets.register(secret)
+    request = GateRequest("restart", "restart it", pd.DataFrame({"consequence": [f"ends {secret} " * 20]}))
+    assert "horse" not in request.text
+
+
+def test_the_diff_of_a_file_shows_no_secret_of_the_host() -> None:
+    before = b"zk://mesos:S3cr3t@a/mesos\n\nssl.keyStore.password=S3cr3t\ntickTime=2000\n"
+    diff = unified_diff("/etc/x", before, b"zk://a/mesos\n\nssl.keyStore.password=S3cr3t\ntickTime=2000\n")
+    assert diff.splitlines()[3:] == [
+        *("-zk://***@a/mesos", "+zk://a/mesos", " ", " ssl.keyStore.password=***", " tickTime=2000")
+    ]
 
 
 def test_a_plan_that_keeps_changing_is_not_made(fleet: Fleet) -> None:
