@@ -22,6 +22,7 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.services.marathon.client import Marathon
 from runbook.services.registry import Manifest, Registry, checks
+from runbook.services.registry.chapter import RegistryChapter
 from runbook.site import Site
 from runbook.steps import api
 
@@ -245,3 +246,38 @@ def test_registry_is_abandoned_only_if_approved_and_still_lost(
     assert ([request.name for request in move.asked], move.steps) == (["abandon-registry"], [])
     with pytest.raises(StepFailed, match="not been copied"):
         move.operation(lost="node1")._require_copy()
+
+
+@pytest.fixture
+def sections(move: Move, monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    """The sections of chapter 7 that have run. The former host is silent."""
+    ran: list[str] = []
+    for name in ("image", "trust", "run", "answers", "reached"):
+        monkeypatch.setattr(RegistryChapter, name, lambda _, name=name: ran.append(name))
+    monkeypatch.setattr(MoveRegistry, "_changes", lambda _: None)
+    monkeypatch.setattr(LostHosts, "do_not_run", lambda _: CheckOutcome(True, "it is silent"))
+    return ran
+
+
+def test_nothing_changes_before_a_lost_registry_is_abandoned(move: Move, sections: list[str]) -> None:
+    move.answer = lambda request: False
+    with pytest.raises(GateRefused, match="abandon-registry"):
+        move.operation(lost="node1").run()
+    assert sections == []
+
+
+def test_docker_restarts_only_once_the_lost_images_are_pushed_again(
+    move: Move, sections: list[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    move.add_app("/shop", f"{OLD}/shop:1")
+    operation = move.operation(lost="node1")
+    operation.run()
+    monkeypatch.setattr(Hosts, "read", lambda hosts, path: {"node2": OLD})
+    operation.copy()
+    with pytest.raises(StepFailed, match="lacks the image of 1 app"):
+        operation.clients()
+    assert sections == ["image", "run", "answers"]
+    move.new.push("shop", "1", "v1")
+    operation.clients()
+    assert (sections[3:], move.image("/shop")) == (["trust", "reached"], f"{NEW}/shop:1")
+    assert [request.name for request in move.asked] == ["abandon-registry", "change-app"]

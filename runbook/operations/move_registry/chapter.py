@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 import pandas as pd
 
@@ -93,10 +93,16 @@ class MoveRegistry(Operation):
         """Make Docker trust the new address, and run the registry on its new host, as chapter 7 does.
 
         Docker restarts before any container of the move exists, so that its gate lists what a plan has listed.
+
+        If the former host is lost, first ask for approval to go on without its images. Docker then restarts only in
+        section 3, once they are pushed again.
         """
+        if self._lost.had_registry and not self._is_copied():
+            self._abandon_images()
         registry = self._include(RegistryChapter, self.site, self.site.hosts)
         registry.image()
-        registry.trust()
+        if not self._lost.had_registry:
+            registry.trust()
         registry.run()
         registry.answers()
         return self._changes()
@@ -105,20 +111,24 @@ class MoveRegistry(Operation):
     def copy(self) -> Table:
         """Make the former registry read-only, copy all its tags, and compare their digests.
 
-        If its host is lost, ask for approval to go on without its images.
+        If its host is lost, there is nothing to copy.
         """
-        if not self._is_copied():
-            if self._lost.had_registry:
-                self._abandon_images()
-            else:
-                self._copy_tags()
+        if not (self._lost.had_registry or self._is_copied()):
+            self._copy_tags()
         return self._changes()
 
     @section("3", "Move the clients")
     def clients(self) -> Table:
-        """Check that Docker reaches the new address, and give it to the web UI and to the apps."""
+        """Check that Docker reaches the new address, and give it to the web UI and to the apps.
+
+        If the former host is lost, first require the images of all apps, and make Docker trust the new address.
+        """
         self._require_copy()
-        self._include(RegistryChapter, self.site, self.site.hosts).reached()
+        registry = self._include(RegistryChapter, self.site, self.site.hosts)
+        if self._lost.had_registry:  # a restart of Docker ends tasks, whose replacements may need their image
+            self._refuse_missing({app: image for app, _, image in self._app_images() if not self._provide(image)})
+            registry.trust()
+        registry.reached()
         if self.site.having("registry_web"):
             web = self._include(RegistryWeb, self.site, self.site.hosts)
             web.image()
@@ -194,16 +204,23 @@ class MoveRegistry(Operation):
     def _move_apps(self) -> None:
         """Give the new address to each app whose image the new registry has. Raises StepFailed for the others."""
         missing = {}
-        for app, former in images_from(self.site, self._previous).items():
-            image = f"{self.site.registry_address}/{former.removeprefix(self._prefix)}"
+        for app, former, image in self._app_images():
             if self._provide(image):
                 AppImage(self.site, app, image, former).run(self.mode, self.hosts().approval)
             else:
-                missing[app] = ImageName.parse(image)
+                missing[app] = image
+        self._refuse_missing(missing)
+
+    def _app_images(self) -> Iterator[tuple[str, str, str]]:
+        """Yield each app that uses the former registry, with its image there and in the new one."""
+        for app, former in images_from(self.site, self._previous).items():
+            yield app, former, f"{self.site.registry_address}/{former.removeprefix(self._prefix)}"
+
+    def _refuse_missing(self, missing: Mapping[str, str]) -> None:
         if missing:
             raise StepFailed(
                 f"{self.site.registry_address} lacks the image of {plural(len(missing), 'app')}, left unchanged: "
-                + ", ".join(f"{app} ({name})" for app, name in missing.items()),
+                + ", ".join(f"{app} ({ImageName.parse(image)})" for app, image in missing.items()),
                 "push these images there, or give the apps other images; then run this again",
             )
 
@@ -257,4 +274,5 @@ class MoveRegistry(Operation):
 
     def _require_copy(self) -> None:
         if self.mode is Mode.APPLY and not self._is_copied():
-            raise StepFailed("the images have not been copied yet", "run section 2 first")
+            first = 1 if self._lost.had_registry else 2
+            raise StepFailed("the images have not been copied yet", f"run section {first} first")
