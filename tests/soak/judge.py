@@ -148,7 +148,8 @@ def _cause_in(run: Run, task: Task) -> str:
     for gate in run.having("gate", answer="approved"):
         shown = json.dumps([gate["question"], gate["table"]])
         named = task.id in shown or (task.container and task.container in shown)
-        of_app = gate["name"] in APP_GATES and _names(shown, task.app)
+        concerned = task.absent < gate["time"] or task.last <= run.end  # not the replacement, in a later command
+        of_app = gate["name"] in APP_GATES and _names(shown, task.app) and concerned
         # Marathon may put the replacements that a drain starts on the drained slave.
         replacement = gate["name"] == "drain-slave" and task.host in gate["hosts"] and task.first > gate["time"]
         if (named or of_app or (replacement and _names(shown, task.app))) and gate["time"] <= task.gone:

@@ -131,6 +131,9 @@ VIOLATIONS = {
         "approved long before": ended(YES, gate("kill-task", "hello.1"), tasks=(task("hello.1", 1, 900),)),
         "a stateful app without a gate": ended(YES, step("marathon", "app /mysql"), tasks=MYSQL),
         "a canary in a plan": ended(Command("plan"), tasks=(task("runbook-canary.1", 140),)),
+        "the replacement ends in a later command": ended(
+            YES, gate("restart-stateful-app", "/mysql"), tasks=(task("mysql.2", 150, 230),)
+        ),
         "a drain scales down": ended(DRAIN, step("marathon", "tasks of /hello on node1")),
         "more than somebody scaled down": ended(YES, tasks=TWO, scalings=[Scaling(Scale("hello", 3), 4, 140)]),
         "somebody scaled up": ended(YES, scalings=[Scaling(Scale("hello", 9), 4, 140)]),
