@@ -100,7 +100,7 @@ def test_plan_foresees_the_gates_of_the_apply(cluster: FakeSlaves, journal: Jour
     assert cluster.requests == []
     cluster.running.reverse()
     drain()
-    assert [name for name, _ in gates(journal)] == ["drain-slave", "interrupt-tasks", "change-app"]
+    assert [name for name, _ in gates(journal)] == ["drain-slave", "interrupt-tasks", "move-app-data", "change-app"]
     assert gates(journal) == gates(journal, "gate_expected")
 
 
@@ -115,6 +115,16 @@ def test_task_that_starts_during_the_gate_asks_again(cluster: FakeSlaves) -> Non
     with pytest.raises(GateRefused, match=r"/db keeps data in /srv/db: it restarts on another host WITHOUT this data"):
         drain("drain-slave", meanwhile=lambda: cluster.deploy("/db", "node3", **DATA))
     assert cluster.requests == []
+
+
+def test_app_leaves_its_data_only_behind_the_gate_for_that(cluster: FakeSlaves) -> None:
+    cluster.deploy("/db", "node3", **DATA)
+    with pytest.raises(GateRefused, match=r"'move-app-data'.*/db keeps data in /srv/db"):
+        drain("drain-slave", "interrupt-tasks")
+    assert cluster.requests == []
+    cluster.definitions["/db"]["constraints"] = [["hostname", "CLUSTER", cluster.slaves["node3"]["hostname"]]]
+    drain("drain-slave", "interrupt-tasks")
+    assert cluster.requests[-1] == "down"
 
 
 def test_task_that_starts_after_the_gates_is_not_ended(cluster: FakeSlaves) -> None:

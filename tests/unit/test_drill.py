@@ -16,6 +16,7 @@ from runbook.operations.drills.observer import Observer
 from runbook.operations.drills.removal import Removals, removal
 from runbook.operations.drills.scenario import ClusterSnapshot
 from runbook.remote.checks import CheckOutcome
+from runbook.remote.gate_request import GateAnswer
 from runbook.remote.gates import Approval
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import Mode
@@ -59,9 +60,18 @@ def test_refused_drill_is_skipped_and_its_gate_is_the_one_of_the_plan(journal: J
     with pytest.raises(GateRefused, match="/db keeps data in /srv/db: it restarts on another host WITHOUT this data"):
         drill().run()
     last = {event["event"]: event for event in journal}
-    assert last["gate"]["plan"] == last["gate_expected"]["plan"]
+    expected = {event["name"]: event["plan"] for event in journal if event["event"] == "gate_expected"}
+    assert last["gate"]["plan"] == expected["drill-slave"]
     assert last["gate"]["table"][-1]["subject"] == "/db: db.2"
     assert (last["step"]["host"], last["step"]["status"]) == ("node3", "skipped")
+
+
+def test_approval_of_a_drill_does_not_let_an_app_leave_its_data() -> None:
+    approval = Approval(terminal=lambda request, _: GateAnswer(request.name == "drill-slave", "terminal"))
+    operation = FailoverDrill.included(replace(Hosts.of(SITE, mode=Mode.APPLY), approval=approval))
+    operation.configure(drill="slave", host="node3")
+    with pytest.raises(GateRefused, match=r"'move-app-data' was not approved.*/srv/db"):
+        operation.run()
 
 
 @pytest.mark.parametrize("mode", [Mode.PLAN, Mode.VERIFY])

@@ -115,7 +115,7 @@ class FailoverDrill(Operation):
 
     def _approved_scenario(self) -> Scenario:
         """Return the current scenario once it is approved, on a healthy cluster. `yes` approves it only on a lab."""
-        gate, lab, shown = f"drill-{self._drill}", is_lab(self.site), list[Scenario]()
+        lab, shown = is_lab(self.site), list[Scenario]()
 
         def plan() -> Scenario:
             if shown:  # the answer may have taken long
@@ -125,18 +125,17 @@ class FailoverDrill(Operation):
 
         approval = self.hosts().approval
         try:
-            return replace(approval, yes=approval.yes and lab).agree(
-                self.mode, plan, lambda it: [it.request(self.site)]
-            )
+            return replace(approval, yes=approval.yes and lab).agree(self.mode, plan, lambda it: it.requests(self.site))
         except GateRefused as refused:
+            gates = [request.name for request in shown[-1].requests(self.site)]
+            quoted = [f"'{gate}'" for gate in gates]
+            summary = f"gate {' or '.join(quoted)} was not approved"
             for host in shown[-1].victims:
-                StepResult(
-                    host, self._fault(shown[-1], host).name, Status.SKIPPED, f"gate '{gate}' was not approved"
-                ).record()
+                StepResult(host, self._fault(shown[-1], host).name, Status.SKIPPED, summary).record()
             if lab or "--yes" not in (refused.hint or ""):
                 raise
-            hint = f"add '{gate}' to approvals in the parameters: --yes approves a drill only on a lab"
-            raise GateRefused(refused.message, f"run with --approve {gate}, or {hint}") from None
+            hint = f"add {' and '.join(quoted)} to approvals in the parameters: --yes approves a drill only on a lab"
+            raise GateRefused(refused.message, f"run with --approve {' --approve '.join(gates)}, or {hint}") from None
 
     def _fault(self, scenario: Scenario, name: str) -> faults.InjectedFault:
         if scenario.drill == "partition":
