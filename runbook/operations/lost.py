@@ -6,9 +6,10 @@ enough: the leaders of ZooKeeper, Mesos and Marathon must answer, and none of th
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass
+from functools import partial
 
 import pandas as pd
 import paramiko
@@ -99,8 +100,8 @@ class LostHosts:
 
     def _signs_of_life(self) -> Iterator[str]:
         site = self.survivors
-        witnesses = {
-            "zookeeper": _in_ensemble,
+        witnesses: dict[str, Callable[[Site, Mapping[str, str]], Iterator[str]]] = {
+            "zookeeper": partial(_in_ensemble, observers=any(host.observer for host in self.hosts)),
             "mesos_master": _among_masters,
             "mesos_slave": _among_slaves,
             "marathon": _leading_marathon,
@@ -170,13 +171,18 @@ _CONNECT_FAILED = paramiko.common.OPEN_FAILED_CONNECT_FAILED
 # what the leaders see; `lost` maps the IP addresses of the lost hosts that had the role to their names
 
 
-def _in_ensemble(site: Site, lost: Mapping[str, str]) -> Iterator[str]:
-    """The leader reports only how many follow it: each of them must be a member that answers this machine."""
+def _in_ensemble(site: Site, lost: Mapping[str, str], *, observers: bool = False) -> Iterator[str]:
+    """The leader reports only how many follow it: each of them must be a member that answers this machine.
+
+    `observers` are counted only if one is lost, because an ensemble may have some that the parameters do not name.
+    `zk_followers` includes them, and `zk_synced_followers` does not (source: ZooKeeper's `Leader.java`).
+    """
     ensemble = Ensemble.ask(site)
-    if len(ensemble.leaders) != 1 or (followers := ensemble.leaders[0].followers) is None:
+    counts = [leader.followers if observers else leader.synced for leader in ensemble.leaders]
+    if len(counts) != 1 or (followers := counts[0]) is None:
         outcome = ensemble.led()
         raise NoLeader(f"ZooKeeper cannot confirm the loss: {outcome.text}", outcome.hint)
-    known = sum(member.mode in ("follower", "observer") for member in ensemble.members)
+    known = len(ensemble.followers) + sum(observers and member.mode == "observer" for member in ensemble.members)
     if followers > known:
         names = " or ".join(lost.values())
         yield f"ZooKeeper's leader has {plural(followers, 'follower')}, of which {known} answer: {names} may be another"

@@ -141,6 +141,19 @@ def test_loss_that_no_leader_confirms_is_refused(cluster: Cluster, answers: dict
         losses().do_not_run()
 
 
+def test_observer_that_no_file_names_matters_only_if_an_observer_is_lost(cluster: Cluster) -> None:
+    cluster.members = (replace(member("node1", "leader", 1), followers=2), member("node2", "follower"))
+    hosts = losses()
+    assert hosts.do_not_run().holds
+    former = (*hosts.previous.hosts[:2], hosts.hosts[0].model_copy(update={"observer": True}))
+    assert not replace(hosts, previous=hosts.previous.model_copy(update={"hosts": former})).do_not_run().holds
+
+
+def test_observer_that_answers_does_not_account_for_a_voter(cluster: Cluster) -> None:
+    cluster.members = (member("node1", "leader", 2), member("node2", "follower"), member("node4", "observer"))
+    assert "2 followers, of which 1 answer" in losses().do_not_run().text
+
+
 @pytest.fixture
 def forwarding(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> list[Exception]:
     """The error with which a gateway answers the request for a connection; none if it connects."""
