@@ -26,6 +26,7 @@ from runbook.services.common.addresses import ip_of
 from runbook.services.marathon.apps import image_of
 from runbook.services.marathon.client import Marathon
 from runbook.services.mesos.checks import MasterEnsemble, Registrations
+from runbook.services.mesos.maintenance import is_connected
 from runbook.services.zookeeper.checks import Ensemble
 from runbook.site import HostParameters, Site
 from runbook.wording import plural
@@ -199,8 +200,8 @@ def _among_slaves(site: Site, lost: Mapping[str, str]) -> Iterator[str]:
     if registrations.problem is not None:
         raise registrations.problem
     assert registrations.state is not None
-    for name in _named([slave["pid"] for slave in registrations.state["slaves"] if slave["active"]], lost):
-        yield f"the leading master lists the slave on {name} as active"
+    for name in _named([slave["pid"] for slave in registrations.state["slaves"] if is_connected(slave)], lost):
+        yield f"the leading master lists the slave on {name} as active or deactivated"
 
 
 def _leading_marathon(site: Site, lost: Mapping[str, str]) -> Iterator[str]:

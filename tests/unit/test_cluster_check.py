@@ -292,6 +292,8 @@ def test_tasks_on_a_slave_that_the_leader_lacks_are_reported(state: dict[str, An
     assert finding(elected) is None
     state["slaves"][0]["active"] = False
     assert "does not answer the leader" in str(finding(elected))
+    state["slaves"][0]["deactivated"] = True
+    assert finding(elected) is None
     del state["slaves"][0]
     assert str(finding(elected + 60)).startswith(
         f"node1: {stranded.CAUSE}: Marathon lists 2 tasks (/a, /b) on a slave that the leader does not list; "

@@ -123,6 +123,7 @@ def test_ssh_server_that_allows_no_login_proves_that_the_host_runs() -> None:
         ({"election": Election(replicas=(f"{LOST}:8150",))}, "the master on node3 has a session"),
         ({"election": Election((MasterRecord(1, f"{LOST}:8150", ""),))}, "the master on node3 has a session"),
         ({"slaves": [{"pid": f"slave(1)@{LOST}:5051", "active": True}]}, "lists the slave on node3 as active"),
+        ({"slaves": [{"pid": f"slave(1)@{LOST}:5051", "active": False, "deactivated": True}]}, "the slave on node3"),
         ({"marathon": f"{LOST}:8080"}, "Marathon's leader is on node3"),
     ],
 )

@@ -16,21 +16,22 @@ from runbook.findings import Finding
 from runbook.services.marathon.tables import Task, is_instance
 from runbook.services.mesos.client import State
 from runbook.services.mesos.diagnose import duration
+from runbook.services.mesos.maintenance import is_connected
 from runbook.wording import first, plural
 
 CAUSE = "Marathon counts tasks that may be dead"
 
 
 def stranded_tasks(state: State, tasks: Iterable[Task], names: Mapping[str, str], time: float) -> Iterator[Finding]:
-    """Yield a finding for each slave with tasks of Marathon that is not active in the leader's `state`.
+    """Yield a finding for each slave with tasks of Marathon that is not connected in the leader's `state`.
 
     `names` maps addresses to host names. `time` is the present, in seconds since 1970.
     """
-    active = {slave["id"]: slave["active"] for slave in state["slaves"]}
+    connected = {slave["id"]: is_connected(slave) for slave in state["slaves"]}
     apps: dict[tuple[str, bool], list[str]] = {}
     for task in filter(is_instance, tasks):
-        if (slave := task.get("slaveId")) and not active.get(slave):
-            apps.setdefault((names.get(task["host"], task["host"]), slave in active), []).append(task["appId"])
+        if (slave := task.get("slaveId")) and not connected.get(slave):
+            apps.setdefault((names.get(task["host"], task["host"]), slave in connected), []).append(task["appId"])
     for (host, listed), own in sorted(apps.items()):
         subject = f"Marathon lists {plural(len(own), 'task')} ({first(sorted(set(own)), 3)}) on a slave that"
         if listed:
