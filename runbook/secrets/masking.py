@@ -67,7 +67,7 @@ def mask_arguments(text: str) -> str:
 
 _SECRET_NAME = re.compile(rf"{_WORD}|\*\*\*|^(?:auth|authorization)$", re.IGNORECASE)  # a known value may be "password"
 _SECRET_OPTION = re.compile(rf"(?:-[\w.-]*?(?:{_WORD})|--[\w.-]*\*\*\*)[\w.*-]*", re.IGNORECASE)
-_ENVIRONMENTS = frozenset({"env", "environment"})
+_ENVIRONMENT_NAME = re.compile(r"(?:env|environment|[\w.-]*environment_variables)", re.IGNORECASE)
 _LABELS = ("key", "name")
 
 
@@ -84,7 +84,7 @@ def _by_structure(data: Any) -> Any:
 
 def _field(name: str, value: Any) -> Any:
     """Mask the value of a field, or of a pair such as Mesos' label `{"key": NAME, "value": …}`."""
-    if name.lower() in _ENVIRONMENTS:
+    if _ENVIRONMENT_NAME.fullmatch(name):
         return _environment(value)
     return _hidden(value) if _SECRET_NAME.search(name) else _by_structure(value)
 
@@ -97,6 +97,8 @@ def _arguments(items: Sequence[Any]) -> Iterator[Any]:
             yield _by_structure(item)
         elif option in ("-e", "--env") and _ASSIGNMENT.match(str(item)):
             yield _environment(item)
+        elif option.startswith("--") and _ENVIRONMENT_NAME.fullmatch(option):
+            yield _environment(str(item))
         elif _SECRET_OPTION.fullmatch(option) and not str(item).startswith("--"):
             yield MASK
         elif isinstance(item, str) and (named := _WHOLE_ARGUMENT.match(item)):
@@ -123,8 +125,13 @@ def _hidden(data: Any, shown: Sequence[str] = ()) -> Any:
     if isinstance(data, Mapping):
         return {key: value if key in shown else _hidden(value) for key, value in data.items()}
     if isinstance(data, list | tuple):
-        return _like(data, (_hidden(item, (*_LABELS, "type")) for item in data))
+        return _like(data, (_hidden(item, _naming_fields(item)) for item in data))
     return None if data is None else MASK
+
+
+def _naming_fields(item: Any) -> Sequence[str]:
+    """Return the fields that name an item of a list. A `key` without a `value` may be the secret itself."""
+    return (*_LABELS, "type") if isinstance(item, Mapping) and "value" in item else ("name", "type")
 
 
 def _like(original: Sequence[Any], items: Iterator[Any]) -> Sequence[Any]:
@@ -138,6 +145,13 @@ _SHELL_WORD = r"""
     (?: "(?:[^"\\]|\\.)*"(?=\s|[,;\]})]|\Z) | '[^']*'(?=\s|[,;\]})]|\Z)  # any other quote is part of the value
       | (?:\\.|"[^"\n]*"|'[^'\n]*'|[^\s'"]|['"](?=[^\s'"]))+ )"""
 _ENV_OPTION = r"-(?<![\w.-]-)(?:(?:e|-env)(?:=|(?:[ \t]|\\\n)++)|e(?=(?-i:[A-Z][A-Z0-9_]*=)))"
+# The options of `docker run` (source: docker-run(1) of 1.11 and of 24). Others may be part of a value.
+_DOCKER_OPTION = r"""(?-i: -e[A-Z][A-Z0-9_]*= | (?: -[acehlmpuvw] | -[ditP]+ | --(?:
+      add-host|attach|detach|entrypoint|env|env-file|expose|gpus|group-add|hostname|init|interactive|ip6?|ipc|link
+    | mac-address|mount|name|net|network|pid|pids-limit|privileged|pull|read-only|restart|rm|runtime|security-opt
+    | shm-size|sysctl|tmpfs|tty|ulimit|user|userns|uts|workdir
+    | (?:blkio|cap|cgroup|cpu|cpus|cpuset|device|dns|health|label|log|memory|oom|publish|stop|volumes?)(?:-[a-z-]+)?
+    )) (?![^\s=]) )"""
 _PROSE = "passw|passphrase|secret|credential|token|private[_-]?key"
 # Messages such as sudo's "a password is required" and MySQL's "(using password: YES)" must stay readable.
 _NO_VALUE = (
@@ -160,11 +174,20 @@ _RULES: tuple[tuple[tuple[str, ...], re.Pattern[str]], ...] = (
         _rule(rf"""(?:{_ENV_OPTION} | -(?<=['"]-)(?:e|-env)['"],\s*) (?P<around>['"]) [\w.*-]++=
             (?P<value>(?:\\.|(?!(?P=around)).)+)"""),
     ),
-    # -e NAME=a b: `ps` prints no quotes, so the value reaches to the next option, if there is one
+    # -e NAME=a b: `ps` prints no quotes, so the value reaches to the next option of Docker. Without one, it is
+    # the rest of the line if that has other options, and otherwise one word.
     (
         ("-e",),
         _rule(rf"""{_ENV_OPTION} [\w.*-]++=
-            (?P<value> (?=['"]){_SHELL_WORD} | (?![ \t]+-)[^\n]{{1,4096}}?(?=[ \t]+--?[a-z]) | {_SHELL_WORD})"""),
+            (?P<value> (?=['"]){_SHELL_WORD}
+              | (?![ \t]+-) (?: [^\n]{{1,4096}}?(?=[ \t]+{_DOCKER_OPTION}) | [^\n]{{1,4096}}?[ \t]--?[a-z][^\n]* )
+              | {_SHELL_WORD})"""),
+    ),
+    # Mesos' --executor_environment_variables, if its JSON is escaped or cut, and so was not masked as data
+    (
+        ("environment_variables",),
+        _rule(r"""environment_variables\\?['"]?[=:\s]++\\?['"]?
+            (?!\{\s*(?:"[^"\n]*":\s*"\*\*\*",?\s*)*\}) (?P<value>\{[^\n]*?(?:"\}|(?=\n)|\Z))"""),
     ),
     # a printed list of arguments: ['--password', 'x']
     (_NAMES, _rule(rf"""['"]-(?=[\w.-]*?(?:{_WORD}))[\w.-]++['"],\s* (?!['"]--) (?P<value>{_QUOTED})""")),
@@ -195,14 +218,17 @@ _RULES: tuple[tuple[tuple[str, ...], re.Pattern[str]], ...] = (
         _rule(rf"""(?<![\w.*-]) (?:
               (?=-[\w.-]*?(?:{_WORD})|--[\w.-]*\*\*\*)[\w.*-]++(?:\s|\\\n)++(?=[^\s-])  # also in the next line
             | (?=[\w.-]*?(?:{_WORD}|\*\*\*))[\w.*-]++(?:=(?!\*\*\*['"])|[ \t]+=[ \t]*)
-            | (?=[\w.-]*?(?:{_WORD}))[\w.-]++["']?:[ \t]*+(?!(?:YES|NO)\)|[\[{{]\s*(?:["\]}}]))
+            | (?=[\w.-]*?(?:{_WORD}))[\w.-]++["']?:[ \t]*+(?!(?:YES|NO)\)|\{{\s*["}}]|\[\s*(?:\]|"\*\*\*"))
             | (?=[\w.-]*?(?:{_PROSE}))[\w.-]++[ \t]++(?=[^\s-])(?!\\\n|{_NO_VALUE})
-            ) (?P<value>{_SHELL_WORD})"""),
+            ) (?P<value>\[[^\]\n]{{0,4096}}+\](?![^\s,;}}]) | {_SHELL_WORD})"""),
     ),
 )
 _TRIGGERS = tuple({word for words, _ in _RULES for word in words})
 _PRIVATE_KEY = re.compile(r"-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(?:-----END [A-Z ]*PRIVATE KEY-----|\Z)", re.DOTALL)
 _JSON_START = re.compile(r'\{\s*"|\[\s*["{]')
+_NAME_BEFORE = re.compile(
+    r"""(?<![\w.*-]) (?: ([\w.*-]++)['"]?[ \t]*[:=]\s* | (-[\w.*-]++)[ \t]+ ) ['"]?\Z""", re.VERBOSE
+)
 _DECODER = json.JSONDecoder()
 
 
@@ -211,16 +237,24 @@ def _by_patterns(text: str) -> str:
 
 
 def _by_embedded_json(text: str) -> Iterator[str]:
-    """Yield the parts of a text. JSON in it is masked as data, and written anew only if it has a secret."""
+    """Yield the parts of a text. JSON in it is masked as data, and written anew only if it has a secret.
+
+    After `NAME=`, `NAME:` or an option, it is masked as the value of a field with that name.
+    """
     done = position = 0
     while start := _JSON_START.search(text, position):
         data, length = _json_at(text, start.start())
         position = start.start() + max(length, 1)
-        if length and (masked := _by_structure(data)) != data:
+        if length and (masked := _field(_name_before(text, start.start()), data)) != data:
             indent = 1 if "\n" in text[start.start() : position] else None
             yield text[done : start.start()] + json.dumps(masked, ensure_ascii=False, indent=indent)
             done = position
     yield text[done:]
+
+
+def _name_before(text: str, position: int) -> str:
+    named = _NAME_BEFORE.search(text, max(0, position - 128), position)
+    return named[1] or named[2] if named else ""
 
 
 def _json_at(text: str, start: int) -> tuple[Any, int]:
