@@ -11,7 +11,7 @@ import socket
 import subprocess
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, ClassVar, Protocol
@@ -202,7 +202,7 @@ def _reboot(words: Sequence[str], **options: object) -> SimpleNamespace:
     process = World.process
     with process.acting(words[1], command.LABEL):
         process.cluster.reboot(process.cluster.hosts[words[1]])
-    return SimpleNamespace(wait=_ignore, returncode=0)
+    return SimpleNamespace(wait=_ignore, returncode=0, pid=1)
 
 
 # the record
@@ -240,6 +240,7 @@ def installed() -> Iterator[pytest.MonkeyPatch]:
         patch.setattr(http.Endpoint, "request", _request)
         patch.setattr(urllib3, "PoolManager", lambda **options: set())
         patch.setattr(subprocess, "Popen", _reboot)
+        patch.setattr("runbook.operations.drain.chapter.command_lock", lambda site, host: nullcontext())
         patch.setattr(Recording, "open", _recording)
         patch.setattr(chapter.Channel, "of_environment", lambda: _NO_DISPLAY)
         patch.setattr(Site, "load", _load)

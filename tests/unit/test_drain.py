@@ -11,8 +11,9 @@ import pytest
 from fake_slaves import SITE, FakeSlaves
 
 from runbook import events
-from runbook.errors import ApplyFailed, CheckFailed, GateRefused, HostUnreachable, StepFailed
+from runbook.errors import ApplyFailed, CheckFailed, GateRefused, HostUnreachable, LockHeld, StepFailed
 from runbook.operations.drain import DrainSlaves, chapter
+from runbook.operations.drain.command import command_lock
 from runbook.operations.drain.steps import MovedTasks, ScaledBack
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.gate_request import GateAnswer, GateRequest
@@ -141,6 +142,16 @@ def test_app_that_someone_scales_during_the_drain_keeps_its_size(cluster: FakeSl
     cluster.after_scaling = lambda: None
     drain("drain-slave")
     assert len(cluster.tasks("/web")) == 10
+
+
+@pytest.mark.parametrize("action", ["_maintain", "_return"])
+def test_host_is_left_alone_while_its_command_runs(cluster: FakeSlaves, action: str) -> None:
+    drain()
+    resumed, requests = operation(), list(cluster.requests)
+    resumed.configure(hosts="node3", command="true")
+    with command_lock(SITE, NODE3), pytest.raises(LockHeld, match="node3: the maintenance command of an earlier run"):
+        getattr(resumed, action)(NODE3)
+    assert cluster.requests == requests
 
 
 # the file of an earlier drain

@@ -13,9 +13,10 @@ import pytest
 from mesos_site import site
 
 from runbook import events
+from runbook.concurrency import poll
 from runbook.errors import LockHeld
 from runbook.operations.drain import command, quorums
-from runbook.operations.drain.command import run_command
+from runbook.operations.drain.command import command_lock, run_command
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.modes import Status
 from runbook.services.mesos.checks import MasterEnsemble
@@ -50,7 +51,7 @@ def test_silent_command_reports_its_start_and_its_progress(observe: Observe, tmp
     journal = observe(lambda event: event["event"] == "progress" and done.touch())
     result = run_command("node1", ["sh", "-c", f"until [ -e {done} ]; do sleep 0.01; done"])
     assert result.status is Status.CHANGED
-    assert list(dict.fromkeys(event["event"] for event in journal)) == ["change_started", "progress", "step"]
+    assert list(dict.fromkeys(event["event"] for event in journal)) == ["change_started", "note", "progress", "step"]
 
 
 def test_command_does_not_run_without_the_lock(observe: Observe, tmp_path: Path) -> None:
@@ -88,6 +89,44 @@ def test_interruption_is_passed_on_and_recorded(observe: Observe, tmp_path: Path
         signal.signal(signal.SIGINT, handler)
     assert journal[-1]["summary"].endswith("was interrupted, and exited with status 7")
     assert (journal[-1]["status"], journal[-1]["diff"]) == ("failed", " cleaned up\n")
+
+
+def is_locked(number: int = 0) -> bool:
+    cluster = site(3)
+    try:
+        with command_lock(cluster, cluster.hosts[number]):
+            return False
+    except LockHeld:
+        return True
+
+
+def test_command_that_outlives_its_run_keeps_the_lock_of_its_host(observe: Observe, tmp_path: Path) -> None:
+    def die(event: Event) -> None:
+        if event["event"] == "progress":
+            raise SystemExit
+
+    journal, cluster, done = observe(die), site(3), tmp_path / "done"
+    words = ["sh", "-c", f"until [ -e {done} ]; do sleep 0.01; done"]
+    try:
+        with pytest.raises(SystemExit) as death, command_lock(cluster, cluster.hosts[0]) as lock:
+            run_command("node1", words, lock=lock)
+        assert (is_locked(), is_locked(1)) == (True, False)
+    finally:
+        done.touch()
+    process = next(entry.locals["process"] for entry in death.traceback if entry.name == "run_command")
+    assert f"process {process.pid} " in journal[1]["text"]
+    process.wait()
+    assert not poll(is_locked, until=lambda locked: not locked, seconds=5.0)
+
+
+def test_daemon_that_a_finished_command_leaves_behind_keeps_no_lock(tmp_path: Path) -> None:
+    cluster, done = site(3), tmp_path / "done"
+    try:
+        with command_lock(cluster, cluster.hosts[0]) as lock:
+            run_command("node1", ["sh", "-c", f"until [ -e {done} ]; do sleep 0.01; done &"], lock=lock)
+        assert not is_locked()
+    finally:
+        done.touch()
 
 
 @pytest.mark.parametrize(

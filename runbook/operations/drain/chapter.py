@@ -13,7 +13,7 @@ from runbook.chapter import section
 from runbook.errors import CheckFailed, StepFailed
 from runbook.events import emit
 from runbook.operations.arguments import Validation
-from runbook.operations.drain.command import LABEL, run_command
+from runbook.operations.drain.command import LABEL, command_lock, run_command
 from runbook.operations.drain.placement import DrainForecast, Effect, moves_table
 from runbook.operations.drain.plan import DRAIN, INTERRUPT, DrainPlan, scaling_back
 from runbook.operations.drain.quorums import can_do_without, takes_part
@@ -122,7 +122,10 @@ class SlaveOperation(Operation):
         self._scale_back(site, host, sizes, approved=plan.surpluses.values())
 
     def _return(self, host: HostParameters) -> None:
-        """Undo `_drain`, wherever it stopped."""
+        """Undo `_drain`, wherever it stopped. Raises LockHeld while a maintenance command runs for the host."""
+        if self.mode is not Mode.VERIFY:
+            with command_lock(self.site, host):
+                pass  # only a run that holds the cluster's lock can start another one
         self._await(f"{host.name} answers", lambda: self._answers(host), self._deadline)
         with masters_of(self.site) as masters:
             self._api(MaintenanceMode(host, "up"), masters)
@@ -256,15 +259,18 @@ class DrainSlaves(SlaveOperation):
         return Precondition(f"the cluster can do without {host.name}", probe, self._deadline)
 
     def _maintain(self, host: HostParameters) -> None:
-        """Run the operator's command for a host. Raises CheckFailed if it must not run, StepFailed if it fails."""
+        """Run the operator's command for a host.
+
+        Raises LockHeld or CheckFailed if it must not run, and StepFailed if it fails.
+        """
         words = [*self._command, host.name, host.address]
         if self.mode is not Mode.APPLY:
             StepResult(host.name, LABEL, Status.WOULD_CHANGE, f"{mask(shlex.join(words))}, then return it").record()
             return
-        with masters_of(self.site) as masters:
+        with command_lock(self.site, host) as lock, masters_of(self.site) as masters:
             idle = partial(is_idle, self.site, masters, host, self._on([host]))
             preconditions = [Precondition(f"{host.name} is still drained", idle), self._dispensable(host)]
-            result = run_command(host.name, words, preconditions)
+            result = run_command(host.name, words, preconditions, lock)
         if result.status is Status.FAILED:
             hint = f"{host.name} stays drained: repair it and run this again, or run the operation return_slaves"
             raise StepFailed(f"{result.summary}\n{result.diff}".rstrip(), hint)

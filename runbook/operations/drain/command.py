@@ -2,27 +2,32 @@
 
 The command has a session of its own and writes to a file, not to a pipe. So whatever ends the notebook's kernel does
 not cut it off in the middle of its work. An interruption is passed on as SIGINT, which the command can handle.
+The command inherits a lock, so that a later run sees that it still works on its host.
 """
 
 from __future__ import annotations
 
+import fcntl
 import os
 import shlex
 import signal
 import subprocess
 import tempfile
 import time
-from collections.abc import Sequence
-from contextlib import suppress
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from typing import IO
 
+from runbook.errors import LockHeld, RecordError
 from runbook.events import emit
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import Precondition, require
 from runbook.remote.modes import Status
 from runbook.remote.results import StepResult
+from runbook.rollout.lock_files import lock_files
 from runbook.secrets import mask
+from runbook.site import HostParameters, Site
 from runbook.wording import duration
 
 LABEL = "command"
@@ -35,9 +40,34 @@ LINES = 200
 _TAIL = 1 << 20  # bytes
 
 
-def run_command(host: str, words: Sequence[str], preconditions: Sequence[Precondition] = ()) -> StepResult:
+@contextmanager
+def command_lock(site: Site, host: HostParameters) -> Iterator[int]:
+    """Hold the lock of a host's command on this machine, and yield its file descriptor.
+
+    A command that inherits it keeps it if the block raises or this process is killed (flock(2)). Raises LockHeld if
+    one has kept it, and RecordError if the file cannot be opened.
+    """
+    path = lock_files(site.model_copy(update={"hosts": (host,)}))[0].with_name(f"runbook-{host.address}.command")
+    try:
+        file = os.fdopen(os.open(path, os.O_RDONLY | os.O_CREAT | os.O_NOFOLLOW, 0o644), "rb")
+    except OSError as error:
+        raise RecordError(f"{path}: cannot open the file: {error.strerror}", "remove it if no command runs") from error
+    with file:
+        try:
+            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            hint = f"wait until it has ended, then run this again; `fuser -v {path}` lists its processes"
+            raise LockHeld(f"{host.name}: the maintenance command of an earlier run is still running", hint) from None
+        yield file.fileno()
+        fcntl.flock(file, fcntl.LOCK_UN)  # also for daemons that the command has left behind
+
+
+def run_command(
+    host: str, words: Sequence[str], preconditions: Sequence[Precondition] = (), lock: int | None = None
+) -> StepResult:
     """Run a command that maintains `host`, and record its start and its result, even if it is interrupted.
 
+    `lock` is from `command_lock`. That empty file is also the standard input, because ssh closes all other descriptors.
     Raises CheckFailed, without running it, unless the preconditions hold.
     """
     if not require(preconditions):  # while one was awaited, an earlier one may have ceased to hold
@@ -53,11 +83,17 @@ def run_command(host: str, words: Sequence[str], preconditions: Sequence[Precond
         begin_change(host, LABEL)
         try:
             process = subprocess.Popen(
-                words, stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.STDOUT, start_new_session=True
+                words,
+                stdin=subprocess.DEVNULL if lock is None else lock,
+                stdout=output,
+                stderr=subprocess.STDOUT,
+                pass_fds=() if lock is None else (lock,),
+                start_new_session=True,
             )
         except OSError as error:
             return record(Status.FAILED, f"could not be started: {error.strerror}")
         try:
+            emit(event="note", text=f"the command for {host} runs as process {process.pid} on this machine")
             while not _ends(process, HEARTBEAT):
                 step = f"the command has run for {duration(time.monotonic() - began)}"
                 emit(event="progress", host=host, step=step, done=0, total=0)
