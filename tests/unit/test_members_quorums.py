@@ -36,6 +36,7 @@ from runbook.services.mesos.checks import MasterEnsemble
 from runbook.services.mesos.client import Masters
 from runbook.services.mesos.election import Election, MasterView
 from runbook.services.zookeeper.checks import Ensemble, EnsembleMember
+from runbook.services.zookeeper.client import parse_srvr
 from runbook.services.zookeeper.config import ZooCfg, server_lines
 from runbook.services.zookeeper.running import RunningMember
 from runbook.site import Site
@@ -123,6 +124,32 @@ def test_registry_of_a_lost_host_has_its_own_gate(monkeypatch: pytest.MonkeyPatc
 def test_without_a_leader_only_a_stopped_member_is_spared(member: EnsembleMember, spared: bool) -> None:
     members = Ensemble((member, EnsembleMember("node2"), EnsembleMember("node3")))
     assert ensemble._can_spare(members, THREE.hosts[0]).holds == spared
+
+
+@pytest.mark.parametrize(
+    ("size", "listed", "lost", "started"),
+    [(4, 4, "", ["node4"]), (4, 3, "", []), (4, 4, "node4", []), (5, 5, "", [])],
+    ids=["needed", "no longer listed", "lost", "not needed"],
+)
+def test_leaving_member_that_was_left_stopped_is_started(
+    monkeypatch: pytest.MonkeyPatch, size: int, listed: int, lost: str, started: list[str]
+) -> None:
+    before, after, known = (FIVE.model_copy(update={"hosts": FIVE.hosts[:n]}) for n in (size, size - 1, listed))
+    stats = parse_srvr((Path(__file__).parents[1] / "payloads" / "zookeeper-3.8" / "leader.srvr.txt").read_text())
+    leader = EnsembleMember("node1", stats, followers=size - 2, synced=size - 2)
+    followers = [EnsembleMember(host.name, replace(stats, mode="follower")) for host in after.hosts[1:]]
+    seen = Ensemble((leader, *followers, EnsembleMember(f"node{size}", runs=False, has_process=False)))
+    shown = {host.name: RunningMember("1" * (host in after.hosts), "", config_of(known)) for host in before.hosts}
+    applied: list[str] = []
+    monkeypatch.setattr(Ensemble, "ask", lambda site: seen)
+    monkeypatch.setattr(ChangeMembers, "_ensemble", lambda *_: seen)
+    monkeypatch.setattr(ChangeMembers, "_running_members", lambda _, hosts: {h.name: shown[h.name] for h in hosts})
+    monkeypatch.setattr(Hosts, "apply", lambda hosts, steps: applied.extend(h.name for h in hosts if steps[0].running))
+    monkeypatch.setattr(Hosts, "rolling", lambda *_, **__: applied.append("restarts"))
+    monkeypatch.setattr(ensemble, "_serves", lambda *_: CheckOutcome(True, "it serves"))
+    members = operation(before, after, lost)
+    members._restart(members._transition.stages[0])
+    assert applied == [*started, "restarts"]
 
 
 @pytest.fixture

@@ -128,6 +128,7 @@ class EnsembleOperation(Operation):
         site = self._with(stage.after)
         longer = site if stage.joining else self._with(stage.before)
         if stage.leaving and not stage.joining and self.mode is Mode.APPLY:
+            self._resume_hand_over(longer, stage, stage.leaving)
             self._hand_over(longer, stage.leaving)
 
         def member_steps(host: HostParameters) -> list[Step]:
@@ -140,6 +141,18 @@ class EnsembleOperation(Operation):
             order=lambda hosts: self._ensemble(longer).order(hosts),
             patience=120.0,
         )
+
+    def _resume_hand_over(self, site: Site, stage: EnsembleStage, host: HostParameters) -> None:
+        """Start a leaving member that an interrupted `_hand_over` left stopped, if the quorum needs it."""
+        if self._lost_member(stage):
+            return
+        members = self._running_members((host, *self._transition.alive(stage.staying)))
+        if members.pop(host.name).pid or not all(self._lists(other.config, stage.before) for other in members.values()):
+            return
+        ensemble = self._ensemble(site)
+        if not all(_can_spare(ensemble, other).holds for other in stage.staying):
+            self._on([host]).apply([service(site, hosts=self._alive)])
+            self._await(f"{host.name} serves", lambda: _serves(site, host))
 
     def _hand_over(self, site: Site, host: HostParameters) -> None:
         """Make a leaving member a follower: a member does not follow a leader that is missing in its list."""
