@@ -127,6 +127,7 @@ class Service(_Guarded):
     restart_if_newer: the paths of the watched files.
     gate: the approval required for a restart or stop.
     consequence: the side effects of a restart or stop, shown at the gate.
+    gates_start: a start needs the gate too, because it may end what outlived the service.
     guard: returns what must hold just before a change, such as a quorum of the other hosts.
 
     Sources: systemctl(1); the units of Mesos have Restart=always.
@@ -138,6 +139,7 @@ class Service(_Guarded):
     restart_if_newer: tuple[str, ...] = ()
     gate: str | None = None
     consequence: str = ""
+    gates_start: bool = field(default=False, kw_only=True)
 
     _DIRECTORIES: ClassVar = ("/etc/systemd/system", "/run/systemd/system", "/usr/lib/systemd/system")
 
@@ -223,12 +225,13 @@ class Service(_Guarded):
         elif differences.keys() - {"enabled"}:
             actions.append("restart")
         ends = "stop" in actions or ("restart" in actions and "state" not in differences)
+        gated = ends or (self.gates_start and "state" in differences)
         return Change(
             ", ".join(actions if ends else [action.replace("restart", "start") for action in actions]),
             before_after(differences),
             actions=tuple(actions),
-            gate=self.gate if ends else None,
-            consequence=self.consequence if ends else "",
+            gate=self.gate if gated else None,
+            consequence=self.consequence if gated else "",
         )
 
     def _runs_differently(self, present: Facts, state: str) -> dict[str, tuple[str, str]]:

@@ -191,3 +191,15 @@ def test_a_slave_that_the_leader_does_not_list_may_run_tasks() -> None:
 def test_a_running_slave_whose_registration_was_cleared_loses_its_tasks() -> None:
     slave = forecast(NARROWED, output(slave_id=""), running_slave())
     assert slave.outcome.startswith("⚠ its registration is missing in its work_dir: 2 tasks lost")
+
+
+def with_executor(probed: Output, line: str = f"process=5 {ID} /sandbox db.1 mysqld") -> Output:
+    return Output(f"{probed.stdout}{line}\n", "", 0)
+
+
+@pytest.mark.parametrize("running", [True, False])
+def test_without_an_answer_of_the_slave_the_host_shows_whether_tasks_run(running: bool) -> None:
+    probed = output(slave_id="", running=running)
+    assert not forecast(NARROWED, probed).abandons_tasks
+    assert forecast(NARROWED, with_executor(probed, "containers=unknown")).abandons_tasks
+    assert forecast(NARROWED, with_executor(probed)).outcome.endswith("its tasks are lost; the host runs db.1")

@@ -370,3 +370,17 @@ def test_a_task_with_data_ends_before_its_slave_gets_a_new_id(forecast: Forecast
     assert (change.gate, change.actions) == ("reset-slave-metadata", (f"12:{OLD}", f"mesos-{OLD}.c1"))
     assert change.consequence.endswith(": mysql.1 with data in /opt/mysql")
     assert step.script(change).startswith("systemctl stop mesos-slave")
+
+
+STOPPED = "LoadState=loaded\nActiveState=inactive\nSubState=dead\nUnitFileState=enabled\n"
+
+
+@pytest.mark.parametrize("tasks", [RESTARTING.tasks, None])
+def test_a_slave_without_its_registration_starts_only_through_the_gate(rollout: Rollout, tasks: Any) -> None:
+    rollout.forecast = Forecast("node1", restarts=False, tasks=tasks)  # the change is not in /etc/mesos-slave
+    service = rollout.begin()
+    assert not evaluated(service, service.plan(STOPPED))[-1].holds
+    rollout.forecast = replace(rollout.forecast, restarts=True)
+    service = rollout.begin()
+    change = service.plan(STOPPED)
+    assert (change.gate, evaluated(service, change)[-1].holds) == ("reset-slave-metadata", True)

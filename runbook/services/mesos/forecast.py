@@ -33,7 +33,7 @@ from runbook.services.mesos.client import MesosSlave, State
 from runbook.services.mesos.configuration import daemon, slave_settings
 from runbook.services.mesos.diagnose import DESTROYED, UNIFIED_CGROUP
 from runbook.services.mesos.flags import DEFAULT_WORK_DIR, LISTS, SLAVE, same_value, slave_flags
-from runbook.services.mesos.reset import describe_loss
+from runbook.services.mesos.reset import PROBE_EXECUTORS, describe_loss, running_executors
 from runbook.services.mesos.slave_info import Incompatibility, Machine, SlaveInfo, incompatibilities
 from runbook.services.mesos.slave_tasks import SlaveTask, live_tasks
 from runbook.site import HostParameters, Site
@@ -52,7 +52,7 @@ class Forecast:
     unknown. `differences`: the changes that Mesos would refuse. `work_dir`: the current work_dir. `docker`: whether
     Docker is installed. `tasks`: the tasks on the slave; None if no leader can list them. `problem`: why there is no
     forecast. `live`: the same tasks as data. `unified_cgroup`: whether its kernel has the cgroup line `0::`.
-    `has_destroyed`: whether the last start of the slave ended a task.
+    `has_destroyed`: whether the last start of the slave ended a task. `executors`: what the host shows to be running.
     """
 
     host: str
@@ -67,6 +67,12 @@ class Forecast:
     live: tuple[SlaveTask, ...] = ()
     unified_cgroup: bool = False
     has_destroyed: bool = False
+    executors: tuple[str, ...] = ()
+
+    @property
+    def abandons_tasks(self) -> bool:
+        """Whether a start would register the slave under a new id while tasks of its host run, or may run."""
+        return not self.slave_id and self.tasks != ()
 
     @property
     def needs_reset(self) -> bool:
@@ -83,8 +89,8 @@ class Forecast:
         if not self.restarts:
             refused = "; ".join(map(str, self.differences))
             return f"– unchanged (Mesos would refuse a restart: {refused})" if refused else "– unchanged"
-        if not self.slave_id and self.tasks != ():
-            return f"⚠ its registration is missing in its work_dir: {describe_loss(self.tasks)}"
+        if self.abandons_tasks:
+            return f"⚠ its registration is missing in its work_dir: {describe_loss(self.tasks, self.executors)}"
         if not self.slave_id:
             return "✓ registers for the first time"
         if self.has_destroyed:
@@ -164,7 +170,7 @@ def probe_of(site: Site) -> str:
     directory = quote(f"/etc/{SLAVE}")
     # the probe of the service does not depend on the host
     service = _service(site, site.having("mesos_slave")[0]).probe()
-    return service + _PROBE.format(
+    settings = _PROBE.format(
         directory=directory,
         unit=SLAVE,
         default=DEFAULT_WORK_DIR,
@@ -172,6 +178,7 @@ def probe_of(site: Site) -> str:
         log=quote(f"{site.mesos.master.log_dir}/{SLAVE}.INFO"),
         destroyed=quote(as_extended(DESTROYED.pattern)),
     )
+    return service + PROBE_EXECUTORS + settings
 
 
 _PROBE = """\
@@ -243,7 +250,10 @@ def forecast_host(
         # A slave whose work_dir was cleared still runs under its id, and loses its tasks when it restarts.
         running_as = state.get("id") if state is not None and not current["latest"] else None
         lost = (tasks or {}).get(running_as) if running_as else ()
-        return Forecast(host.name, "", restarts, work_dir=work_dir, docker=docker, tasks=lost)
+        executors = running_executors(output.stdout)
+        if executors and not lost:  # the slave is stopped or does not answer, but its executors outlive it
+            lost = None
+        return Forecast(host.name, "", restarts, work_dir=work_dir, docker=docker, tasks=lost, executors=executors)
     lost = None if tasks is None else tasks.get(slave_id)  # a slave that is not listed may still run tasks
     machine = Machine.parse(current["machine"])
     stored, known_from = _registration(current, files, machine, slave_id, state)
@@ -262,6 +272,7 @@ def forecast_host(
         lost,
         unified_cgroup="unified_cgroup" in current,
         has_destroyed="destroyed" in current,
+        executors=running_executors(output.stdout, slave_id),
     )
 
 

@@ -13,11 +13,13 @@ from runbook.services.common.configured import connected, in_place
 from runbook.services.mesos.checks import MasterEnsemble, catching_up
 from runbook.services.mesos.flags import MASTER, SLAVE
 from runbook.services.mesos.forecast import Forecast, forecasts
-from runbook.services.mesos.reset import latest_path
+from runbook.services.mesos.reset import RESET, describe_loss, latest_path
 from runbook.site import HostParameters, Site
 from runbook.steps.services import pending_paths, starts
 
 Observer = Callable[[Forecast], None]
+
+_ASK_FOR_RESET = f"touch /etc/{SLAVE}/hostname there, and apply section 3.2, which then asks whether to reset the slave"
 
 
 def _configured(
@@ -97,7 +99,7 @@ class SlaveGuard:
         )
 
     def _is_accepted(self, host: str, change: Change) -> CheckOutcome:
-        """Check that no known difference keeps the slave from starting, which would cost its tasks without a gate."""
+        """Check that the start costs no task without a gate, as far as a new forecast shows."""
         with connected(self.site, self.hosts) as hosts:
             forecast = forecasts(self.site, hosts.only(host))[host]
         if forecast.problem:
@@ -106,10 +108,10 @@ class SlaveGuard:
             if latest_path(forecast.work_dir) in pending_paths(change):
                 return CheckOutcome(True, "its registration is removed first")
             text = f"Mesos refuses {'; '.join(map(str, forecast.differences))}"
-            hint = (
-                f"touch /etc/{SLAVE}/hostname there, and apply section 3.2, which then asks whether to reset the slave"
-            )
-            return CheckOutcome(False, text, hint=hint, final=True)
+            return CheckOutcome(False, text, hint=_ASK_FOR_RESET, final=True)
+        if forecast.abandons_tasks and change.gate != RESET:
+            text = f"{latest_path(forecast.work_dir)} is missing: {describe_loss(forecast.tasks, forecast.executors)}"
+            return CheckOutcome(False, text, hint=_ASK_FOR_RESET, final=True)
         if self.observe is not None:
             self.observe(forecast)
         return CheckOutcome(True, "no known setting differs from its registration")

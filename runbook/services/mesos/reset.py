@@ -24,6 +24,8 @@ from runbook.wording import plural
 RESET = "reset-slave-metadata"
 """The gate for removing the registration of a slave, and for ending executors of earlier registrations."""
 
+_UNLISTED = "tasks that cannot be listed"
+
 
 def latest_path(work_dir: str) -> str:
     """Return the path of the link to a slave's current registration."""
@@ -64,7 +66,7 @@ class ResetSlaveMetadata(Step):
         return "registration of the slave"
 
     def probe(self) -> str:
-        return _probe_latest(self.path) + (_PROBE_EXECUTORS if self.tasks is None else "")
+        return _probe_latest(self.path) + (PROBE_EXECUTORS if self.tasks is None else "")
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         if facts(state)["latest"] != self.slave_id:
@@ -97,8 +99,10 @@ class ResetSlaveMetadata(Step):
         )
 
 
-def describe_loss(tasks: tuple[str, ...] | None) -> str:
-    """Describe the tasks that are lost in a reset. `tasks`: None if no leader can list them."""
+def describe_loss(tasks: tuple[str, ...] | None, executors: Sequence[str] = ()) -> str:
+    """Describe the tasks that are lost in a reset. `tasks`: None if no leader can list them; the host may show some."""
+    if tasks is None and executors:
+        return f"its tasks are lost; the host runs {', '.join(executors)}"
     if tasks is None:
         return "its tasks are lost, and cannot be listed: no master leads, or the leader does not list this slave"
     return f"{plural(len(tasks), 'task')} lost: {'; '.join(tasks)}" if tasks else "it runs no tasks"
@@ -142,7 +146,7 @@ class EndLeftoverTasks(Step):
         return "executors of earlier slaves"
 
     def probe(self) -> str:
-        return _probe_latest(latest_path(self.work_dirs[0])) + _PROBE_EXECUTORS
+        return _probe_latest(latest_path(self.work_dirs[0])) + PROBE_EXECUTORS
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         if "containers" in facts(state):
@@ -209,21 +213,27 @@ class StopSlave(Service):
     """A slave that is stopped for good. Its gate names the executors that run on the host, and their data."""
 
     def probe(self) -> str:
-        return f"{super().probe()}if systemctl is-active -q {SLAVE}; then\n{_PROBE_EXECUTORS}echo listed=yes\nfi\n"
+        return f"{super().probe()}if systemctl is-active -q {SLAVE}; then\n{PROBE_EXECUTORS}echo listed=yes\nfi\n"
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         change, current = super().plan(state, pending), facts(state)
         if change is None or "stop" not in change.actions:
             return change
-        names = [_names(list(_executors(state)))]
-        if "containers" in current or "listed" not in current:
-            names.append("tasks that cannot be listed")
-        lost = ", ".join(filter(None, names)) or "none runs"
+        lost = ", ".join(running_executors(state) if "listed" in current else [_UNLISTED]) or "none runs"
         return replace(change, consequence=f"{change.consequence}: {lost}")
 
 
+def running_executors(state: str, slave_id: str = "") -> tuple[str, ...]:
+    """Describe the executors in the output of `PROBE_EXECUTORS` with their data; with `slave_id`, only its own.
+
+    The result is empty only if it is certain that none runs.
+    """
+    executors = [executor for executor in _executors(state) if slave_id in ("", executor.slave_id)]
+    return (*_described(executors), *([_UNLISTED] if "containers" in facts(state) else []))
+
+
 def _executors(state: str, work_dirs: Sequence[str] | None = None) -> Iterator[LeftoverExecutor]:
-    """Yield the executors in the output of `_PROBE_EXECUTORS`; with `work_dirs`, only the processes below them."""
+    """Yield the executors in the output of `PROBE_EXECUTORS`; with `work_dirs`, only the processes below them."""
     processes: dict[tuple[str, str], list[tuple[int, str]]] = {}
     executors: dict[str, str] = {}  # by the id of the container, with which the path of a sandbox ends
     for line in values(state, "process"):
@@ -242,15 +252,19 @@ def _executors(state: str, work_dirs: Sequence[str] | None = None) -> Iterator[L
 
 
 def _names(executors: Sequence[LeftoverExecutor]) -> str:
+    return ", ".join(_described(executors))
+
+
+def _described(executors: Sequence[LeftoverExecutor]) -> list[str]:
     """Name each executor once, with its data: a Docker task has both processes and a container."""
     data: dict[str, set[str]] = {}
     for executor in executors:
         data.setdefault(executor.executor, set()).update(executor.data)
-    return ", ".join(f"{name}{with_data(sorted(data[name]))}" for name in sorted(data))
+    return [f"{name}{with_data(sorted(data[name]))}" for name in sorted(data)]
 
 
 # If the daemon of Docker is stopped, so are its containers.
-_PROBE_EXECUTORS = """\
+PROBE_EXECUTORS = """\
 of() { printf '%s\\n' "$environ" | sed -n "s/^$1=//p" | head -n 1; }
 for f in $(grep -lz '^MESOS_SLAVE_ID=' /proc/[0-9]*/environ 2>/dev/null); do
   p=${f%/environ}

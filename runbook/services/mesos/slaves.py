@@ -129,9 +129,10 @@ def start_steps(
         reset = stateful, ResetSlaveMetadata(*registered, forecast.differences, forecast.tasks, (guards.led(site),))
     elif not forecast.slave_id and forecast.restarts:
         reset = (stateful,)
-        if forecast.tasks != ():
-            service = replace(service, gate=RESET, consequence=describe_loss(forecast.tasks))
-    elif destructive and forecast.tasks != ():
+        if forecast.abandons_tasks:
+            loss = describe_loss(forecast.tasks, forecast.executors)
+            service = replace(service, gate=RESET, consequence=loss, gates_start=True)
+    elif destructive and forecast.slave_id and forecast.tasks != ():
         tasks = "; ".join(forecast.tasks or ["tasks that cannot be listed"])
         consequence = f"the restart of a slave has ended tasks on this cluster, and may end: {tasks}"
         service = replace(service, gate=INTERRUPT, consequence=consequence)
