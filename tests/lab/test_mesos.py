@@ -183,7 +183,7 @@ def test_a_setting_that_costs_tasks_needs_an_approval(
     assert journal.statuses["changed"] == 0
     assert ask(node, state) == before
 
-    # With an approval the slave registers again, and what the earlier one left running is ended.
+    # With an approval the slave registers again, and nothing of the earlier one is left running.
     try:
         chapter = open_chapter(MesosSlaves, "apply", file, yes=True)
         chapter.start()
@@ -192,9 +192,8 @@ def test_a_setting_that_costs_tasks_needs_an_approval(
         entry = Registrations.ask(site).entries[node.name]
         assert entry["attributes"] == {"rack": "r3"}
         assert entry["id"] != slave_id
-        assert ask(node, executors(slave_id))
-        assert [step.host for step in chapter.leftovers().having(Status.CHANGED)] == [node.name]
         assert ask(node, executors(slave_id)) == ""
+        assert not chapter.leftovers().having(Status.CHANGED)
         assert ask(node, "ls -d /var/lib/mesos/replicated_log /var/lib/mesos/meta/slaves/" + slave_id)
     finally:
         ask(node, "docker ps -q --filter name=mesos- | xargs -r docker rm -f")  # `docker stop` takes ten seconds

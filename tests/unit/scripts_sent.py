@@ -71,7 +71,7 @@ from runbook.services.mesos.chapter import MesosMasters
 from runbook.services.mesos.checks import REPLICA, master_probe
 from runbook.services.mesos.diagnose import DESTROYED, REGISTRATION
 from runbook.services.mesos.flags import ListFlag, flag_source
-from runbook.services.mesos.reset import EndLeftoverTasks, EndStatefulTasks, ResetSlaveMetadata
+from runbook.services.mesos.reset import EndLeftoverTasks, EndSlaveTasks, ResetSlaveMetadata
 from runbook.services.mesos.slave_info import Incompatibility
 from runbook.services.mysql import checks as mysql_checks
 from runbook.services.mysql import client as mysql_client
@@ -176,7 +176,7 @@ def steps_of(site: Site) -> Iterator[Step]:
         yield from mesos_steps.drift(site, program)
         yield from mesos_steps.off(program, "it is gone")
     yield ResetSlaveMetadata("/var/lib/mesos", "1-S0", (Incompatibility("port", "1", "2"),), ("t",))
-    yield EndStatefulTasks(("/var/lib/mesos",))
+    yield EndSlaveTasks(("/var/lib/mesos",))
     yield EndLeftoverTasks(("/var/lib/mesos", "/tmp/mesos"))
     yield marathon_steps.install(site)
     yield from marathon_steps.drift(site)
@@ -259,7 +259,7 @@ CHANGES: Mapping[type[Step], tuple[Change, ...]] = {
         Change("", actions=(f"{PRESENT} ports", "absent cpus", f"{PRESENT} it's one")),
     ),
     ResetSlaveMetadata: (Change("", observed="1-S0"),),
-    EndStatefulTasks: (Change("", actions=("12:1-S0", "mesos-1-S0.a")),),
+    EndSlaveTasks: (Change("", actions=("12:1-S0", "mesos-1-S0.a")),),
     EndLeftoverTasks: (
         Change("", actions=("12:1-S0", "mesos-1-S0.x")),
         Change("", actions=("12:1-S0",)),

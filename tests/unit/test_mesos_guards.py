@@ -361,14 +361,17 @@ def test_leftovers_are_named_with_their_data() -> None:
 
 
 @pytest.mark.parametrize("forecast", [replace(RESTARTING, differences=PORTS), Forecast("node1", tasks=())])
-def test_a_task_with_data_ends_before_its_slave_gets_a_new_id(forecast: Forecast) -> None:
+def test_every_task_ends_before_its_slave_gets_a_new_id(forecast: Forecast) -> None:
     step = slaves.start_steps(SITE, SITE.hosts[0], replace(forecast, work_dir="/w"), Mode.APPLY)[0]
     stateless = f"container=mesos-{OLD}.c2 web\nmounts=/mesos-{OLD}.c2 []\n"
-    assert step.plan(f"latest={OLD}\n{stateless}") is None
+    assert step.plan(f"latest={OLD}\n") is None
     change = step.plan(f"latest={OLD}\n{stateless}{EXECUTORS}")
     assert change is not None
-    assert (change.gate, change.actions) == ("reset-slave-metadata", (f"12:{OLD}", f"mesos-{OLD}.c1"))
-    assert change.consequence.endswith(": mysql.1 with data in /opt/mysql")
+    assert (change.gate, change.actions) == (
+        "reset-slave-metadata",
+        (f"12:{OLD}", f"mesos-{OLD}.c2", f"mesos-{OLD}.c1"),
+    )
+    assert change.consequence.endswith(": c2, mysql.1 with data in /opt/mysql")
     assert step.script(change).startswith("systemctl stop mesos-slave")
 
 

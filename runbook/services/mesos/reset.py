@@ -182,23 +182,18 @@ class EndLeftoverTasks(Step):
 
 
 @dataclass(frozen=True)
-class EndStatefulTasks(EndLeftoverTasks):
-    """Stop the slave and the tasks that keep data on its host, before the slave registers under a new id.
+class EndSlaveTasks(EndLeftoverTasks):
+    """Stop the slave and all its tasks, before it registers under a new id.
 
-    They would outlive their registration, and their framework would start a second server on the same data. `stateful`
-    holds the ids of such tasks according to the leader; the volumes of containers are read on the host.
+    They would outlive their registration and run beside their replacements: a second server may start on the same data.
     """
-
-    stateful: frozenset[str] = frozenset()
 
     @property
     def label(self) -> str:
-        return "tasks with data on this host"
+        return "tasks of the slave"
 
     def leftovers(self, state: str) -> Iterator[LeftoverExecutor]:
-        executors = list(_executors(state, self.work_dirs))
-        names = self.stateful | {executor.executor for executor in executors if executor.data}
-        return (executor for executor in executors if executor.executor in names)
+        return _executors(state, self.work_dirs)
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         change, names = super().plan(state, pending), _names(list(self.leftovers(state)))
@@ -206,6 +201,9 @@ class EndStatefulTasks(EndLeftoverTasks):
 
     def script(self, change: Change) -> str:
         return f"systemctl stop {SLAVE} || exit 1\n{super().script(change)}"
+
+
+EndStatefulTasks = EndSlaveTasks
 
 
 @dataclass(frozen=True)

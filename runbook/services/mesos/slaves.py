@@ -20,7 +20,7 @@ from runbook.services.mesos.client import State
 from runbook.services.mesos.diagnose import DESTROYED, REGISTRATION, slave_warnings
 from runbook.services.mesos.flags import SLAVE, flag_differences, running_slave_flags, runs_docker
 from runbook.services.mesos.forecast import Forecast, forecasts, slave_states
-from runbook.services.mesos.reset import RESET, EndStatefulTasks, ResetSlaveMetadata, describe_loss
+from runbook.services.mesos.reset import RESET, EndSlaveTasks, ResetSlaveMetadata, describe_loss
 from runbook.services.mesos.slave_tasks import SlaveTask, ended_tasks
 from runbook.site import HostParameters, Site
 from runbook.site.ports import PortRanges
@@ -113,22 +113,22 @@ def start_steps(
 ) -> Sequence[Step]:
     """Return the steps that configure and start the slave of a host.
 
-    If the forecast requires a reset, the reset comes first, so that nothing is written if its gate is refused. Tasks
-    with data on the host end before the slave gets a new id. Without a forecast the slave is not started. `hosts` and
+    If the forecast requires a reset, the reset comes first, so that nothing is written if its gate is refused. The
+    tasks on the host end before the slave gets a new id. Without a forecast the slave is not started. `hosts` and
     `observe` are those of `SlaveGuard`. `destructive`: restarts are known to end tasks (`destroying`).
     """
     reset: tuple[Step, ...] = ()
     service = steps.slave_service(site, host, hosts=hosts, observe=observe)
-    stateful = EndStatefulTasks((forecast.work_dir,), frozenset(task.id for task in forecast.live if task.data))
+    end_tasks = EndSlaveTasks((forecast.work_dir,))
     if forecast.problem:
         unknown = CheckOutcome(False, forecast.problem, hint="check the host, then run this again", final=True)
         claim = Precondition(f"the effect of the settings on {host.name} is known", lambda: unknown)
         service = replace(service, guard=lambda *_: [claim])
     elif forecast.needs_reset:
         registered = forecast.work_dir, forecast.slave_id
-        reset = stateful, ResetSlaveMetadata(*registered, forecast.differences, forecast.tasks, (guards.led(site),))
+        reset = end_tasks, ResetSlaveMetadata(*registered, forecast.differences, forecast.tasks, (guards.led(site),))
     elif not forecast.slave_id and forecast.restarts:
-        reset = (stateful,)
+        reset = (end_tasks,)
         if forecast.abandons_tasks:
             loss = describe_loss(forecast.tasks, forecast.executors)
             service = replace(service, gate=RESET, consequence=loss, gates_start=True)
