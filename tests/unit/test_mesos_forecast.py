@@ -203,3 +203,10 @@ def test_without_an_answer_of_the_slave_the_host_shows_whether_tasks_run(running
     assert not forecast(NARROWED, probed).abandons_tasks
     assert forecast(NARROWED, with_executor(probed, "containers=unknown")).abandons_tasks
     assert forecast(NARROWED, with_executor(probed)).outcome.endswith("its tasks are lost; the host runs db.1")
+
+
+def test_the_executors_of_a_slave_that_the_leader_removed_do_not_continue() -> None:
+    probed = with_executor(output(running=False))
+    assert not forecast(SITE, probed).interruption()
+    removed = forecast(SITE, probed, leader={"slaves": [], "frameworks": []})
+    assert removed.outcome == "⚠ no leader lists this slave, so its start may end: db.1"

@@ -28,11 +28,11 @@ from runbook.services.mesos import guards, slaves, steps
 from runbook.services.mesos.checks import MasterEnsemble, Registrations, catching_up
 from runbook.services.mesos.diagnose import KNOWN
 from runbook.services.mesos.election import Election, MasterRecord, MasterView
-from runbook.services.mesos.forecast import Forecast, running_tasks
+from runbook.services.mesos.forecast import ENDED_TASKS, Forecast, running_tasks
 from runbook.services.mesos.reset import EndLeftoverTasks, latest_path
 from runbook.services.mesos.slave_info import Incompatibility
 from runbook.services.mesos.slave_tasks import live_tasks
-from runbook.steps import File
+from runbook.steps import Absent, File
 
 SITE = site()
 START, RESTART, STOP = (Change("", actions=(action,)) for action in ("start", "restart", "stop"))
@@ -242,6 +242,8 @@ class Rollout:
         monkeypatch.setattr(slaves, "registration", lambda _: CheckOutcome(True, "registered"))
         monkeypatch.setattr(Registrations, "ask", lambda _: Registrations({}, self.leader, entries={"node1": {}}))
         monkeypatch.setattr(Hosts, "run_checked", lambda *_: {"node1": self.log})
+        self.applied: list[Step] = []
+        monkeypatch.setattr(Hosts, "apply", lambda _, steps, name: self.applied.extend(steps))
         monkeypatch.setattr(Hosts, "rolling", lambda _, steps, **more: vars(self).update(more, steps=steps))
 
     def begin(self) -> Any:
@@ -387,3 +389,47 @@ def test_a_slave_without_its_registration_starts_only_through_the_gate(rollout: 
     service = rollout.begin()
     change = service.plan(STOPPED)
     assert (change.gate, evaluated(service, change)[-1].holds) == ("reset-slave-metadata", True)
+
+
+def test_the_start_of_a_slave_that_the_leader_removed_asks(rollout: Rollout) -> None:
+    rollout.forecast = replace(RESTARTING, tasks=None, live=())
+    assert rollout.begin().plan(STOPPED).gate is None
+    rollout.forecast = replace(rollout.forecast, executors=("mysql.1 with data in /opt/mysql",))
+    assert not evaluated(steps.slave_service(SITE, SITE.hosts[0]), START)[-1].holds
+    service = rollout.begin()
+    change = service.plan(STOPPED)
+    assert (change.gate, evaluated(service, change)[-1].holds) == ("interrupt-tasks", True)
+    assert change.consequence.endswith("may end: mysql.1 with data in /opt/mysql")
+
+
+def test_only_tasks_that_the_gate_named_may_end(rollout: Rollout) -> None:
+    others = tuple(task for task in RESTARTING.live if task != MYSQL)
+    rollout.forecast = replace(RESTARTING, has_destroyed=True)
+    assert rollout.begin().plan(STOPPED).gate == "interrupt-tasks"
+    rollout.forecast = replace(rollout.forecast, live=others)
+    service = rollout.begin()
+    rollout.forecast = RESTARTING
+    evaluated(service, RESTART)
+    rollout.end_mysql("TASK_LOST")
+    assert not rollout.is_back().holds
+
+
+def test_the_host_remembers_a_loss_until_a_restart_keeps_all_tasks(rollout: Rollout) -> None:
+    evaluated(rollout.begin(), RESTART)
+    assert (rollout.is_back().holds, rollout.applied) == (True, [])
+    rollout.end_mysql("TASK_LOST")
+    assert (rollout.is_back().holds, rollout.applied[-1]) == (False, File(ENDED_TASKS, f"{MYSQL}\n"))
+    rollout.forecast = replace(RESTARTING, has_destroyed=True)
+    evaluated(rollout.begin(), RESTART)
+    rollout.end_mysql("TASK_RUNNING")
+    assert (rollout.is_back().holds, rollout.applied[-1]) == (True, Absent(ENDED_TASKS))
+
+
+def test_tasks_without_checkpointing_are_named_before_the_first_restart(rollout: Rollout) -> None:
+    rollout.leader["frameworks"][0]["checkpoint"] = False
+    rollout.forecast = replace(RESTARTING, live=live_tasks(rollout.leader)[SLAVE_ID])
+    service = rollout.begin()
+    assert (service.gate, str(MYSQL) in service.consequence) == ("interrupt-tasks", True)
+    evaluated(service, replace(RESTART, gate=service.gate))
+    rollout.end_mysql("TASK_LOST")
+    assert (rollout.is_back().holds, rollout.applied) == (True, [])

@@ -24,7 +24,7 @@ from runbook.errors import RunbookError
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.probes import values
 from runbook.remote.shell import Facts, decoded, facts, quote
-from runbook.remote.step import Step
+from runbook.remote.step import Step, state_path
 from runbook.services.common.addresses import ip_of
 from runbook.services.common.logs import as_extended
 from runbook.services.common.versions import version_numbers
@@ -41,6 +41,9 @@ from runbook.views.tables import Table
 
 ID_SURVIVES_BOOT = (1, 4)
 """The first Mesos version in which a slave keeps its id, and compares its settings, after a reboot of its host."""
+
+ENDED_TASKS = state_path("slave-restart")
+"""The file on a host that lists the tasks which a restart of its slave ended, until a restart keeps all its tasks."""
 
 
 @dataclass(frozen=True)
@@ -74,6 +77,20 @@ class Forecast:
         """Whether a start would register the slave under a new id while tasks of its host run, or may run."""
         return not self.slave_id and self.tasks != ()
 
+    def endangered(self, destructive: bool = False) -> tuple[SlaveTask, ...]:
+        """Return the listed tasks that a start may end. `destructive`: restarts have ended tasks on this cluster."""
+        return tuple(task for task in self.live if destructive or not task.checkpointed)
+
+    def interruption(self, destructive: bool = False) -> str:
+        """Describe the tasks that a start with the current registration may end, and why; empty if there are none."""
+        if self.slave_id and self.tasks is None and self.executors:
+            # The leader tells a slave that it has removed to shut down ('Slave Recovery').
+            return f"no leader lists this slave, so its start may end: {'; '.join(self.executors)}"
+        tasks = "; ".join(map(str, self.endangered(destructive)))
+        if destructive:
+            return tasks and f"the restart of a slave has ended tasks on this cluster, and may end: {tasks}"
+        return tasks and f"the restart ends the tasks of frameworks without checkpointing: {tasks}"
+
     @property
     def needs_reset(self) -> bool:
         """Whether the slave will be started with settings that Mesos refuses for its current registration."""
@@ -93,6 +110,8 @@ class Forecast:
             return f"⚠ its registration is missing in its work_dir: {describe_loss(self.tasks, self.executors)}"
         if not self.slave_id:
             return "✓ registers for the first time"
+        if interruption := self.interruption():
+            return f"⚠ {interruption}"
         if self.has_destroyed:
             return "⚠ restarts; its last restart ended tasks"
         if self.known_from and self.docker and self.unified_cgroup:
@@ -177,6 +196,7 @@ def probe_of(site: Site) -> str:
         machine=Machine.probe('"$w"'),
         log=quote(f"{site.mesos.master.log_dir}/{SLAVE}.INFO"),
         destroyed=quote(as_extended(DESTROYED.pattern)),
+        ended=quote(ENDED_TASKS),
     )
     return service + PROBE_EXECUTORS + settings
 
@@ -206,6 +226,7 @@ done
 command -v docker >/dev/null 2>&1 && echo docker=yes
 grep -qs '^0::' /proc/self/cgroup && echo unified_cgroup=yes
 grep -qsaE {destroyed} {log} && echo destroyed=yes
+[ ! -e {ended} ] || echo destroyed=yes
 printf 'machine='; ( {machine} ) | tr '\\n' ' '; echo
 systemctl is-active -q {unit} || {{
   printf 'refusal='

@@ -19,6 +19,9 @@ from runbook.steps.services import pending_paths, starts
 
 Observer = Callable[[Forecast], None]
 
+INTERRUPT = "interrupt-tasks"
+"""The gate for starting or restarting a slave if that may end its tasks."""
+
 _ASK_FOR_RESET = f"touch /etc/{SLAVE}/hostname there, and apply section 3.2, which then asks whether to reset the slave"
 
 
@@ -112,6 +115,9 @@ class SlaveGuard:
         if forecast.abandons_tasks and change.gate != RESET:
             text = f"{latest_path(forecast.work_dir)} is missing: {describe_loss(forecast.tasks, forecast.executors)}"
             return CheckOutcome(False, text, hint=_ASK_FOR_RESET, final=True)
+        if forecast.interruption() and change.gate not in (INTERRUPT, RESET):
+            hint = "apply section 3.2, which asks whether these tasks may end"
+            return CheckOutcome(False, forecast.interruption(), hint=hint, final=True)
         if self.observe is not None:
             self.observe(forecast)
         return CheckOutcome(True, "no known setting differs from its registration")

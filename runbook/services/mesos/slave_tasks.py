@@ -12,12 +12,17 @@ from runbook.services.mesos.tables import TERMINAL, listed_tasks
 
 @dataclass(frozen=True, order=True)
 class SlaveTask:
-    """A task that has not ended. `data` describes what it writes outside its sandbox."""
+    """A task that has not ended. `data` describes what it writes outside its sandbox.
+
+    `checkpointed`: its framework has checkpointing enabled. Otherwise the task ends when its slave stops ('Slave
+    Recovery' in the documentation of Mesos).
+    """
 
     id: str
     state: str
     framework: str
     data: tuple[str, ...] = ()
+    checkpointed: bool = True
 
     def __str__(self) -> str:
         return f"{self.id} ({self.state}, {self.framework}){with_data(self.data)}"
@@ -31,9 +36,11 @@ def with_data(data: Iterable[str]) -> str:
 def live_tasks(leader: State) -> dict[str, tuple[SlaveTask, ...]]:
     """Return the tasks of each slave that the leader lists, by slave id. Those of any other slave are unknown."""
     tasks: dict[str, list[SlaveTask]] = {slave["id"]: [] for slave in leader["slaves"]}
+    volatile = {framework["id"] for framework in leader["frameworks"] if framework.get("checkpoint") is False}
     for framework, task in listed_tasks(leader):
         if task["state"] not in TERMINAL:
-            live = SlaveTask(task["id"], task["state"], framework or task["framework_id"], host_data(task))
+            name, checkpointed = framework or task["framework_id"], task.get("framework_id") not in volatile
+            live = SlaveTask(task["id"], task["state"], name, host_data(task), checkpointed)
             tasks.setdefault(task["slave_id"], []).append(live)
     return {slave_id: tuple(sorted(group)) for slave_id, group in tasks.items()}
 

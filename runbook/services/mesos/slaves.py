@@ -19,22 +19,21 @@ from runbook.services.mesos.checks import Registrations
 from runbook.services.mesos.client import State
 from runbook.services.mesos.diagnose import DESTROYED, REGISTRATION, slave_warnings
 from runbook.services.mesos.flags import SLAVE, flag_differences, running_slave_flags, runs_docker
-from runbook.services.mesos.forecast import Forecast, forecasts, slave_states
+from runbook.services.mesos.forecast import ENDED_TASKS, Forecast, forecasts, slave_states
+from runbook.services.mesos.guards import INTERRUPT
 from runbook.services.mesos.reset import RESET, EndSlaveTasks, ResetSlaveMetadata, describe_loss
 from runbook.services.mesos.slave_tasks import SlaveTask, ended_tasks
 from runbook.site import HostParameters, Site
 from runbook.site.ports import PortRanges
+from runbook.steps import Absent, File, Service
 from runbook.wording import plural
-
-INTERRUPT = "interrupt-tasks"
-"""The gate for restarting a slave with tasks on a cluster on which such a restart has ended tasks."""
 
 
 def roll_out(site: Site, hosts: Hosts) -> ApplyResult:
     """Configure and start the slaves of these hosts, one at a time.
 
-    The next slave follows when this one is registered and its tasks still run. If the log of any slave shows that its
-    last restart ended a task, a restart needs the gate `interrupt-tasks`.
+    The next slave follows when this one is registered and its tasks still run. A start that may end tasks needs the
+    gate `interrupt-tasks` (`gated`). If the last restart of any slave ended a task, that is every start with tasks.
 
     Chapter 5 calls this again after installing Docker: until then, slaves run without the containerizer `docker`.
     Raises ApplyFailed, CheckFailed and GateRefused, each with the results of all hosts.
@@ -59,46 +58,72 @@ class _RollingSlaves:
     """One rolling change of slaves.
 
     `unused`: the forecasts that were made for all hosts at once; each serves for the first plan of its host.
-    `destructive`: whether restarts are known to end tasks. `tasks`: those of each slave just before its restart.
+    `destructive`: whether restarts are known to end tasks. `restarted`: the forecast of each slave just before its
+    restart, and the ids of the tasks that its gate named.
     """
 
     site: Site
     hosts: Hosts
     unused: dict[str, Forecast]
     destructive: bool
-    tasks: dict[str, tuple[SlaveTask, ...]] = field(default_factory=dict)
+    restarted: dict[str, tuple[Forecast, set[str]]] = field(default_factory=dict)
 
     def steps(self, host: HostParameters) -> Sequence[Step]:
         """Return the steps of a host, according to its current state."""
         forecast = self.unused.get(host.name)
         if self.hosts.targets.include(host.name):
             forecast = self.unused.pop(host.name, None)
+        forecast = forecast or forecasts(self.site, self.hosts.only(host.name))[host.name]
+        named = {task.id for task in forecast.endangered(self.destructive)}
         return start_steps(
             self.site,
             host,
-            forecast or forecasts(self.site, self.hosts.only(host.name))[host.name],
+            forecast,
             self.hosts.mode,
             hosts=self.hosts,
-            observe=lambda last: self.tasks.update({last.host: last.live}),
+            observe=lambda last: self.restarted.update({last.host: (last, named)}),
             destructive=self.destructive,
         )
 
     def is_back(self, host: HostParameters) -> CheckOutcome:
         """Check that a slave is registered, and that its restart has ended no task without an approval."""
-        outcome, before = registration(self.hosts.only(host.name)), self.tasks.get(host.name)
-        if not outcome.holds or not before:
+        outcome = registration(self.hosts.only(host.name))
+        before, named = self.restarted.get(host.name, (Forecast(host.name), set()))
+        if not outcome.holds or not before.live:
             return outcome
         probe = logs.milestones_probe(self.site.mesos.master.log_dir, SLAVE, {"destroyed": DESTROYED})
         destroyed = DESTROYED.findall(self.hosts.only(host.name).run_checked(probe)[host.name])
         registrations = Registrations.ask(self.site)
         if registrations.state is None or host.name not in registrations.entries:
             return registrations.registered([host.name])
-        ended = ended_tasks(before, registrations.state, destroyed)
+        ended = ended_tasks(before.live, registrations.state, destroyed)
+        self._remember(before, ended)
         if not ended:
-            return replace(outcome, text=f"{outcome.text}; none of its {plural(len(before), 'task')} was lost")
+            return replace(outcome, text=f"{outcome.text}; none of its {plural(len(before.live), 'task')} was lost")
         text = f"the restart of its slave ended {plural(len(ended), 'task')}: {'; '.join(map(str, ended))}"
         hint = "read mesos-slave.INFO there; drain the other slaves before their restarts (drain_slaves)"
-        return CheckOutcome(self.destructive, text, hint=hint, final=True)
+        return CheckOutcome(all(task.id in named for task in ended), text, hint=hint, final=True)
+
+    def _remember(self, before: Forecast, ended: Sequence[SlaveTask]) -> None:
+        """Keep on the host, for later runs, whether its restart ended tasks that should have survived."""
+        host, name = self.hosts.only(before.host), "tasks that the restart ended"
+        if lost := "".join(f"{task}\n" for task in ended if task.checkpointed):
+            host.apply([File(ENDED_TASKS, lost)], name=name)
+        elif before.has_destroyed and not ended:
+            host.apply([Absent(ENDED_TASKS)], name=name)
+
+
+def gated(service: Service, forecast: Forecast, destructive: bool = False) -> Service:
+    """Return the service of a slave with the gate that its start or restart needs, if any.
+
+    `destructive`: restarts are known to end tasks (`destroying`).
+    """
+    if forecast.abandons_tasks:
+        loss = describe_loss(forecast.tasks, forecast.executors)
+        return replace(service, gate=RESET, consequence=loss, gates_start=True)
+    if interruption := forecast.interruption(destructive):
+        return replace(service, gate=INTERRUPT, consequence=interruption, gates_start=True)
+    return service
 
 
 def start_steps(
@@ -118,7 +143,7 @@ def start_steps(
     `observe` are those of `SlaveGuard`. `destructive`: restarts are known to end tasks (`destroying`).
     """
     reset: tuple[Step, ...] = ()
-    service = steps.slave_service(site, host, hosts=hosts, observe=observe)
+    service: Service = steps.slave_service(site, host, hosts=hosts, observe=observe)
     end_tasks = EndSlaveTasks((forecast.work_dir,))
     if forecast.problem:
         unknown = CheckOutcome(False, forecast.problem, hint="check the host, then run this again", final=True)
@@ -128,14 +153,9 @@ def start_steps(
         registered = forecast.work_dir, forecast.slave_id
         reset = end_tasks, ResetSlaveMetadata(*registered, forecast.differences, forecast.tasks, (guards.led(site),))
     elif not forecast.slave_id and forecast.restarts:
-        reset = (end_tasks,)
-        if forecast.abandons_tasks:
-            loss = describe_loss(forecast.tasks, forecast.executors)
-            service = replace(service, gate=RESET, consequence=loss, gates_start=True)
-    elif destructive and forecast.slave_id and forecast.tasks != ():
-        tasks = "; ".join(forecast.tasks or ["tasks that cannot be listed"])
-        consequence = f"the restart of a slave has ended tasks on this cluster, and may end: {tasks}"
-        service = replace(service, gate=INTERRUPT, consequence=consequence)
+        reset, service = (end_tasks,), gated(service, forecast)
+    elif forecast.slave_id:
+        service = gated(service, forecast, destructive)
     return (
         *(steps.install(site) if mode is Mode.PLAN else ()),  # a plan includes a package that is not installed yet
         *reset,
