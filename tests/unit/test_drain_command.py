@@ -146,6 +146,7 @@ def test_each_quorum_of_the_host_must_hold_without_it(
         spared = CheckOutcome(kind is not refusing, f"{'too few' if kind is refusing else 'enough'} remain")
         ensemble = SimpleNamespace(complete=lambda: CheckOutcome(True, ""), can_spare=lambda host, it=spared: it)
         monkeypatch.setattr(kind, "ask", lambda site, it=ensemble: it)
+    monkeypatch.setattr(quorums, "with_votes", lambda site, ensemble: ensemble)
     cluster = site(members, more="mesos: {master: {allow_even: true}}")
     outcome = quorums.can_do_without(cluster, cluster.hosts[0])
     assert (outcome.holds, outcome.final) == (holds, members < 3)

@@ -16,7 +16,8 @@ from fleet import Fleet
 from mesos_payloads import payload, text
 from mesos_site import site
 
-from runbook.errors import EndpointTimeout, EndpointUnreachable, RunbookError, StepFailed
+from runbook.errors import EndpointTimeout, EndpointUnreachable, HostUnreachable, RunbookError, StepFailed
+from runbook.operations.drain import quorums
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import Mode
@@ -75,6 +76,38 @@ def evaluated(step: Step, change: Change, host: str = "node1") -> list[CheckOutc
 
 
 # masters
+
+
+@pytest.fixture(autouse=True)
+def master_logs(monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> dict[str, Output]:
+    """What hosts answer instead of an empty log. A test with the fixture `fleet` has real hosts."""
+    outputs: dict[str, Output] = {}
+    if "fleet" not in request.fixturenames:
+        empty = Output("", status=0)
+        monkeypatch.setattr(Hosts, "run", lambda hosts, *_: {h.name: outputs.get(h.name, empty) for h in hosts})
+    return outputs
+
+
+@pytest.mark.parametrize(
+    ("host", "log", "votes"),
+    [
+        ("node2", Output("", "no mesos-master.INFO yet", 2), True),
+        ("node2", Output("Replica is in EMPTY status\n", status=0), False),
+        ("node2", Output("", "grep: Permission denied", 1), False),
+        ("node2", Output(error=HostUnreachable("no route")), False),
+        ("node1", Output(error=HostUnreachable("no route")), True),  # the leader
+    ],
+)
+def test_restart_stop_and_drain_count_only_masters_that_are_known_to_vote(
+    host: str, log: Output, votes: bool, master_logs: dict[str, Output], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    master_logs[host] = log
+    monkeypatch.setattr(MasterEnsemble, "ask", lambda *_, **__: masters(2, 2, 2))
+    monkeypatch.setattr(quorums, "takes_part", lambda *_: CheckOutcome(True, ""))
+    guard = guards.MasterGuard(SITE, lambda _: ())
+    drained = quorums.can_do_without(SITE, SITE.hosts[2].model_copy(update={"roles": ("mesos_master",)}))
+    outcomes = [drained, *(guard("node3", change)[-1].probe() for change in (RESTART, STOP))]
+    assert [outcome.holds for outcome in outcomes] == [votes] * 3
 
 
 @pytest.mark.parametrize(

@@ -8,6 +8,7 @@ from dataclasses import replace
 from runbook.operations.operation import completeness
 from runbook.remote.checks import CheckOutcome
 from runbook.services.mesos.checks import MasterEnsemble
+from runbook.services.mesos.guards import with_votes
 from runbook.services.zookeeper.checks import Ensemble
 from runbook.site import HostParameters, Role, Site
 from runbook.site.roles import ROLES
@@ -17,7 +18,7 @@ FEWEST = 3
 
 _CAN_SPARE: Mapping[Role, Callable[[Site, str], CheckOutcome]] = {
     "zookeeper": lambda site, host: Ensemble.ask(site).can_spare(host),
-    "mesos_master": lambda site, host: MasterEnsemble.ask(site).can_spare(host),
+    "mesos_master": lambda site, host: with_votes(site, MasterEnsemble.ask(site)).can_spare(host),
 }
 
 

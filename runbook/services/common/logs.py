@@ -145,12 +145,16 @@ def draw_milestones(logs: Mapping[str, Reached], program: str, milestones: Miles
     return Table(frame, f"{program}.INFO: milestones of the start", states=tuple(milestones))
 
 
+NO_LOG = 2
+"""The exit status of `milestones_probe` if the program has no log."""
+
+
 def milestones_probe(directory: str, program: str, milestones: Milestones) -> str:
     """Return the sh text that searches a program's current log for milestone lines."""
     expressions = " ".join(f"-e {quote(as_extended(pattern.pattern))}" for pattern in milestones.values())
     # grep exits with 1 if no line matches, and with 2 if there is no log
     log = quote(f"{directory}/{program}.INFO")
-    missing = f'echo "no {program}.INFO yet" >&2; exit 2'
+    missing = f'echo "no {program}.INFO yet" >&2; exit {NO_LOG}'
     return f"[ -e {log} ] || {{ {missing}; }}\ngrep -aE {expressions} {log} || [ $? -eq 1 ]\n"
 
 

@@ -46,7 +46,7 @@ REPLICA = {
     "votes": re.compile("Replica is in VOTING status|Successfully joined the Paxos group"),
 }
 """The lines in which a master logs the state of its replica."""
-_START_OTHERS = "start the masters that do not run, and wait until each announces its replica"
+_START_OTHERS = "start the masters that do not run, and wait until the log of each, read over SSH, shows that it votes"
 
 
 def masters_of(site: Site) -> Masters:
@@ -64,10 +64,13 @@ def catching_up(site: Site, hosts: Hosts) -> frozenset[str]:
     """Return the hosts whose master, by its current log, is still copying the registry's log from the others.
 
     Such a master announces its replica at once, but does not vote. Source: `src/log/recover.cpp` of Mesos 0.28.0.
+    A host whose log cannot be read is returned too. One without a log, or without such a line in it, is not: these
+    lines are from the start of the master, and the log may have been replaced since.
     """
     outputs = hosts.run(logs.milestones_probe(site.mesos.master.log_dir, MASTER, REPLICA), 20.0)
     last = {host: output.stdout.rstrip().rpartition("\n")[2] for host, output in outputs.items()}
-    return frozenset(host for host, line in last.items() if REPLICA["copies"].search(line))
+    unread = {host for host, output in outputs.items() if not output.ok and output.status != logs.NO_LOG}
+    return frozenset(unread | {host for host, line in last.items() if REPLICA["copies"].search(line)})
 
 
 def is_one_step(before: int, after: int) -> bool:
@@ -88,7 +91,7 @@ class MasterEnsemble:
     masters. `addresses`: the `ip:port` that each master announces, by host name. `quorum`: the quorum set in the
     parameters. `processes`: whether a probe over SSH found the process of a master that does not answer, by host name.
     `with_log`: those of these hosts that have a log replica on disk. `catching_up`: the hosts whose master announces a
-    replica that does not vote yet.
+    replica that is not known to vote.
     """
 
     views: Mapping[str, MasterView | RunbookError]

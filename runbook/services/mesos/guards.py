@@ -34,6 +34,16 @@ def _configured(
         return in_place(reachable, host, others, f"apply {sections} first")
 
 
+def with_votes(site: Site, ensemble: MasterEnsemble, hosts: Hosts | None = None) -> MasterEnsemble:
+    """Return `ensemble` with the masters that are not known to vote. Needed before a running master is taken away.
+
+    The working leader is not asked: it has recovered the registry from its own replica.
+    """
+    with connected(site, hosts) as reachable:
+        standbys = reachable.only(*(ensemble.answering.keys() - {ensemble.leader}))
+        return replace(ensemble, catching_up=catching_up(site, standbys))
+
+
 @dataclass(frozen=True)
 class MasterGuard:
     """What must hold before a master is started or stopped. `settings` returns the steps for the files of a host."""
@@ -61,7 +71,7 @@ class MasterGuard:
         with connected(self.site, self.hosts) as hosts:
             ensemble = MasterEnsemble.ask(self.site, hosts)
             if host in ensemble.answering:
-                ensemble = replace(ensemble, catching_up=catching_up(self.site, hosts.only(*ensemble.answering)))
+                ensemble = with_votes(self.site, ensemble, hosts)
             return ensemble.can_spare(host, leaderless=self.leaderless)
 
 
@@ -71,7 +81,8 @@ def before_stop_of_master(site: Site | None, host: str, change: Change) -> Seque
     def can_stop() -> CheckOutcome:
         if site is None:
             return CheckOutcome(False, "the other masters are unknown", hint="pass the site to the step", final=True)
-        return MasterEnsemble.ask(site, also=[other for other in site.hosts if other.name == host]).can_stop(host)
+        ensemble = MasterEnsemble.ask(site, also=[other for other in site.hosts if other.name == host])
+        return with_votes(site, ensemble).can_stop(host)
 
     claim = f"the other masters keep their quorum without {host}"
     return [Precondition(claim, can_stop)] if "stop" in change.actions else []
