@@ -179,3 +179,19 @@ def test_step_that_does_not_name_the_data_is_refused(cluster: Cluster) -> None:
 )
 def test_constraints_that_tie_an_app_to_one_host(constraint: list[str], host: str) -> None:
     assert tied_to({"constraints": [constraint]}) == host
+
+
+@pytest.mark.parametrize(
+    ("more", "gate"),
+    [
+        ({}, None),
+        ({"instances": 2}, MOVE_DATA),
+        ({"instances": 2, "constraints": [["hostname", "UNIQUE"]]}, None),
+        ({"instances": 2, "container": container()}, None),
+    ],
+)
+def test_creation_asks_only_if_tasks_may_share_data(cluster: Cluster, more: App, gate: str | None) -> None:
+    site, _ = cluster
+    change = planned(site, DeployedApp(site, DB | {"id": "/new"} | more))
+    assert change.gate == gate
+    assert (f"/opt/db on node1; {SHARED}" in change.consequence) is (gate is not None)

@@ -18,7 +18,7 @@ import pandas as pd
 from runbook.hashing import sha256
 from runbook.remote.step import Change
 from runbook.services.common.host_data import DataVolume, Storage, data_volumes, host_data
-from runbook.services.marathon.apps import App, differences, hosts_of, tied_to
+from runbook.services.marathon.apps import App, app_id, differences, hosts_of, tied_to
 from runbook.site import Site
 from runbook.wording import plural
 
@@ -30,7 +30,7 @@ MOVE_DATA = "move-app-data"
 
 @dataclass(frozen=True)
 class AppTransition:
-    """A change of an existing app. `current` includes its tasks; `desired` is None if the app is deleted.
+    """A change of an app. `current` includes its tasks; `desired` is None if the app is deleted.
 
     `restarts`: tasks are replaced; otherwise only their number changes. `only`: the ids of the tasks that end, if the
     caller chooses them. Marathon then starts each replacement after the end of its predecessor. `relocates`: the
@@ -42,6 +42,11 @@ class AppTransition:
     restarts: bool = True
     only: frozenset[str] | None = None
     relocates: bool = False
+
+    @classmethod
+    def creating(cls, app: App) -> AppTransition:
+        """Return the transition that creates an app. It needs a gate only if tasks of the app may share data."""
+        return cls({"id": app_id(app["id"]), "instances": 0}, app)
 
     @classmethod
     def scaling(cls, current: App, instances: int) -> AppTransition:

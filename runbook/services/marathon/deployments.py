@@ -210,7 +210,8 @@ class DeployedApp(AppStep[tuple[App | None, list[AppDifference]]]):
         return AppTransition.between(current, desired)
 
     def foreseen(self) -> Change:
-        return Change("create", "".join(f"+{name}: {value}\n" for name, value in field_values(self.app).items()))
+        change = Change("create", "".join(f"+{name}: {value}\n" for name, value in field_values(self.app).items()))
+        return guarded(change, self.site, AppTransition.creating(self.app))
 
     def validate(self, state: tuple[App | None, list[AppDifference]]) -> None:
         current, differences = state
