@@ -196,4 +196,4 @@ def _undoing(client: Marathon, app: App, version: str) -> AppTransition:
         previous = client.version_before(app["id"], version)
     except NotFound:
         return AppTransition(app, app)
-    return AppTransition(app, None) if previous is None else AppTransition.between(app, previous)
+    return AppTransition(app, None) if previous is None else AppTransition.restoring(app, previous)

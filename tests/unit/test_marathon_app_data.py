@@ -195,3 +195,13 @@ def test_creation_asks_only_if_tasks_may_share_data(cluster: Cluster, more: App,
     change = planned(site, DeployedApp(site, DB | {"id": "/new"} | more))
     assert change.gate == gate
     assert (f"/opt/db on node1; {SHARED}" in change.consequence) is (gate is not None)
+
+
+@pytest.mark.parametrize("nulls", [{}, {"container": None}])
+def test_rollback_drops_a_volume_that_the_previous_definition_lacks(cluster: Cluster, nulls: App) -> None:
+    site, fake = cluster
+    previous = {name: value for name, value in in_11(DB).items() if name != "container"} | nulls
+    fake.versions["/db"] = {VERSION: in_11(DB), "2015-01-01T00:00:00.000Z": previous}
+    fake.deployments = [{"id": "d7", "affectedApps": ["/db"], "version": VERSION, "steps": []}]
+    change = planned(site, RollBack(site, "d7"))
+    assert (change.gate, "afterwards it uses no volume" in change.consequence) == (MOVE_DATA, True)

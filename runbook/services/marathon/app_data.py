@@ -65,6 +65,12 @@ class AppTransition:
         restarts = any(difference.field != "instances" for difference in differences(desired, current))
         return cls(current, {**current, "constraints": [], **given}, restarts)
 
+    @classmethod
+    def restoring(cls, current: App, previous: App) -> AppTransition:
+        """Return the transition by a rollback, which restores a whole definition: what it lacks is dropped."""
+        dropped = any(current.get(name) and not previous.get(name) for name in ("container", "constraints"))
+        return cls(current, previous, dropped or cls.between(current, previous).restarts)
+
     @property
     def gate(self) -> str | None:
         """The gate that the data requires; None if the app has none, or if the change does not concern it."""
