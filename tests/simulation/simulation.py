@@ -218,7 +218,10 @@ class Simulation:
         """Complete a drain that failed, unless Marathon keeps filling the slave; then return all slaves."""
         cluster = self.cluster
         if self._unfinished_drain and not cluster.packs:
-            self._rerun(Command("drain_slaves", slaves=self._unfinished_drain))
+            # As the hint of a refused drain says, a host whose drain has scaled an app up comes first.
+            raised = (name[-1] for name, host in cluster.hosts.items() if any("draining.json" in f for f in host.files))
+            slaves = "".join(dict.fromkeys([*raised, *self._unfinished_drain]))
+            self._rerun(Command("drain_slaves", slaves=slaves))
         if self._drained:
             self._rerun(Command("return_slaves", slaves=self._drained))
         require(not cluster.windows, "convergence", f"{cluster.windows} is still scheduled")

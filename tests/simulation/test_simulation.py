@@ -24,6 +24,11 @@ from .simulation import Simulation, simulated
 SCENARIOS = {"1": 40, "2": 40, "3": 25, "6": 25, "123": 8, "drain": 25, "members": 15}
 """How many scenarios are played about each subject."""
 FOUND = {
+    "a drain does not build on the surplus of another": (
+        Setup("drain", Parameters(marathons="1"), web=3),
+        Command("drain_slaves", slaves="1", crash_after=9),
+        Command("drain_slaves", slaves="2"),
+    ),
     "an election of ZooKeeper is no outage": (
         Setup("1", Parameters()),
         Edit("sync_limit", 6),

@@ -133,6 +133,10 @@ class FakeSlaves:
         frameworks = [{"id": "F", "name": "marathon", "tasks": tasks}]
         return self._state | {"slaves": deepcopy(list(self.slaves.values())), "frameworks": frameworks}
 
+    def draining(self) -> frozenset[str]:
+        machines = (machine for window in self.windows for machine in window["machine_ids"])
+        return frozenset(value for machine in machines if machine not in self.down for value in machine.values())
+
     def _get(self, path: str) -> SimpleNamespace:
         return SimpleNamespace(json=lambda: {"windows": self.windows, "down_machines": self.down})
 

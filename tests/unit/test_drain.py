@@ -157,6 +157,15 @@ def test_host_is_left_alone_while_its_command_runs(cluster: FakeSlaves, action: 
 # the file of an earlier drain
 
 
+def test_drain_does_not_build_on_the_surplus_of_another(cluster: FakeSlaves, monkeypatch: pytest.MonkeyPatch) -> None:
+    fail_after_scaling(cluster)
+    monkeypatch.setattr(Hosts, "read", lambda hosts, path: {h.name: cluster.file * (h == NODE3) for h in hosts})
+    del cluster.requests[:]
+    with pytest.raises(CheckFailed, match="the unfinished drain of node3 has left /web scaled up"):
+        operation()._drain(SITE, SITE.hosts[0])
+    assert cluster.requests == []
+
+
 def test_second_drain_removes_the_surplus_behind_its_gate(cluster: FakeSlaves) -> None:
     fail_after_scaling(cluster)
     assert json.loads(cluster.file)["/web"] == 2

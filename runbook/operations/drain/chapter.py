@@ -25,6 +25,7 @@ from runbook.remote.gate_request import GateRequest
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import StepResult
 from runbook.secrets import mask
+from runbook.services.common.addresses import ip_of
 from runbook.services.marathon.apps import App
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.deployments import DEADLINE
@@ -78,7 +79,22 @@ class SlaveOperation(Operation):
         for earlier in self._before(host):
             forecast.drain(earlier)
         moves = forecast.drain(host.name, {app: surplus.before for app, surplus in surpluses.items()})
-        return DrainPlan(host.name, forecast.slave_id(host.name), moves, forecast.apps, surpluses)
+        plan = DrainPlan(host.name, forecast.slave_id(host.name), moves, forecast.apps, surpluses)
+        if plan.moving:
+            self._refuse_other_surplus(site, masters, host, {move.app for move in plan.moving}, forecast)
+        return plan
+
+    def _refuse_other_surplus(
+        self, site: Site, masters: Masters, host: HostParameters, apps: set[str], forecast: DrainForecast
+    ) -> None:
+        """Raise CheckFailed if another drain has left a surplus in `apps`, which scaling would make permanent."""
+        draining, entries = masters.leader().draining(), Registrations.ask(site).entries
+        for other in site.having("mesos_slave"):
+            if other.name in entries and other.name not in (host.name, *self._before(host)):
+                is_draining = ip_of(other) in draining or entries[other.name].get("deactivated")
+                if is_draining and (raised := apps & _surpluses(self._sizes(other), forecast, other).keys()):
+                    message = f"the unfinished drain of {other.name} has left {', '.join(sorted(raised))} scaled up"
+                    raise CheckFailed(message, f"first drain {other.name} again, or return it")
 
     def _before(self, host: HostParameters) -> tuple[str, ...]:
         return tuple(takewhile(lambda name: name != host.name, self._planned))
