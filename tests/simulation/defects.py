@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
 import pytest
@@ -21,7 +21,7 @@ from runbook.services.mesos.checks import MasterEnsemble
 from runbook.services.mesos.workload import MesosWorkload
 from runbook.services.zookeeper.checks import Ensemble
 
-from . import drawing, search
+from . import search
 from .simulation import Patching, simulated
 
 
@@ -105,18 +105,16 @@ DEFECTS = {
 }
 
 
-def hunt(
-    defect: Defect, seed: int, limit: int, subjects: Sequence[str] = drawing.SUBJECTS
-) -> tuple[int, search.Counterexample | None]:
-    """Search the product with a defect put back. Return the number of the last scenario, and what it found.
+def hunt(defect: Defect, seed: int, limit: int) -> tuple[int, search.Counterexample | None]:
+    """Search the subject of a defect that is put back. Return the number of the last scenario, and what it found.
 
     A violation counts only if it is of the expected invariant, and if the same scenario passes without the defect.
     """
     for number in range(1, limit + 1):
         with simulated(defect.put_back):
-            example = search.scenario(seed, number, Counter(), subjects)
+            example = search.scenario(seed, number, Counter(), [defect.subject])
         if example is not None and example.violation.invariant == defect.violates:
             with simulated():
-                if search.scenario(seed, number, Counter(), subjects) is None:
+                if search.scenario(seed, number, Counter(), [defect.subject]) is None:
                     return number, example
     return limit, None

@@ -138,6 +138,5 @@ def test_scenario_that_revealed_a_defect_passes(name: str) -> None:
 
 @pytest.mark.parametrize("name", [name for name, defect in DEFECTS.items() if not defect.rare])
 def test_search_finds_a_defect_that_is_put_back(name: str) -> None:
-    defect = DEFECTS[name]
-    _, example = hunt(defect, seed=1, limit=300, subjects=[defect.subject])
+    _, example = hunt(DEFECTS[name], seed=1, limit=300)
     assert example is not None
