@@ -18,7 +18,7 @@ from runbook.services.common.daemon import AllowUnitStart, BlockUnitStart
 from runbook.services.common.flag_directory import FlagDirectory
 from runbook.services.common.flags import ForeignFlags
 from runbook.services.mesos.flags import ListFlag
-from runbook.services.mesos.reset import EndLeftoverTasks, EndStatefulTasks, ResetSlaveMetadata, StopSlave
+from runbook.services.mesos.reset import EndLeftoverTasks, EndSlaveTasks, ResetSlaveMetadata, StopSlave
 from runbook.services.mysql.steps import RetiredSecrets
 from runbook.steps import Absent, Command, CommandService, Directory, EditedFile, File, Package, Service
 from runbook.steps.images import Image
@@ -91,7 +91,7 @@ def perform(cluster: Cluster, host: Host, step: Step, change: Change) -> None:
         case ResetSlaveMetadata():
             cluster.reset(host)
         case EndLeftoverTasks():
-            if isinstance(step, EndStatefulTasks):
+            if isinstance(step, EndSlaveTasks):
                 cluster.stop(host, SLAVE)
             for task in cluster.tasks_on(host.name):
                 if _container(task) in change.actions:
@@ -175,7 +175,9 @@ def answer(cluster: Cluster, host: Host, script: str) -> str:
     if "pid_of" in script:
         return _member(cluster, host, _watched(script))
     if "touched_at" in script:
-        return _unit(cluster, host, SLAVE, _watched(script)) + "".join(_slave_settings(host))
+        return (
+            _unit(cluster, host, SLAVE, _watched(script)) + "".join(_slave_settings(host)) + _executors(cluster, host)
+        )
     if "Registered|Re-registered" in script:
         return "I] Registered with master master@leader\n" if cluster.listed.get(host.name) else ""
     if "destroying container" in script:
