@@ -19,6 +19,7 @@ from runbook.remote.modes import Mode
 from runbook.services.marathon.client import AppChange, Marathon
 from runbook.services.mesos import workload
 from runbook.services.mesos.client import Masters
+from runbook.services.mesos.forecast import Forecast
 from runbook.site import Site
 from runbook.steps import Absent, File
 
@@ -56,6 +57,9 @@ class FakeSlaves:
         monkeypatch.setattr(Marathon, "of", lambda site: self)
         monkeypatch.setattr(Masters, "leader", lambda masters: self)
         monkeypatch.setattr(Masters, "state", lambda masters: self.state())
+        monkeypatch.setattr(
+            "runbook.operations.drain.chapter.forecasts", lambda site, hosts: {h.name: Forecast(h.name) for h in hosts}
+        )
         monkeypatch.setattr(Hosts, "run", lambda hosts, script: {h.name: self._run(h.name, script) for h in hosts})
         monkeypatch.setattr(Hosts, "apply", lambda hosts, steps: self._apply(hosts.mode, steps))
 

@@ -14,13 +14,15 @@ from runbook import events
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused, HostUnreachable, LockHeld, StepFailed
 from runbook.operations.drain import DrainSlaves, chapter
 from runbook.operations.drain.command import command_lock
-from runbook.operations.drain.steps import MovedTasks, ScaledBack
+from runbook.operations.drain.steps import MovedTasks, ScaledBack, started_slave
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.gate_request import GateAnswer, GateRequest
 from runbook.remote.gates import Approval
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
+from runbook.remote.step import Change
 from runbook.services.mesos.checks import masters_of
+from runbook.services.mesos.forecast import Forecast
 from runbook.services.mesos.maintenance import MaintenanceMode, is_idle
 from runbook.steps import api
 
@@ -152,6 +154,26 @@ def test_host_is_left_alone_while_its_command_runs(cluster: FakeSlaves, action: 
     with command_lock(SITE, NODE3), pytest.raises(LockHeld, match="node3: the maintenance command of an earlier run"):
         getattr(resumed, action)(NODE3)
     assert cluster.requests == requests
+
+
+def test_return_asks_before_a_start_that_ends_executors(monkeypatch: pytest.MonkeyPatch) -> None:
+    removed, applied = Forecast("node3", "S-node3", tasks=None, executors=("db.1",)), list[Any]()
+    monkeypatch.setattr(chapter, "forecasts", lambda site, hosts: {"node3": removed})
+    monkeypatch.setattr(Hosts, "apply", lambda hosts, steps: applied.extend(steps))
+    operation(mode=Mode.PLAN)._return(NODE3)
+    assert (applied[0].gate, applied[0].gates_start) == ("interrupt-tasks", True)
+    assert "db.1" in applied[0].consequence
+    assert started_slave(replace(removed, executors=())).gate is None
+
+
+@pytest.mark.parametrize(
+    "forecast", [Forecast("node3", problem="no answer"), Forecast("node3", tasks=None, executors=("db.1",))]
+)
+def test_return_starts_no_slave_beside_tasks_that_it_does_not_know(forecast: Forecast) -> None:
+    step = started_slave(forecast)
+    (claim,) = step.preconditions("node3", Change("start", actions=("restart",)))
+    assert not claim.probe().holds
+    assert not step.preconditions("node3", Change("enable", actions=("enable",)))
 
 
 # the file of an earlier drain

@@ -17,7 +17,7 @@ from runbook.operations.drain.command import LABEL, command_lock, run_command
 from runbook.operations.drain.placement import DrainForecast, Effect, moves_table
 from runbook.operations.drain.plan import DRAIN, INTERRUPT, DrainPlan, scaling_back
 from runbook.operations.drain.quorums import can_do_without, takes_part
-from runbook.operations.drain.steps import MovedTasks, ScaledBack
+from runbook.operations.drain.steps import MovedTasks, ScaledBack, started_slave
 from runbook.operations.drain.surplus import SIZES, OriginalSizes, Scaling, Surplus
 from runbook.operations.operation import Operation
 from runbook.remote.checks import CheckOutcome, Precondition
@@ -33,11 +33,10 @@ from runbook.services.marathon.diagnose import fit_table
 from runbook.services.marathon.tables import task_state
 from runbook.services.mesos.checks import Registrations, masters_of
 from runbook.services.mesos.client import Masters
-from runbook.services.mesos.flags import SLAVE
+from runbook.services.mesos.forecast import forecasts
 from runbook.services.mesos.maintenance import MachineState, MaintenanceMode, is_idle
 from runbook.services.mesos.tables import slaves_table
 from runbook.site import HostParameters, Site
-from runbook.steps import Service
 from runbook.views.tables import Table
 from runbook.wording import plural
 
@@ -145,7 +144,8 @@ class SlaveOperation(Operation):
         self._await(f"{host.name} answers", lambda: self._answers(host), self._deadline)
         with masters_of(self.site) as masters:
             self._api(MaintenanceMode(host, "up"), masters)
-        self._on([host]).apply([Service(SLAVE)])
+        hosts = self._on([host])
+        hosts.apply([started_slave(forecasts(self.site, hosts)[host.name])])
         self._await(f"{host.name} is registered", lambda: Registrations.ask(self.site).registered([host.name]))
         if (sizes := self._sizes(host)).sizes:
             forecast = DrainForecast.ask(self.site)

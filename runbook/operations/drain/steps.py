@@ -1,4 +1,4 @@
-"""Move the tasks of an app off a slave without reducing the number of its healthy tasks.
+"""Move the tasks of an app off a slave without reducing the number of its healthy tasks, and start the slave again.
 
 Marathon below 1.6 ignores maintenance windows, and a new constraint would restart all tasks of the app. So the app is
 scaled up until enough tasks run elsewhere; then those on the slave are killed with `scale=true`.
@@ -21,6 +21,12 @@ from runbook.services.marathon.apps import App
 from runbook.services.marathon.client import AppChange, Marathon
 from runbook.services.marathon.deployments import NamedAppStep, ScaledApp
 from runbook.services.marathon.tables import is_instance
+from runbook.services.mesos.flags import SLAVE
+from runbook.services.mesos.forecast import Forecast
+from runbook.services.mesos.reset import describe_loss
+from runbook.services.mesos.slaves import gated
+from runbook.steps import Service
+from runbook.steps.services import starts
 from runbook.wording import first, plural
 
 ROUNDS = 8
@@ -132,3 +138,16 @@ class ScaledBack(ScaledApp):
 
         claim = f"{self.name} has the size that the drain gave it"
         return [*super().preconditions(client, change), Precondition(claim, is_unchanged)]
+
+
+def started_slave(forecast: Forecast) -> Service:
+    """Return the step that starts a slave as it is configured, behind the gate of chapter 3 if that may end tasks.
+
+    It refuses a start under a new id while tasks run: they would run beside their replacements. Chapter 3 ends them.
+    """
+    if not (forecast.problem or forecast.abandons_tasks):
+        return gated(Service(SLAVE), forecast)
+    text = forecast.problem or f"it has no registration: {describe_loss(forecast.tasks, forecast.executors)}"
+    refusal = CheckOutcome(False, text, hint="start the slave with chapter 3, then run this again", final=True)
+    claim = Precondition(f"the slave on {forecast.host} can start", lambda: refusal)
+    return Service(SLAVE, guard=lambda host, change: [claim] if starts(change) else [])
