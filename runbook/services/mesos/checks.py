@@ -375,8 +375,11 @@ def _is_refusal(error: RunbookError) -> bool:
     return presence_of(error) is Presence.ABSENT
 
 
-def masters_complete(site: Site) -> CheckOutcome:
-    """Check that every master answers, has its log replica online, and runs with the desired flags."""
+def masters_complete(site: Site, selected: Sequence[HostParameters] | None = None) -> CheckOutcome:
+    """Check that every master answers, has its log replica online, and runs with the desired flags.
+
+    With `selected`, only the flags of these hosts are compared.
+    """
     outcome = MasterEnsemble.ask(site).complete()
     if not outcome.holds:
         return outcome
@@ -384,6 +387,7 @@ def masters_complete(site: Site) -> CheckOutcome:
         differences = [
             f"{host.name}: {difference}"
             for host, master in zip(site.having("mesos_master"), masters.masters, strict=True)
+            if selected is None or host in selected
             for difference in flag_differences(master_flags(site, host), master.flags())
         ]
     if not differences:

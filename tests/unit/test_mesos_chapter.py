@@ -1,0 +1,57 @@
+"""Chapters 2 and 3 on selected hosts: the others still have their earlier settings, and are not judged."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+from unittest.mock import Mock
+
+import pytest
+from opening import opener
+
+from runbook.events import Event
+from runbook.remote.checks import CheckOutcome
+from runbook.remote.hosts import Hosts
+from runbook.remote.targets import Targets
+from runbook.services.mesos import checks, slaves
+from runbook.services.mesos.chapter import MesosMasters, MesosSlaves
+from runbook.services.mesos.client import MesosMaster
+
+SITE = "name: test\nhosts:\n" + "".join(
+    f"  - {{name: node{n}, address: 127.0.0.{n}, roles: [zookeeper, mesos_master, mesos_slave, docker]}}\n"
+    for n in (1, 2, 3)
+)
+
+
+@pytest.fixture(autouse=True)
+def only_node1(monkeypatch: pytest.MonkeyPatch) -> None:
+    selected, targets = Hosts.selected, Targets(frozenset({"node1"}))
+    monkeypatch.setattr(Hosts, "selected", lambda hosts: selected(replace(hosts, targets=targets)))
+
+
+def claims(emitted: list[Event]) -> list[tuple[object, ...]]:
+    return [(event["name"], event["holds"], event["evaluated"]) for event in emitted if event["event"] == "check"]
+
+
+def test_only_selected_slaves_must_offer_the_new_resources(
+    working_directory: Path, monkeypatch: pytest.MonkeyPatch, emitted: list[Event]
+) -> None:
+    monkeypatch.setattr(slaves, "offered", lambda _, hosts: CheckOutcome([h.name for h in hosts] == ["node1"], ""))
+    opener(MesosSlaves, working_directory)(SITE, "apply").offers()
+    assert claims(emitted) == [
+        ("the slave offers its resources on node2, node3", False, False),
+        ("the slave offers its resources on node1", True, True),
+    ]
+
+
+def test_only_selected_masters_must_have_the_new_flags(
+    working_directory: Path, monkeypatch: pytest.MonkeyPatch, emitted: list[Event]
+) -> None:
+    monkeypatch.setattr(checks.MasterEnsemble, "ask", lambda _: Mock(complete=lambda: CheckOutcome(True, "")))
+    monkeypatch.setattr(MesosMaster, "flags", lambda master: master.name)
+    monkeypatch.setattr(checks, "flag_differences", lambda _, name: [] if name == "node1" else ["cluster differs"])
+    opener(MesosMasters, working_directory)(SITE, "apply").every_master()
+    assert claims(emitted) == [
+        ("the master runs with the desired flags on node2, node3", False, False),
+        ("every master answers and holds its log replica", True, True),
+    ]
