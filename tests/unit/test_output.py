@@ -7,6 +7,7 @@ import os
 import re
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -99,14 +100,20 @@ def text_of(message: dict[str, Any]) -> str:
 
 def test_text_in_quick_succession_is_joined_in_order(kernel: Kernel) -> None:
     numbers = [f"{number}\n" for number in range(500)]
-    kernel.print("stdout", *numbers)
-    kernel.print("stderr", "error\n")
-    kernel.print("stdout", "after it\n")
-    kernel.display("a value")
-    kernel.print("stdout", "é\n", "é\n")
     messages: list[dict[str, Any]] = []
-    while "".join(map(text_of, messages)).count("é") < 2:
-        messages.append(kernel.read())
+
+    def read() -> None:
+        while "".join(map(text_of, messages)).count("é") < 2:
+            messages.append(kernel.read())
+
+    with ThreadPoolExecutor() as pool:  # on a busy machine, the messages do not fit into the windows
+        reading = pool.submit(read)
+        kernel.print("stdout", *numbers)
+        kernel.print("stderr", "error\n")
+        kernel.print("stdout", "after it\n")
+        kernel.display("a value")
+        kernel.print("stdout", "é\n", "é\n")
+        reading.result()
     assert "".join(map(text_of, messages)) == "".join([*numbers, "error\n", "after it\n", "a value", "é\n" * 2])
     assert len(messages) < 100
 

@@ -10,6 +10,7 @@ from fake_registry import FakeRegistry
 
 from runbook import events
 from runbook.errors import GateRefused, ManifestUnknown, StepFailed
+from runbook.remote.gate_request import GateAnswer, GateRequest
 from runbook.remote.gates import Approval
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import StepResult
@@ -96,16 +97,19 @@ def test_an_image_without_a_tag_is_deleted_by_its_digest(registry: FakeRegistry)
     ],
     ids=["another tag of the image", "moved tag", "new index"],
 )
-def test_a_change_during_the_approval_stops_the_deletion(
+def test_a_change_during_the_approval_needs_another_one(
     registry: FakeRegistry, change: Callable[[FakeRegistry], object]
 ) -> None:
-    unsubscribe = events.subscribe(lambda event: change(registry) if event["event"] == "gate" else None)
-    try:
-        with pytest.raises(StepFailed, match="changed while waiting for approval"):
-            run(DeleteImage(SHOP, "1.1"), registry)
-    finally:
-        unsubscribe()
-    assert registry.requests["delete"] == 0
+    plans: list[str] = []
+
+    def approve_the_first(request: GateRequest, require_reason: bool) -> GateAnswer:
+        plans.append(request.plan)
+        change(registry)
+        return GateAnswer(len(plans) == 1, "terminal")
+
+    with pytest.raises(GateRefused):
+        api.run(DeleteImage(SHOP, "1.1"), registry, Mode.APPLY, Approval(terminal=approve_the_first))
+    assert (len(set(plans)), registry.requests["delete"]) == (2, 0)
 
 
 def test_a_deletion_without_effect_is_a_failure(registry: FakeRegistry, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -7,10 +7,13 @@ from collections.abc import Callable
 import pandas as pd
 
 from runbook.errors import RunbookError
-from runbook.remote.checks import CheckOutcome, check
+from runbook.remote.checks import CheckOutcome, CheckResult, check
+from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import ApplyResult, StepResult
+from runbook.remote.targets import NOT_SELECTED
 from runbook.views.tables import Table
+from runbook.wording import first
 
 
 def unavailable(mode: Mode, error: RunbookError) -> Table:
@@ -30,6 +33,23 @@ def if_available(mode: Mode, make: Callable[[], Table]) -> Table:
         return make()
     except RunbookError as error:
         return unavailable(mode, error)
+
+
+def check_selected(claim: str, hosts: Hosts, probe: Callable[[Hosts], CheckOutcome], deadline: float) -> CheckResult:
+    """Check a claim about the settings of `hosts` on those that this run may change; the others cannot have them yet.
+
+    For the others the claim is recorded as not evaluated.
+    """
+
+    def on(some: Hosts) -> str:
+        return f"{claim} (on {first([host.name for host in some], 20)})"
+
+    selected = hosts.selected()
+    if others := hosts.only(*(host.name for host in hosts if not hosts.targets.include(host.name))):
+        omitted = check(on(others), lambda: CheckOutcome.not_evaluated(NOT_SELECTED), mode=hosts.mode)
+        if not selected:
+            return omitted
+    return check(on(selected) if others else claim, lambda: probe(selected), mode=hosts.mode, deadline=deadline)
 
 
 def skipped(mode: Mode, host: str, step: str, reason: str) -> ApplyResult:

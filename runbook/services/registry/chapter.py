@@ -17,6 +17,7 @@ from runbook.remote.results import ApplyResult
 from runbook.remote.shell import quote
 from runbook.remote.step import Step, state_path
 from runbook.secrets import mask
+from runbook.services.common.sections import check_selected
 from runbook.services.docker.client import SETTINGS
 from runbook.services.docker.steps import one_at_a_time
 from runbook.services.registry import checks, diagnose, steps, trust
@@ -104,9 +105,10 @@ class RegistryChapter(Chapter):
     @section("7.2 trust", "The running Docker trusts the registry")
     def trusted(self) -> CheckResult:
         """7.2, check: the running Docker of every host trusts the registry as the parameters require."""
-        return self._check(
+        return check_selected(
             "every Docker host trusts the registry",
-            lambda: checks.trusted(self.site, self._trusts(), self._ca),
+            self.dockers,
+            lambda hosts: checks.trusted(self.site, self._trusts(*(host.name for host in hosts)), self._ca),
             deadline=20.0,
         )
 
@@ -147,9 +149,7 @@ class RegistryChapter(Chapter):
     @section("7.4 reached", "Docker reaches the registry")
     def reached(self) -> CheckResult:
         """7.4, check: Docker on every host reaches the registry and trusts it. Changes nothing."""
-        return self._check(
-            "every Docker host reaches the registry", lambda: checks.reached(self.hosts()), deadline=30.0
-        )
+        return check_selected("every Docker host reaches the registry", self.dockers, checks.reached, deadline=30.0)
 
     @section("7.4.4", "Push and pull")
     def round_trip(self) -> CheckResult:
