@@ -11,7 +11,8 @@ from click.testing import CliRunner, Result
 from rehearsal import Lab
 from runbook.cli import main
 
-QUORUM = "/etc/mesos-master/quorum"
+UNIT = "/usr/lib/systemd/system/docker.service"
+PID = "systemctl show -p MainPID docker"
 
 
 def rollout(directory: Path, *options: object) -> tuple[Result, Path]:
@@ -23,19 +24,19 @@ def rollout(directory: Path, *options: object) -> tuple[Result, Path]:
 def test_a_gate_is_passed_by_the_plan_that_showed_it(
     lab: Lab, ask: Ask, operate: Operate, site_file: Path, tmp_path: Path
 ) -> None:
-    node, sections = lab.nodes[1], ("--from", "2.2.3", "--to", "2.2.6")
-    ask(node, f"echo 1 > {QUORUM}")
+    node, sections = lab.nodes[1], ("--from", "5.2", "--to", "5.2")
+    before = ask(node, f"cp -p {UNIT} /run/unit; touch {UNIT}; {PID}")
     try:
         refused, _ = rollout(tmp_path, site_file, "--mode", "apply", *sections)
-        assert (refused.exit_code, ask(node, f"cat {QUORUM}")) == (1, "1")
+        assert (refused.exit_code, ask(node, PID)) == (1, before)
         planned, plan = rollout(tmp_path, site_file, "--mode", "plan", *sections)
-        assert "change-quorum in 2.2.3" in planned.stdout
+        assert "restart-docker in 5.2, OUTAGE" in planned.stdout
         applied, directory = rollout(tmp_path, "--mode", "apply", "--plan", plan)
-        assert (applied.exit_code, ask(node, f"cat {QUORUM}")) == (0, "2"), applied.output
+        assert applied.exit_code == 0, applied.output
+        assert ask(node, PID) != before
         assert {gate["how"] for gate in Journal.of(directory).having("gate")} == {f"reviewed plan {plan.name}"}
     finally:
-        if ask(node, f"cat {QUORUM}") != "2":
-            operate(2)
+        ask(node, f"touch -r /run/unit {UNIT}")
 
 
 def test_a_bound_that_names_a_chapter_includes_all_its_sections(

@@ -35,21 +35,26 @@ def if_available(mode: Mode, make: Callable[[], Table]) -> Table:
         return unavailable(mode, error)
 
 
-def check_selected(claim: str, hosts: Hosts, probe: Callable[[Hosts], CheckOutcome], deadline: float) -> CheckResult:
-    """Check a claim about the settings of `hosts` on those that this run may change; the others cannot have them yet.
+def selected_for(claim: str, hosts: Hosts) -> Hosts:
+    """Return the hosts that this run may change, and record `claim` as not evaluated for the others.
 
-    For the others the claim is recorded as not evaluated.
+    This is for claims about settings, which the other hosts cannot have yet.
     """
+    if others := [host.name for host in hosts if not hosts.targets.include(host.name)]:
+        check(f"{claim} on {first(others, 20)}", lambda: CheckOutcome.not_evaluated(NOT_SELECTED), mode=hosts.mode)
+    return hosts.selected()
 
-    def on(some: Hosts) -> str:
-        return f"{claim} (on {first([host.name for host in some], 20)})"
 
-    selected = hosts.selected()
-    if others := hosts.only(*(host.name for host in hosts if not hosts.targets.include(host.name))):
-        omitted = check(on(others), lambda: CheckOutcome.not_evaluated(NOT_SELECTED), mode=hosts.mode)
-        if not selected:
-            return omitted
-    return check(on(selected) if others else claim, lambda: probe(selected), mode=hosts.mode, deadline=deadline)
+def check_selected(
+    role: str, claim: str, hosts: Hosts, probe: Callable[[Hosts], CheckOutcome], deadline: float
+) -> CheckResult:
+    """Check a claim such as `offers its resources` for every `role`, such as `slave`, within `selected_for`."""
+    selected, name = selected_for(f"the {role} {claim}", hosts), f"every {role} {claim}"
+    if not selected:
+        return check(name, lambda: CheckOutcome.not_evaluated(f"no {role} is selected"), mode=hosts.mode)
+    if len(selected) < len(hosts):
+        name = f"the {role} {claim} on {first([host.name for host in selected], 20)}"
+    return check(name, lambda: probe(selected), mode=hosts.mode, deadline=deadline)
 
 
 def skipped(mode: Mode, host: str, step: str, reason: str) -> ApplyResult:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 from typing import ClassVar
 
 import pandas as pd
@@ -18,10 +19,9 @@ from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult
 from runbook.remote.shell import facts, quote
 from runbook.remote.step import Step
-from runbook.remote.targets import NOT_SELECTED
 from runbook.services.common import logs
 from runbook.services.common.daemon import AllowUnitStart
-from runbook.services.common.sections import if_available, unavailable
+from runbook.services.common.sections import check_selected, if_available, selected_for, unavailable
 from runbook.services.mesos import forecast, slaves, steps
 from runbook.services.mesos.checks import MasterEnsemble, Registrations, masters_complete, masters_of
 from runbook.services.mesos.diagnose import ELECTION, KNOWN, REGISTRATION
@@ -33,7 +33,6 @@ from runbook.services.syslog import steps as syslog
 from runbook.site import HostParameters
 from runbook.views.tables import Table
 from runbook.views.usage import Usage
-from runbook.wording import first
 
 FAILOVER = 30.0
 """Seconds after which masters without a leader count as down. A failover takes 9 to 12 s on Mesos 0.28.0."""
@@ -48,13 +47,6 @@ class MesosChapter(Chapter):
     def members(self) -> Hosts:
         """The hosts with the role of `program`."""
         return self.hosts(steps.ROLES[self.program])
-
-    def _selected(self, claim: str) -> Hosts:
-        """Return the members that this run may change, and record `claim` as not evaluated for the others."""
-        selected = self.members.selected()
-        if others := [host.name for host in self.members if host not in selected]:
-            self._check(f"{claim} on {first(others, 20)}", lambda: CheckOutcome.not_evaluated(NOT_SELECTED), deadline=0)
-        return selected
 
     @property
     def log_dir(self) -> str:
@@ -236,7 +228,7 @@ class MesosMasters(MesosChapter):
     @section("2.3 masters", "Every master answers")
     def every_master(self) -> CheckResult:
         """Check that every master answers, has its log replica online, and runs with the desired flags."""
-        selected = tuple(self._selected("the master runs with the desired flags"))
+        selected = tuple(selected_for("the master runs with the desired flags", self.members))
         name = "every master answers and holds its log replica"
         return self._check(name, lambda: masters_complete(self.site, selected))
 
@@ -335,12 +327,8 @@ class MesosSlaves(MesosChapter):
 
         Settings that would make the tasks of chapters 5 and 6 fail are shown as warnings.
         """
-        hosts, name = self._selected("the slave offers its resources"), "every slave offers its resources"
-        if not hosts:
-            return self._check(name, lambda: CheckOutcome.not_evaluated("no slave is selected"), deadline=0)
-        if len(hosts) < len(self.members):
-            name = f"the slave offers its resources on {first([host.name for host in hosts], 20)}"
-        return self._check(name, lambda: slaves.offered(self.site, hosts), deadline=10)
+        offered = partial(slaves.offered, self.site)
+        return check_selected("slave", "offers its resources", self.members, offered, deadline=10)
 
     @section("3.4", "State of the slaves")
     def slaves(self) -> Table:

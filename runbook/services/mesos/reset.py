@@ -203,9 +203,6 @@ class EndSlaveTasks(EndLeftoverTasks):
         return f"systemctl stop {SLAVE} || exit 1\n{super().script(change)}"
 
 
-EndStatefulTasks = EndSlaveTasks
-
-
 @dataclass(frozen=True)
 class StopSlave(Service):
     """A slave that is stopped for good. Its gate names the executors that run on the host, and their data."""

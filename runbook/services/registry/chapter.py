@@ -106,7 +106,8 @@ class RegistryChapter(Chapter):
     def trusted(self) -> CheckResult:
         """7.2, check: the running Docker of every host trusts the registry as the parameters require."""
         return check_selected(
-            "every Docker host trusts the registry",
+            "Docker host",
+            "trusts the registry",
             self.dockers,
             lambda hosts: checks.trusted(self.site, self._trusts(*(host.name for host in hosts)), self._ca),
             deadline=20.0,
@@ -149,7 +150,7 @@ class RegistryChapter(Chapter):
     @section("7.4 reached", "Docker reaches the registry")
     def reached(self) -> CheckResult:
         """7.4, check: Docker on every host reaches the registry and trusts it. Changes nothing."""
-        return check_selected("every Docker host reaches the registry", self.dockers, checks.reached, deadline=30.0)
+        return check_selected("Docker host", "reaches the registry", self.dockers, checks.reached, deadline=30.0)
 
     @section("7.4.4", "Push and pull")
     def round_trip(self) -> CheckResult:
