@@ -217,11 +217,12 @@ class Simulation:
     def _return_slaves(self) -> None:
         """Complete a drain that failed, unless Marathon keeps filling the slave; then return all slaves."""
         cluster = self.cluster
-        if self._unfinished_drain and not cluster.packs:
-            # As the hint of a refused drain says, a host whose drain has scaled an app up comes first.
-            raised = (name[-1] for name, host in cluster.hosts.items() if any("draining.json" in f for f in host.files))
-            slaves = "".join(dict.fromkeys([*raised, *self._unfinished_drain]))
-            self._rerun(Command("drain_slaves", slaves=slaves))
+        if (unfinished := self._unfinished_drain) and not cluster.packs:
+            # As the hint of a refused drain says, the host whose drain has left a surplus comes first. It has a file.
+            for name, host in cluster.hosts.items():
+                if name[-1] != unfinished and any("draining.json" in path for path in host.files):
+                    self.run(Command("drain_slaves", slaves=name[-1]))
+            self._rerun(Command("drain_slaves", slaves=unfinished))
         if self._drained:
             self._rerun(Command("return_slaves", slaves=self._drained))
         require(not cluster.windows, "convergence", f"{cluster.windows} is still scheduled")

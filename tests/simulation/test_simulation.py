@@ -26,8 +26,8 @@ SCENARIOS = {"1": 40, "2": 40, "3": 25, "6": 25, "123": 8, "drain": 25, "members
 FOUND = {
     "a drain does not build on the surplus of another": (
         Setup("drain", Parameters(marathons="1"), web=3),
-        Command("drain_slaves", slaves="1", crash_after=9),
-        Command("drain_slaves", slaves="2"),
+        Command("drain_slaves", slaves="1", meanwhile=Incident("scale", number=4)),
+        Command("drain_slaves", slaves="2", meanwhile=Incident("firewall", "node1"), when=5),
     ),
     "an election of ZooKeeper is no outage": (
         Setup("1", Parameters()),
