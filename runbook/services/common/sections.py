@@ -40,9 +40,10 @@ def selected_for(claim: str, hosts: Hosts) -> Hosts:
 
     This is for claims about settings, which the other hosts cannot have yet.
     """
-    if others := [host.name for host in hosts if not hosts.targets.include(host.name)]:
+    selected = hosts.selected()
+    if others := [host.name for host in hosts if host not in selected.members]:
         check(f"{claim} on {first(others, 20)}", lambda: CheckOutcome.not_evaluated(NOT_SELECTED), mode=hosts.mode)
-    return hosts.selected()
+    return selected
 
 
 def check_selected(
