@@ -39,8 +39,8 @@ def newer_client(rolled_out: object, lab: Lab, ask: Ask) -> Iterator[None]:
     for node in lab.nodes:
         ask(node, f"mv {CLIENT} /opt/centos7/docker")
     yield
-    for node in lab.nodes:
-        ask(node, f"mv /opt/centos7/docker {CLIENT}")
+    for node in lab.nodes:  # the old client cannot show a reload, so a newer daemon.json would demand a restart
+        ask(node, f"mv /opt/centos7/docker {CLIENT}; touch -c -d 2020-01-01 {SETTINGS}")
 
 
 @pytest.fixture
