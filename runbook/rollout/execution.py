@@ -104,7 +104,7 @@ class NotebookClient(PapermillNotebookClient):  # type: ignore[misc]
         self,
         state: NotebookState,
         kernel: NotebookKernel,
-        timeout: int | None,
+        timeout: int | None = None,
         pulse: Pulse | None = None,
         **options: Any,
     ) -> None:
