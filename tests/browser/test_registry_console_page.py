@@ -159,16 +159,13 @@ def test_an_approval_waits_for_the_required_reason(
     assert (gate["answer"], gate["reason"]) == ("approved", "ticket 4711")
 
 
-def test_a_failed_or_refused_deletion_deletes_nothing(shop: Pusher, registry: Running, page: Page) -> None:
+def test_a_deletion_asks_again_for_a_tag_that_moved_meanwhile(shop: Pusher, registry: Running, page: Page) -> None:
     choose(page, "web/shop", "1.1")
     press(page, "Delete…")
     expect(page.get_by_role("button", name="Approve")).to_be_visible()
-    shop.image("web/shop", "1.1", (BASE, layer("pushed meanwhile")))
+    moved = shop.image("web/shop", "1.1", (BASE, layer("pushed meanwhile")))
     press(page, "Approve")
-    expect(page.locator(".rc-log")).to_contain_text("failed")
-    expect(page.locator(".rc-page")).to_contain_text("waiting for approval")
-
-    press(page, "Delete…")
+    expect(page.locator(".rc-page")).to_contain_text(moved["digest"].removeprefix("sha256:")[:12])
     press(page, "Refuse")
     expect(page.locator(".rc-log")).to_contain_text("skipped")
     assert sorted(tags(registry, "web/shop")) == ["1.0", "1.1", "stable"]

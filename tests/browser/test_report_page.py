@@ -107,7 +107,7 @@ def test_index_is_filtered_sorted_and_loads_nothing(index: Page) -> None:
     assert index.locator("output").inner_text() == "1 of 2 records"
     index.get_by_label("Search").fill("node1 elsewhere")
     assert outcomes.count() == 0
-    assert index.locator(".bars a").get_attribute("title").endswith("12 differences, drift")
+    assert index.locator(".bars a").get_attribute("title").endswith("12 differences, drift, limited scope")
     assert index.evaluate("document.documentElement.scrollWidth - innerWidth") <= 0
     assert failures == [address]
 

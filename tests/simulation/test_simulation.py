@@ -24,6 +24,15 @@ from .simulation import Simulation, simulated
 SCENARIOS = {"1": 40, "2": 40, "3": 25, "6": 25, "123": 8, "drain": 25, "members": 15}
 """How many scenarios are played about each subject."""
 FOUND = {
+    "the masters grow although the leader has the new quorum before the others": (
+        Setup("2", Parameters(masters="12345")),
+        Edit("masters", "123"),
+        Incident("kill", "node3", MASTER),
+        Command(meanwhile=Incident("kill", "node1", MASTER)),
+        Incident("kill", "node2", MASTER),
+        Command(),
+        Edit("masters", "12345"),
+    ),
     "a drain does not build on the surplus of another": (
         Setup("drain", Parameters(marathons="1"), web=3),
         Command("drain_slaves", slaves="1", meanwhile=Incident("scale", number=4)),

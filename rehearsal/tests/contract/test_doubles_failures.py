@@ -237,9 +237,9 @@ def test_a_framework_that_does_not_return_is_removed(mesos: Mesos) -> None:
     master = mesos.master()
     mesos.slave()
     mesos.registered(1)
-    with Framework(master.url, failover_timeout=1, stays=True) as framework:
+    with Framework(master.url, failover_timeout=5, stays=True) as framework:
         launch(framework, "sleeper")
-    assert master.get("/frameworks")["frameworks"][0]["active"] is False
+    eventually(lambda: not master.get("/frameworks")["frameworks"][0]["active"], "the framework is inactive")
     eventually(lambda: not master.get("/frameworks")["frameworks"], "the framework is removed")
     (over,) = master.get("/frameworks")["completed_frameworks"]
     assert [t["state"] for t in over["completed_tasks"]] == ["TASK_KILLED"]

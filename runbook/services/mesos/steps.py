@@ -140,7 +140,8 @@ def quorum_consequence(before: int, after: int) -> str:
     if after > before:
         return (
             f"quorum {before} -> {after}: the running masters are restarted before any new master starts, because "
-            f"more than {2 * before - 1} masters with a quorum of {before} can corrupt the log"
+            f"more than {2 * before - 1} masters with a quorum of {before} can corrupt the log; writes to the registry "
+            "may pause during a restart"
         )
     return (
         f"quorum {before} -> {after}: safe only after the masters that leave are stopped for good, because more than "
