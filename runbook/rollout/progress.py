@@ -91,9 +91,9 @@ class ProgressServer:
     the kernels. `pulse` beats with each datagram.
     """
 
-    def __init__(self, journal: Path, view: View, live: Live | None = None) -> None:
+    def __init__(self, journal: Path, view: View, screen: _Screen | None = None) -> None:
         self.pulse = Pulse()
-        self._live = live
+        self._screen = screen
         self._showing = threading.Lock()
         self._tail = Tail(journal)
         self._tail.read()
@@ -138,16 +138,34 @@ class ProgressServer:
         """Show what has happened so far, then leave the terminal to the `with` block."""
         with self._showing:
             self._show_entries()
-            if self._live is None:
+            with self._screen.cleared() if self._screen else contextlib.nullcontext():
                 yield
-                return
-            self._live.transient = True  # so that `stop` erases the board
-            self._live.stop()
-            try:
-                yield
-            finally:
-                self._live.transient = False
-                self._live.start()
+
+
+class _Screen:
+    """Keeps a board at the bottom of its terminal; a context manager."""
+
+    def __init__(self, board: Board) -> None:
+        self._board = board
+
+    def __enter__(self) -> Self:
+        # A `Live` that is started again erases as many lines as it had before.
+        self._live = Live(self._board, console=self._board.console, refresh_per_second=8)
+        self._live.start()
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, tb: TracebackType | None) -> None:
+        self._live.stop()
+
+    @contextlib.contextmanager
+    def cleared(self) -> Iterator[None]:
+        """Remove the board from the terminal during the `with` block."""
+        self._live.transient = True
+        self._live.stop()
+        try:
+            yield
+        finally:
+            self.__enter__()
 
 
 @contextlib.contextmanager
@@ -158,7 +176,7 @@ def shown(journal: Path, console: Console) -> Iterator[ProgressServer]:
             yield listener
         return
     board = Board(console)
-    with Live(board, console=console, refresh_per_second=8) as live, ProgressServer(journal, board, live) as listener:
+    with _Screen(board) as screen, ProgressServer(journal, board, screen) as listener:
         yield listener
 
 
