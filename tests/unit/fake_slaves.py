@@ -61,7 +61,9 @@ class FakeSlaves:
             "runbook.operations.drain.chapter.forecasts", lambda site, hosts: {h.name: Forecast(h.name) for h in hosts}
         )
         monkeypatch.setattr(Hosts, "run", lambda hosts, script: {h.name: self._run(h.name, script) for h in hosts})
-        monkeypatch.setattr(Hosts, "apply", lambda hosts, steps: self._apply(hosts.mode, steps))
+        monkeypatch.setattr(
+            Hosts, "apply", lambda hosts, steps: self._apply(hosts.mode, steps(*hosts) if callable(steps) else steps)
+        )
 
     def deploy(self, name: str, *hosts: str, **fields: Any) -> None:
         """Create an app with a task on each of these hosts."""

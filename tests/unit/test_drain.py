@@ -156,10 +156,18 @@ def test_host_is_left_alone_while_its_command_runs(cluster: FakeSlaves, action: 
     assert cluster.requests == requests
 
 
+def test_no_command_starts_while_that_of_another_host_runs(cluster: FakeSlaves) -> None:
+    drain()
+    resumed = operation()
+    resumed.configure(hosts="node3", command="true")
+    with command_lock(SITE, SITE.hosts[0]), pytest.raises(LockHeld, match="node1: the maintenance command"):
+        resumed._maintain(NODE3)
+
+
 def test_return_asks_before_a_start_that_ends_executors(monkeypatch: pytest.MonkeyPatch) -> None:
     removed, applied = Forecast("node3", "S-node3", tasks=None, executors=("db.1",)), list[Any]()
     monkeypatch.setattr(chapter, "forecasts", lambda site, hosts: {"node3": removed})
-    monkeypatch.setattr(Hosts, "apply", lambda hosts, steps: applied.extend(steps))
+    monkeypatch.setattr(Hosts, "apply", lambda hosts, steps: applied.extend(steps(NODE3) if callable(steps) else steps))
     operation(mode=Mode.PLAN)._return(NODE3)
     assert (applied[0].gate, applied[0].gates_start) == ("interrupt-tasks", True)
     assert "db.1" in applied[0].consequence

@@ -146,6 +146,12 @@ def test_a_master_without_a_log_waits_for_the_new_quorum() -> None:
     assert (ensemble.can_spare("node3").holds, ensemble.can_spare("node4").holds) == (True, False)
 
 
+def test_an_increase_of_the_quorum_pauses_writes_only_if_no_master_may_join() -> None:
+    assert masters(3, 3, 2, REFUSED, REFUSED, quorum=3).can_spare("node3").holds
+    joining = replace(masters(3, 3, 2, 3, 3, quorum=3), catching_up=frozenset({"node4", "node5"}))
+    assert not joining.can_spare("node3").holds
+
+
 def test_a_failover_is_not_yet_an_outage() -> None:
     assert masters(REFUSED, 2, 2, replicas=[1, 2, 3]).may_be_electing
     assert not masters(REFUSED, REFUSED, 2, replicas=[1, 3]).may_be_electing

@@ -13,7 +13,7 @@ from runbook.chapter import section
 from runbook.errors import CheckFailed, StepFailed
 from runbook.events import emit
 from runbook.operations.arguments import Validation
-from runbook.operations.drain.command import LABEL, command_lock, run_command
+from runbook.operations.drain.command import LABEL, command_lock, refuse_running_commands, run_command
 from runbook.operations.drain.placement import DrainForecast, Effect, moves_table
 from runbook.operations.drain.plan import DRAIN, INTERRUPT, DrainPlan, scaling_back
 from runbook.operations.drain.quorums import can_do_without, takes_part
@@ -139,13 +139,12 @@ class SlaveOperation(Operation):
     def _return(self, host: HostParameters) -> None:
         """Undo `_drain`, wherever it stopped. Raises LockHeld while a maintenance command runs for the host."""
         if self.mode is not Mode.VERIFY:
-            with command_lock(self.site, host):
-                pass  # only a run that holds the cluster's lock can start another one
+            refuse_running_commands(self.site, [host])
         self._await(f"{host.name} answers", lambda: self._answers(host), self._deadline)
         with masters_of(self.site) as masters:
             self._api(MaintenanceMode(host, "up"), masters)
         hosts = self._on([host])
-        hosts.apply([started_slave(forecasts(self.site, hosts)[host.name])])
+        hosts.apply(lambda _: [started_slave(forecasts(self.site, hosts)[host.name])])
         self._await(f"{host.name} is registered", lambda: Registrations.ask(self.site).registered([host.name]))
         if (sizes := self._sizes(host)).sizes:
             forecast = DrainForecast.ask(self.site)
@@ -283,6 +282,8 @@ class DrainSlaves(SlaveOperation):
         if self.mode is not Mode.APPLY:
             StepResult(host.name, LABEL, Status.WOULD_CHANGE, f"{mask(shlex.join(words))}, then return it").record()
             return
+        # A host whose command still runs looks well, but may reboot at any moment.
+        refuse_running_commands(self.site, self.site.hosts)
         with command_lock(self.site, host) as lock, masters_of(self.site) as masters:
             idle = partial(is_idle, self.site, masters, host, self._on([host]))
             preconditions = [Precondition(f"{host.name} is still drained", idle), self._dispensable(host)]

@@ -14,7 +14,7 @@ import signal
 import subprocess
 import tempfile
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from typing import IO
@@ -53,6 +53,8 @@ def command_lock(site: Site, host: HostParameters) -> Iterator[int]:
     except OSError as error:
         raise RecordError(f"{path}: cannot open the file: {error.strerror}", "remove it if no command runs") from error
     with file:
+        with suppress(PermissionError):  # another operator's file
+            os.fchmod(file.fileno(), 0o644)  # whatever the umask is, the next operator must be able to open it
         try:
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
@@ -60,6 +62,13 @@ def command_lock(site: Site, host: HostParameters) -> Iterator[int]:
             raise LockHeld(f"{host.name}: the maintenance command of an earlier run is still running", hint) from None
         yield file.fileno()
         fcntl.flock(file, fcntl.LOCK_UN)  # also for daemons that the command has left behind
+
+
+def refuse_running_commands(site: Site, hosts: Iterable[HostParameters]) -> None:
+    """Raise LockHeld if a command that this machine started for one of these hosts is still running."""
+    for host in hosts:
+        with command_lock(site, host):
+            pass  # only a run that holds the cluster's lock can start another one
 
 
 def run_command(

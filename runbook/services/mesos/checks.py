@@ -237,7 +237,8 @@ class MasterEnsemble:
             # 'Decreasing the quorum size': once the removed masters are gone, the old quorum needs all remaining ones.
             return self._outcome(True, f"the quorum decreases: writes to the registry wait while {host} restarts")
         own = view.quorum or self.quorum
-        if own < needed == self.quorum and 2 * own - 2 == remaining < needed:
+        all_vote = remaining == len(self.answering) - 1 and not (self.unknown or self.strangers)
+        if own < needed == self.quorum and 2 * own - 2 == remaining < needed and all_vote:
             # The leader has the new quorum already, and no master may start while this one has the old one.
             return self._outcome(True, f"the quorum increases: writes to the registry wait while {host} restarts")
         text = f"{remaining} log replicas remain without {host}, quorum needs {needed}"
