@@ -10,6 +10,7 @@ from click.testing import CliRunner, Result
 
 from rehearsal import Lab
 from runbook.cli import main
+from runbook.site import Site
 
 UNIT = "/usr/lib/systemd/system/docker.service"
 PID = "systemctl show -p MainPID docker"
@@ -22,9 +23,10 @@ def rollout(directory: Path, *options: object) -> tuple[Result, Path]:
 
 
 def test_a_gate_is_passed_by_the_plan_that_showed_it(
-    lab: Lab, ask: Ask, operate: Operate, site_file: Path, tmp_path: Path
+    lab: Lab, ask: Ask, operate: Operate, site: Site, site_file: Path, tmp_path: Path
 ) -> None:
     node, sections = lab.nodes[1], ("--from", "5.2", "--to", "5.2")
+    ask(node, f"docker run -d --name own --restart always {site.images['userland'].tag} sleep 9999")  # makes it a gate
     before = ask(node, f"cp -p {UNIT} /run/unit; touch {UNIT}; {PID}")
     try:
         refused, _ = rollout(tmp_path, site_file, "--mode", "apply", *sections)
@@ -36,7 +38,7 @@ def test_a_gate_is_passed_by_the_plan_that_showed_it(
         assert ask(node, PID) != before
         assert {gate["how"] for gate in Journal.of(directory).having("gate")} == {f"reviewed plan {plan.name}"}
     finally:
-        ask(node, f"touch -r /run/unit {UNIT}")
+        ask(node, f"docker rm -f own; touch -r /run/unit {UNIT}")
 
 
 def test_a_bound_that_names_a_chapter_includes_all_its_sections(
