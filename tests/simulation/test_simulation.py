@@ -24,6 +24,15 @@ from .simulation import Simulation, simulated
 SCENARIOS = {"1": 40, "2": 40, "3": 25, "6": 25, "123": 8, "drain": 25, "members": 15}
 """How many scenarios are played about each subject."""
 FOUND = {
+    "a drain kills no task while another one is being replaced": (
+        Setup("drain", Parameters(marathons="1"), web=2),
+        Command("drain_slaves", slaves="2", meanwhile=Incident("replace", "node1"), when=4),
+    ),
+    "a drain does not kill the successor of a task that its plan named": (
+        Setup("drain", Parameters(marathons="1"), web=1),
+        Incident("scale", number=4),
+        Command("drain_slaves", slaves="2", meanwhile=Incident("replace", "node2"), when=4),
+    ),
     "the masters grow although the leader has the new quorum before the others": (
         Setup("2", Parameters(masters="12345")),
         Edit("masters", "123"),

@@ -34,6 +34,10 @@ ROUNDS = 8
 AGAIN = "run this again, which plans with the current state; or undo the drain with the operation return_slaves"
 
 
+def _task_ids(app: App) -> set[str]:
+    return {task["id"] for task in app["tasks"] if is_instance(task)}
+
+
 @dataclass(frozen=True)
 class MovedTasks(NamedAppStep[App]):
     """An app with `instances` tasks, of which only those in `staying` (task ids) run on the slave `slave_id`.
@@ -80,9 +84,7 @@ class MovedTasks(NamedAppStep[App]):
                 return AppChange.unchanged(app)
             needed = self.instances + len(leaving)
             if app["instances"] >= needed:
-                if added := [task for task in leaving if task not in found]:
-                    emit(event="note", text=f"{self.label}: also ending {', '.join(added)}, started there meanwhile")
-                kill = partial(client.kill_and_scale, self.app, leaving)
+                kill = partial(self._kill, client, app, found)
                 return self._resize(client, app, app["instances"] - len(leaving), kill)[0]
             scaled, scaling = self._resize(client, app, needed, partial(client.scale, self.app, needed))
             self.verify(client, None, scaled)
@@ -93,6 +95,19 @@ class MovedTasks(NamedAppStep[App]):
             f"Marathon placed new tasks of {self.app} on {self.host} in {ROUNDS} rounds; no task was killed",
             "make room on the other slaves and drain again, or undo it with the operation return_slaves",
         )
+
+    def _kill(self, client: Marathon, app: App, found: Sequence[str]) -> AppChange:
+        """Kill the leaving tasks of `app`, unless a task has ended since `found` or `app` were read.
+
+        Its successor is not ready yet, or no plan named it.
+        """
+        leaving = self._leaving(app)
+        added = [task for task in leaving if task not in found]
+        if _task_ids(self.read(client)) != _task_ids(app) or (added and not set(found) <= set(leaving)):
+            raise StepFailed(f"a task of {self.app} was replaced during the drain; no task was killed", AGAIN)
+        if added:
+            emit(event="note", text=f"{self.label}: also ending {', '.join(added)}, started there meanwhile")
+        return client.kill_and_scale(self.app, leaving)
 
     def _resize(
         self, client: Marathon, app: App, size: int, send: Callable[[], AppChange]
