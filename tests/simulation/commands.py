@@ -38,7 +38,7 @@ from .seams import World
 NOTEBOOKS = Path(__file__).parents[2] / "notebooks"
 MODELLED = {
     "ZooKeeper": "connection_string identities server_lines start every_member_serves one_leader",
-    "MesosMasters": "quorum identities settings start one_leader",
+    "MesosMasters": "quorum identities settings start one_leader every_master",
     "MesosSlaves": "start registered leftovers",
     "MySql": "prepare nothing_is_in_the_way deploy",
     "DrainSlaves": "drain",

@@ -121,7 +121,7 @@ class Http:
                 uptime = cluster.now - process.started
                 return 200, {"master/elected": float(elected), "master/uptime_secs": uptime, **recovered}
             case "GET", "/flags":
-                return 200, {"flags": flags}
+                return 200, {"flags": _master_flags(process.files) | flags}
             case "GET", "/redirect":
                 return 307, f"//{cluster.hosts[name or host.name].address}:5050"
             case "GET", "/state":
@@ -285,3 +285,13 @@ def _deployment(name: str, app: App) -> Json:
 
 def _time(seconds: float) -> str:
     return f"{datetime.fromtimestamp(EPOCH + seconds, UTC).isoformat(timespec='milliseconds')[:-6]}Z"
+
+
+def _master_flags(files: dict[str, str]) -> dict[str, str]:
+    """Return the flags that mesos-init-wrapper makes of the files that a master read at its start."""
+    prefix = "/etc/mesos-master/"
+    flags = {path.removeprefix(prefix): text.strip() for path, text in files.items() if path.startswith(prefix)}
+    defaults = "".join(files.get(f"/etc/default/{name}", "") for name in ("mesos", "mesos-master"))
+    variables = dict(line.split("=", 1) for line in defaults.splitlines() if "=" in line)
+    named = {"port": variables.get("PORT"), "log_dir": variables.get("LOGS"), "zk": files.get("/etc/mesos/zk")}
+    return {name: value.strip().strip('"') for name, value in named.items() if value} | flags

@@ -24,6 +24,13 @@ from .simulation import Simulation, simulated
 SCENARIOS = {"1": 40, "2": 40, "3": 25, "6": 25, "123": 8, "drain": 25, "members": 15}
 """How many scenarios are played about each subject."""
 FOUND = {
+    "a rerun does not succeed while a slow master is missing": (
+        Setup("2", Parameters()),
+        Edit("masters", "12345"),
+        Incident("slow", "node4", number=100),
+        Command(meanwhile=Incident("cut", "node4", MASTER)),
+        Command(),
+    ),
     "a drain kills no task while another one is being replaced": (
         Setup("drain", Parameters(marathons="1"), web=2),
         Command("drain_slaves", slaves="2", meanwhile=Incident("replace", "node1"), when=4),
