@@ -13,6 +13,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
+from runbook.remote.hosts import UPLOAD_DEADLINE as UPLOAD_DEADLINE  # released under this name too
 from runbook.remote.hosts import Hosts, Steps
 from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult, StepResult
