@@ -57,6 +57,11 @@ class Login:
         return f"{self.user}@{self.address}:{self.port}{via}"
 
     @property
+    def is_direct(self) -> bool:
+        """Whether this machine connects to the SSH server itself, without a jump host or a proxy."""
+        return self.gateway is None
+
+    @property
     def host_key_name(self) -> str:
         """The name of the host in known_hosts files."""
         return self.address if self.port == paramiko.config.SSH_PORT else f"[{self.address}]:{self.port}"
