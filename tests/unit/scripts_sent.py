@@ -176,7 +176,7 @@ def steps_of(site: Site) -> Iterator[Step]:
         yield from mesos_steps.drift(site, program)
         yield from mesos_steps.off(program, "it is gone")
     yield ResetSlaveMetadata("/var/lib/mesos", "1-S0", (Incompatibility("port", "1", "2"),), ("t",))
-    yield EndSlaveTasks(("/var/lib/mesos",))
+    yield EndSlaveTasks(("/var/lib/mesos",), "1-S0")
     yield EndLeftoverTasks(("/var/lib/mesos", "/tmp/mesos"))
     yield marathon_steps.install(site)
     yield from marathon_steps.drift(site)

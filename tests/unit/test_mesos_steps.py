@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import os
 import subprocess
+import uuid
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -19,7 +20,7 @@ from runbook.remote.shell import facts
 from runbook.remote.step import Change, Step
 from runbook.services.common.daemon import AllowUnitStart, BlockUnitStart
 from runbook.services.mesos.flags import MASTER, ListFlag
-from runbook.services.mesos.reset import RESET, EndLeftoverTasks, ResetSlaveMetadata
+from runbook.services.mesos.reset import RESET, EndLeftoverTasks, EndSlaveTasks, ResetSlaveMetadata
 from runbook.services.mesos.slave_info import Incompatibility
 from runbook.services.mesos.steps import (
     QUORUM,
@@ -334,8 +335,31 @@ def test_containers_of_earlier_slaves_are_recognised_by_their_names() -> None:
     (executor,) = step.leftovers(state)
     assert (executor.container, executor.executor) == (f"mesos-{OLD}.fdafe28e", "fdafe28e")
     script = step.script(changed(step.plan(state)))
-    assert 'docker stop "$@"' in script
-    assert f"mesos-{OLD}.fdafe28e" in script
+    assert "xargs -r docker stop" in script
+    assert script.endswith(f"end_executors mesos-{OLD}.fdafe28e ''\n")
+
+
+def test_a_task_that_starts_between_the_plan_and_the_stop_of_its_slave_is_ended_too(
+    host: DriftHost, work_dir: Path
+) -> None:
+    slave_id = f"{uuid.uuid4()}-S1"
+    register(work_dir, slave_id)
+    step = EndSlaveTasks((str(work_dir),), slave_id)
+    change = changed(step.plan(f"latest={slave_id}\nslave=active\n"))
+    assert (change.gate, change.summary) == (RESET, "stop the slave")
+    assert change.consequence.endswith(": tasks that Mesos starts there until the slave has stopped")
+    environment = {"MESOS_SLAVE_ID": slave_id, "MESOS_DIRECTORY": f"{work_dir}/slaves/{slave_id}/runs/R"}
+    with subprocess.Popen(["sleep", "200"], env={**os.environ, **environment}) as late:
+        try:
+            assert host.shell.make(step, change).status == 0
+            assert late.wait(60) == -15
+        finally:
+            late.kill()
+
+
+@pytest.mark.parametrize("state", [f"latest={OLD}\nslave=inactive\n", f"latest={NEW}\nslave=active\n"])
+def test_a_slave_without_tasks_that_is_stopped_or_registered_again_is_left_alone(state: str) -> None:
+    assert EndSlaveTasks(("/var/lib/mesos",), OLD).plan(state) is None
 
 
 def test_before_a_registration_no_executor_counts_as_old() -> None:

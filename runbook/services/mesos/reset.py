@@ -25,6 +25,7 @@ RESET = "reset-slave-metadata"
 """The gate for removing the registration of a slave, and for ending executors of earlier registrations."""
 
 _UNLISTED = "tasks that cannot be listed"
+_TAKES_TASKS = ("active", "activating")
 
 
 def latest_path(work_dir: str) -> str:
@@ -174,11 +175,9 @@ class EndLeftoverTasks(Step):
         yield from (executor for executor in _executors(state, self.work_dirs) if executor.slave_id != latest)
 
     def script(self, change: Change) -> str:
-        return _END_EXECUTORS.format(
-            processes=" ".join(quote(action) for action in change.actions if ":" in action),
-            containers=" ".join(quote(action) for action in change.actions if ":" not in action),
-            rounds=self.GRACE * 5,
-        )
+        processes = " ".join(action for action in change.actions if ":" in action)
+        containers = " ".join(action for action in change.actions if ":" not in action)
+        return _END_EXECUTORS.format(rounds=self.GRACE * 5) + f"end_executors {quote(containers)} {quote(processes)}\n"
 
 
 @dataclass(frozen=True)
@@ -186,7 +185,12 @@ class EndSlaveTasks(EndLeftoverTasks):
     """Stop the slave and all its tasks, before it registers under a new id.
 
     They would outlive their registration and run beside their replacements: a second server may start on the same data.
+
+    `slave_id`: the registration that is about to be reset. Until its slave has stopped, Mesos may start further tasks
+    there, such as the replacements for the slave that was reset before. The gate covers them, and they are ended too.
     """
+
+    slave_id: str = ""
 
     @property
     def label(self) -> str:
@@ -195,12 +199,23 @@ class EndSlaveTasks(EndLeftoverTasks):
     def leftovers(self, state: str) -> Iterator[LeftoverExecutor]:
         return _executors(state, self.work_dirs)
 
+    def probe(self) -> str:
+        return f'{super().probe()}echo "slave=$(systemctl is-active {SLAVE})"\n'
+
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        change, names = super().plan(state, pending), _names(list(self.leftovers(state)))
-        return change and replace(change, consequence=f"these are ended before the slave registers again: {names}")
+        change, current = super().plan(state, pending), facts(state)
+        doomed = [_names(list(self.leftovers(state)))] if change else []
+        if self.slave_id and current["latest"] == self.slave_id and current.get("slave") in _TAKES_TASKS:
+            change = change or Change("stop the slave", gate=RESET)
+            doomed.append("tasks that Mesos starts there until the slave has stopped")
+        consequence = f"these are ended before the slave registers again: {', and '.join(doomed)}"
+        return change and replace(change, consequence=consequence)
 
     def script(self, change: Change) -> str:
-        return f"systemctl stop {SLAVE} || exit 1\n{super().script(change)}"
+        script = f"systemctl stop {SLAVE} || exit 1\n{super().script(change)}"
+        if not self.slave_id:
+            return script
+        return script + _END_LATECOMERS.format(probe=PROBE_EXECUTORS, slave=quote(self.slave_id))
 
 
 @dataclass(frozen=True)
@@ -280,18 +295,35 @@ fi
 
 # `is_left` checks each process again, because its pid may have been reused.
 _END_EXECUTORS = """\
-set -- {containers}
-[ $# -eq 0 ] || docker stop "$@" >/dev/null || exit 1
 is_left() {{ grep -qzxF "MESOS_SLAVE_ID=${{1#*:}}" "/proc/${{1%%:*}}/environ" 2>/dev/null; }}
 signal() {{
   left=
-  for executor in {processes}; do
+  for executor in $processes; do
     if is_left "$executor"; then left="$left $executor"; [ -z "$1" ] || kill "$1" "${{executor%%:*}}" 2>/dev/null; fi
   done
 }}
-signal -TERM
-n=0
-while [ -n "$left" ] && [ $n -lt {rounds} ]; do sleep 0.2; n=$((n+1)); signal ''; done
-signal -KILL
-exit 0
+end_executors() {{
+  processes=$2
+  for container in $1; do echo "$container"; done | xargs -r docker stop >/dev/null || exit 1
+  signal -TERM
+  n=0
+  while [ -n "$left" ] && [ $n -lt {rounds} ]; do sleep 0.2; n=$((n+1)); signal ''; done
+  signal -KILL
+  return 0
+}}
+"""
+
+# An executor that has just begun may still start a process or a container while it is being ended: hence the rounds.
+_END_LATECOMERS = """\
+executors() {{
+{probe}}}
+slave={slave}
+for _ in 1 2 3 4 5; do
+  found=$(executors)
+  containers=$(printf '%s\\n' "$found" | awk -F '[= ]' -v s="mesos-$slave." \\
+    '$1 == "container" && index($2, s) == 1 {{print $2}}')
+  processes=$(printf '%s\\n' "$found" | awk -F '[= ]' -v s="$slave" '$1 == "process" && $3 == s {{print $2 ":" s}}')
+  [ -n "$containers$processes" ] || break
+  end_executors "$containers" "$processes"
+done
 """

@@ -144,7 +144,7 @@ def start_steps(
     """
     reset: tuple[Step, ...] = ()
     service: Service = steps.slave_service(site, host, hosts=hosts, observe=observe)
-    end_tasks = EndSlaveTasks((forecast.work_dir,))
+    end_tasks = EndSlaveTasks((forecast.work_dir,), forecast.slave_id)
     if forecast.problem:
         unknown = CheckOutcome(False, forecast.problem, hint="check the host, then run this again", final=True)
         claim = Precondition(f"the effect of the settings on {host.name} is known", lambda: unknown)
