@@ -108,7 +108,9 @@ def marathon_state(marathon: Marathon, mesos: Callable[[], MesosState | None]) -
 
 
 def _waiting(marathon: Marathon, queue: Sequence[Mapping[str, Any]], mesos: MesosState | None) -> Iterator[WaitingApp]:
-    slaves = slaves_frame(mesos.cluster) if mesos else None
+    from runbook.services.marathon.fit import seen_by
+
+    slaves = seen_by(marathon, slaves_frame(mesos.cluster)) if mesos else None
     for position, item in enumerate(queue):
         name, count, delay = item["app"]["id"], item["count"], item["delay"]["timeLeftSeconds"]
         reason = f"failed before: next attempt in {duration(delay)}" if delay else ""
@@ -119,13 +121,15 @@ def _waiting(marathon: Marathon, queue: Sequence[Mapping[str, Any]], mesos: Meso
 
 def reason_to_wait(app: Mapping[str, Any], tasks: Sequence[Mapping[str, Any]], slaves: pd.DataFrame) -> str:
     """Return why the next task of an app waits: which slaves have room, or what most of them lack."""
-    from runbook.services.marathon.diagnose import fit_table
+    from runbook.services.marathon.fit import fit_table
 
     table = fit_table(dict(app), slaves, tasks)
     if table.empty:
         return "no slave is registered"
     if fitting := list(table["host"][table["fits"].fillna(False)]):
         return f"waits for an offer: room on {first(fitting, 3)}"
+    if undecided := list(table["host"][table["fits"].isna()]):
+        return f"unknown whether there is room on {first(undecided, 3)}"
     lacks = Counter(
         reason.partition(":")[0] for text in table["lacks"] for reason in {*str(text).split("; ")} if reason
     )
@@ -143,7 +147,8 @@ def marathon_events(
         publish(tuple(events))
 
 
-_SUBJECTS = ("appId", "app_id", "id")
+_SUBJECTS = ("appId", "app_id", "runSpecId", "id")
+"""The fields that may name the app. Events about instances, from 1.4 on, have `runSpecId` (`Events.scala`)."""
 
 
 def event_of(content: Mapping[str, Any]) -> MarathonEvent:
@@ -153,10 +158,10 @@ def event_of(content: Mapping[str, Any]) -> MarathonEvent:
     app = next((str(content[name]) for name in _SUBJECTS if str(content.get(name, "")).startswith("/")), "")
     details = [
         str(content[name]).removeprefix("TASK_").lower()
-        for name in ("taskStatus", "reason", "alive", "groupId", "remoteAddress")
+        for name in ("taskStatus", "condition", "reason", "alive", "healthy", "groupId", "remoteAddress")
         if content.get(name) not in (None, "")
     ]
-    details += [mask(str(content[name])) for name in ("host", "taskId", "message") if content.get(name)]
+    details += [mask(str(content[name])) for name in ("host", "taskId", "instanceId", "message") if content.get(name)]
     details.append(str(plan.get("id") or ("" if app else content.get("id", ""))))
     moment = content.get("timestamp")
     return MarathonEvent(

@@ -66,6 +66,7 @@ class SlaveRecord(msgspec.Struct, frozen=True):
     reregistered_time: float | None = None
     resources: MesosAmounts = MesosAmounts()
     used_resources: MesosAmounts = MesosAmounts()
+    reserved_resources: dict[str, MesosAmounts] = {}  # by role
     attributes: dict[str, Any] = {}  # msgspec copies it
 
     @property

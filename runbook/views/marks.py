@@ -69,7 +69,17 @@ MARKS: Mapping[str, Mark] = {
 
 _STATES = {
     Tone.GOOD: ("running", "leader", "follower", "standalone", "standby", "active", "healthy"),
-    Tone.WARNING: ("observer", "staging", "starting", "killing", "not serving", "waiting", "deploying", "draining"),
+    Tone.WARNING: (
+        "observer",
+        "staging",
+        "starting",
+        "killing",
+        "not serving",
+        "waiting",
+        "deploying",
+        "draining",
+        "deactivated",
+    ),
     Tone.BAD: ("lost", "does not answer", "no answer", "down", "unhealthy", "inactive", "not registered", "error"),
     Tone.QUIET: ("not installed", "stopped", "suspended", "finished", "killed"),
 }

@@ -78,6 +78,8 @@ def znodes(cluster: Cluster, path: str) -> dict[str, bytes]:
         return {f"json.info_{number:010}": info.encode() for number, info in enumerate(infos)}
     if path == "/mesos/log_replicas":
         return {f"{number:010}": f"log-replica(1)@{ip}:5050".encode() for number, ip in enumerate(addresses)}
+    if path == "/marathon/leader-curator":
+        return {}
     if path == "/marathon/leader":
         return {"member_0000000000": _MARATHON.encode()}
     raise NotModelled(f"the znode {path}")

@@ -29,7 +29,7 @@ from runbook.services.common.addresses import ip_of
 from runbook.services.marathon.apps import App
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.deployments import DEADLINE
-from runbook.services.marathon.diagnose import fit_table
+from runbook.services.marathon.fit import fit_table, seen_by
 from runbook.services.marathon.tables import task_state
 from runbook.services.mesos.checks import Registrations, masters_of
 from runbook.services.mesos.client import Masters
@@ -70,7 +70,7 @@ class SlaveOperation(Operation):
         machine = MachineState.ask(masters.leader(), host)
         if machine.mode == "down":
             return DrainPlan(host.name, is_down=True)
-        if not machine.is_active:
+        if not machine.is_active or len(machine.connected) > 1:
             probe = partial(self._is_drainable, masters, host)
             self._require(Precondition(f"{host.name} can be drained", probe, REGISTRATION))
         forecast = DrainForecast.ask(site)
@@ -142,15 +142,31 @@ class SlaveOperation(Operation):
             refuse_running_commands(self.site, [host])
         self._await(f"{host.name} answers", lambda: self._answers(host), self._deadline)
         with masters_of(self.site) as masters:
-            self._api(MaintenanceMode(host, "up"), masters)
+            # A machine that is down refuses its slave, whereas a deactivated slave may need to run to finish its drain.
+            if not MachineState.ask(masters.leader(), host).has_agent_calls:
+                self._api(MaintenanceMode(host, "up"), masters)
         hosts = self._on([host])
         hosts.apply(lambda _: [started_slave(forecasts(self.site, hosts)[host.name])])
-        self._await(f"{host.name} is registered", lambda: Registrations.ask(self.site).registered([host.name]))
+        self._reactivate(host)
         if (sizes := self._sizes(host)).sizes:
             forecast = DrainForecast.ask(self.site)
             self._note_outdated(sizes, forecast.apps, _surpluses(sizes, forecast, host))
         self._scale_back(self.site, host, sizes)
         self._await(f"{host.name} accepts tasks", lambda: _accepts_tasks(self.site, host), self._deadline)
+
+    def _reactivate(self, host: HostParameters) -> None:
+        """Wait until the leader lists a slave, and reactivate it if it is deactivated.
+
+        A slave that was away for more than 75 s is not listed, but the registry keeps its deactivation.
+        """
+
+        def is_listed() -> CheckOutcome:
+            return Registrations.ask(self.site).registered([host.name], or_deactivated=True)
+
+        self._await(f"{host.name} is registered", is_listed)
+        if Registrations.ask(self.site).is_deactivated(host.name):
+            with masters_of(self.site) as masters:
+                self._api(MaintenanceMode(host, "up"), masters)
 
     def _scale_back(
         self, site: Site, host: HostParameters, sizes: OriginalSizes, approved: Collection[Surplus] = ()
@@ -199,13 +215,13 @@ def _accepts_tasks(site: Site, host: HostParameters) -> CheckOutcome:
         return outcome
     slaves, slave_id = slaves_table(registrations.state), registrations.entries[host.name]["id"]
     with Marathon.of(site) as marathon:
-        queue, tasks = marathon.queue(), marathon.tasks()
+        queue, tasks, slaves = marathon.queue(), marathon.tasks(), seen_by(marathon, slaves)
     waiting = [task["appId"] for task in tasks if task.get("slaveId") == slave_id and task_state(task) == "staging"]
     for app in (item["app"] for item in queue if item["count"] and not item["delay"]["timeLeftSeconds"]):
         fits = fit_table(app, slaves, [task for task in tasks if task["appId"] == app["id"]])["fits"]
         waiting += [app["id"]] if fits[slaves["id"] == slave_id].any() else []
     if waiting:
-        hint = "read the log of Marathon's leader, and mesos-slave.INFO on the host"
+        hint = "read the logs of Marathon's leader and of the slave"
         return CheckOutcome(False, f"{', '.join(sorted(set(waiting)))}: not started yet", hint=hint)
     return CheckOutcome(True, f"{slave_id} is active, and no task is waiting to start on it")
 

@@ -16,7 +16,7 @@ import pandas as pd
 from runbook.services.common.host_data import Storage, data_volumes, host_data
 from runbook.services.marathon.apps import App
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.diagnose import fit_table, host_ports
+from runbook.services.marathon.fit import fit_table, host_ports, seen_by
 from runbook.services.marathon.tables import Task, is_instance
 from runbook.services.mesos.checks import Registrations
 from runbook.services.mesos.client import State
@@ -91,13 +91,19 @@ def data_at_stake(moves: Iterable[TaskMove]) -> list[str]:
 
 
 class DrainForecast:
-    """A model of the slaves and their tasks, from which `drain` removes one slave after the other."""
+    """A model of the slaves and their tasks, from which `drain` removes one slave after the other.
 
-    def __init__(self, registrations: Registrations, apps: Iterable[App], tasks: Iterable[Task]) -> None:
+    `marathon` is asked for its role and version, if the placement depends on them.
+    """
+
+    def __init__(
+        self, registrations: Registrations, apps: Iterable[App], tasks: Iterable[Task], marathon: Marathon | None = None
+    ) -> None:
         assert registrations.state is not None
         self._ids = {host: entry["id"] for host, entry in registrations.entries.items()}
         self._names = {slave: host for host, slave in self._ids.items()}
-        self._slaves = slaves_table(registrations.state).sort_values("host").set_index("id", drop=False)
+        slaves = slaves_table(registrations.state).sort_values("host").set_index("id", drop=False)
+        self._slaves = slaves if marathon is None else seen_by(marathon, slaves)
         self.apps = {app["id"]: app for app in apps}
         """The apps of Marathon, by id."""
         known = (task for task in tasks if is_instance(task) and task["appId"] in self.apps)
@@ -117,7 +123,7 @@ class DrainForecast:
         if not site.having("marathon"):
             return cls(registrations, (), ())
         with Marathon.of(site) as marathon:
-            return cls(registrations, marathon.apps(), marathon.tasks())
+            return cls(registrations, marathon.apps(), marathon.tasks(), marathon)
 
     def slave_id(self, host: str) -> str | None:
         """Return the id of a host's slave; None if the leader does not list it, so that its tasks are unknown."""

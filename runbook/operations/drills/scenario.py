@@ -24,6 +24,7 @@ from runbook.services.marathon.client import Marathon
 from runbook.services.mesos.checks import MasterEnsemble, Registrations
 from runbook.services.mesos.client import MesosMaster, master_url
 from runbook.services.mesos.diagnose import duration
+from runbook.services.mesos.flags import flag_value
 from runbook.services.mesos.tables import tasks_table
 from runbook.services.zookeeper.checks import Ensemble
 from runbook.site import HostParameters, Role, Site
@@ -85,13 +86,12 @@ class ClusterSnapshot:
         def expiry(timeout: float) -> float:
             return min(max(timeout, 2 * tick), 20 * tick) + tick  # minSessionTimeout, maxSessionTimeout
 
-        noun = "slave" if "slave_ping_timeout" in flags else "agent"  # from Mesos 1.0 on
-        ping = duration(flags[f"{noun}_ping_timeout"]).total_seconds()
+        ping = duration(flag_value(flags, "slave_ping_timeout")).total_seconds()
         detection: dict[Role, float] = {
             "zookeeper": site.zookeeper.sync_limit * tick,
             "mesos_master": expiry(duration(flags["zk_session_timeout"]).total_seconds()),
             "marathon": expiry(session),
-            "mesos_slave": ping * (int(flags[f"max_{noun}_ping_timeouts"]) + 1),
+            "mesos_slave": ping * (int(flag_value(flags, "max_slave_ping_timeouts")) + 1),
         }
         hosts = {entry["id"]: host for host, entry in registrations.entries.items()}
         live = tasks_table(registrations.state).query("live")
@@ -99,7 +99,8 @@ class ClusterSnapshot:
         with MesosMaster(master_url(site, next(host for host in site.hosts if host.name == master))) as leader:
             removals = Removals.ask(leader)
         leaders: dict[Role, str] = {"zookeeper": zookeeper, "mesos_master": master, "marathon": marathon}
-        return cls(leaders, detection, tasks, duration(flags[f"{noun}_reregister_timeout"]).total_seconds(), removals)
+        reregistration = duration(flag_value(flags, "slave_reregister_timeout")).total_seconds()
+        return cls(leaders, detection, tasks, reregistration, removals)
 
 
 @dataclass(frozen=True)

@@ -134,6 +134,8 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
                 self._include(RegistryChapter, self.site, engines).trust()
         if affected := (*change.affected("mesos_slave"), *engines):
             self._include(MesosSlaves, self.site, affected).start()
+        for host in joining:  # one that an earlier change has drained and removed returns deactivated
+            self._reactivate(host)
         for host in change.alive(change.leaving("mesos_slave")):
             self._remove_slave(host)
         return self._changes()
@@ -245,7 +247,7 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
 
 def _listed(machine: MachineState) -> CheckOutcome:
     if machine.slave is None and machine.mode != "down":
-        hint = "read mesos-slave.INFO there; to remove the slave without a drain, stop it and end its tasks first"
+        hint = "read the log of the slave; to remove the slave without a drain, stop it and end its tasks first"
         return CheckOutcome(False, "its slave runs but is not registered", hint=hint)
     return CheckOutcome(True, f"it is {machine.mode}")
 

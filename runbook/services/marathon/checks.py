@@ -1,11 +1,13 @@
 """Claims about the instances of Marathon, their framework in Mesos, their data in ZooKeeper, and the apps.
 
-- Each instance has an ephemeral znode `/marathon/leader/member_NNNNNNNNNN`, which contains its `hostname:http_port`.
-  The instance with the lowest number leads. If two znodes have the same content, either the session of an instance that
-  died has not expired yet, or two hosts have the same name.
+- Each instance has an ephemeral znode that contains its `hostname:http_port`: `/marathon/leader/member_NNNNNNNNNN`, or
+  from 1.2 on `/marathon/leader-curator/…-latch-NNNNNNNNNN`. The instance with the lowest number leads. If two znodes
+  have the same content, either the session of an instance that died has not expired yet, or two hosts have the same
+  name.
 - `/v2/info` is answered by the leader, whichever instance is asked: standbys pass the request on.
 
-Sources: `LeaderProxyFilter.scala`, `ZkPersistenceStore.scala`, and 'High Availability' of Marathon's documentation.
+Sources: `LeaderProxyFilter.scala`, `ZkPersistenceStore.scala`, `CuratorElectionService.scala` of 1.3.0,
+`ZookeeperConf.scala` of 1.8.222, and 'High Availability' of Marathon's documentation.
 """
 
 from __future__ import annotations
@@ -29,6 +31,7 @@ from runbook.services.common.zookeeper_session import read_children, session
 from runbook.services.marathon.apps import app_id
 from runbook.services.marathon.client import InstanceView, Marathon
 from runbook.services.marathon.diagnose import explain_app, slaves_of
+from runbook.services.marathon.steps import place_of
 from runbook.services.marathon.tables import Task, is_instance
 from runbook.services.mesos.checks import masters_of
 from runbook.services.mesos.client import State
@@ -73,10 +76,18 @@ class MarathonMember:
 
 def members_of(site: Site) -> tuple[MarathonMember, ...]:
     """Return the members of the election, the leader first. Raises ServiceError if ZooKeeper does not answer."""
+    return _election(site)[1]
+
+
+def _election(site: Site) -> tuple[str, tuple[MarathonMember, ...]]:
+    """Return the znode below which the instances elect, and its members. Without members, all searched znodes."""
+    paths = [f"{site.marathon.zk_path}/{name}" for name in ("leader-curator", "leader")]
     with session(site.zookeeper_hosts) as zookeeper:
-        znodes = read_children(zookeeper, f"{site.marathon.zk_path}/leader")
-    members = (MarathonMember.parse(name, data) for name, data in znodes.items())
-    return tuple(sorted(filter(None, members)))
+        for path in paths:
+            members = (MarathonMember.parse(name, data) for name, data in read_children(zookeeper, path).items())
+            if ordered := tuple(sorted(filter(None, members))):
+                return path, ordered
+    return " or ".join(paths), ()
 
 
 @dataclass(frozen=True)
@@ -84,10 +95,13 @@ class Instances:
     """The state of all instances of a site at one moment.
 
     `views` has the answer of each instance by host name, `members` the members of the election, the leader first.
+    `path` is the znode of the election, and `version` that of the package, which decides where flags are set.
     """
 
     views: Mapping[str, InstanceView]
     members: tuple[MarathonMember, ...]
+    path: str = "/marathon/leader"
+    version: str = "1.1"
 
     @classmethod
     def ask(cls, site: Site, *, ask_zookeeper: bool = True) -> Instances:
@@ -99,7 +113,8 @@ class Instances:
         with Marathon.of(site) as marathon:
             views = {view.name: view for view in marathon.views()}
         answered = any(view.problem is None for view in views.values())
-        return cls(views, members_of(site) if answered or ask_zookeeper else ())
+        path, members = _election(site) if answered or ask_zookeeper else (cls.path, ())
+        return cls(views, members, path, site.marathon.version)
 
     @property
     def answering(self) -> dict[str, InstanceView]:
@@ -210,8 +225,8 @@ class Instances:
             yield Finding("", "no instance answers", evidence, hint)
             return
         if self.elected is None:
-            hint = "check that /etc/marathon/conf/zk names this ZooKeeper and the same path on every host"
-            yield Finding("", "no instance takes part in the election", "/marathon/leader has no member", hint)
+            hint = f"check that {place_of('zk', self.version)} names this ZooKeeper and the same path on every host"
+            yield Finding("", "no instance takes part in the election", f"no member below {self.path}", hint)
         named: dict[str | None, list[str]] = {}
         for name, view in self.answering.items():
             named.setdefault(view.leader, []).append(name)
@@ -230,6 +245,7 @@ class Instances:
 
     def _instance_findings(self) -> Iterator[Finding]:
         hosts = {view.address: name for name, view in self.views.items()}
+        hostname = place_of("hostname", self.version)
         znodes: dict[str, list[str]] = {}
         for member in self.members:
             znodes.setdefault(member.address, []).append(member.znode)
@@ -237,19 +253,19 @@ class Instances:
             if view.problem is not None:
                 yield Finding(name, "does not answer", view.problem, "check that it runs, and read its log")
             elif view.address not in znodes:
-                evidence = f"no member of /marathon/leader has the address {view.address}"
-                hint = "correct /etc/marathon/conf/hostname there"
+                evidence = f"no member of {self.path} has the address {view.address}"
+                hint = f"correct {hostname} there"
                 yield Finding(name, "does not take part in the election", evidence, hint)
         for address, names in znodes.items():
             if len(names) > 1:
                 hint = (
                     "wait 40 s: the session of an instance that died expires; if both znodes stay, two hosts have the "
-                    "same name in /etc/marathon/conf/hostname"
+                    f"same name in {hostname}"
                 )
                 evidence = f"{address}: {', '.join(names)}"
                 yield Finding(hosts.get(address, ""), "has more than one election znode", evidence, hint)
             if address not in hosts:
-                hint = "stop that instance, or give its host the role marathon; check its /etc/marathon/conf/hostname"
+                hint = f"stop that instance, or give its host the role marathon; check its {hostname}"
                 yield Finding("", FOREIGN, address, hint)
 
 
@@ -360,7 +376,7 @@ class StoredState:
         large = [f"{name} ({size / 1024:.0f} KB)" for name, size in self.sizes.items() if size >= LARGE]
         if not large:
             return CheckOutcome(True, f"{len(self.sizes)} znodes, all below 400 KB", self.table())
-        hint = "fewer or smaller apps; write 3 to /etc/marathon/conf/zk_max_versions; cancel deployments that never end"
+        hint = "use fewer or smaller apps; set Marathon's flag zk_max_versions to 3; cancel deployments that never end"
         return CheckOutcome(False, f"near ZooKeeper's limit of 1024 KB: {', '.join(large)}", self.table(), hint)
 
     def table(self) -> pd.DataFrame:

@@ -22,7 +22,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Literal, NoReturn
@@ -213,10 +213,12 @@ class Marathon(HttpClient):
     def events(self, silence: float = SILENCE) -> Iterator[Json | None]:
         """Yield the events of the event bus as they happen, and None for each heartbeat, until the connection ends.
 
-        Raises ServiceError if no instance has a stream, or after `silence` seconds without a heartbeat.
+        The leader is asked first: up to 1.6 a standby relays the stream, and ends it after 10 s without an event
+        (`leader_proxy_read_timeout`). Raises ServiceError if no instance has a stream, or after `silence` seconds
+        without a heartbeat.
         """
         headers, errors = {"Accept": "text/event-stream"}, []
-        for name in sorted(self.instances, key=lambda name: name != self._preferred):
+        for name in self._leader_first():
             stream = self.instances[name].stream("/v2/events", headers=headers, pause=silence, elsewhere=True)
             with ExitStack() as stack:
                 try:
@@ -233,6 +235,16 @@ class Marathon(HttpClient):
                         yield None
                 return
         raise errors[0]
+
+    def _leader_first(self) -> list[str]:
+        """Return the names of the instances: the leader, if it is known, then the one that answered last."""
+        leader = None
+        if len(self.instances) > 1:
+            with suppress(ServiceError):  # the request for the stream reports why no instance answers
+                leader = self.leader()
+        return sorted(
+            self.instances, key=lambda name: (self.instances[name].address != leader, name != self._preferred)
+        )
 
     def dropped_fields(self, desired: App) -> tuple[str, ...]:
         """Return the fields of a definition that this version of Marathon ignores."""

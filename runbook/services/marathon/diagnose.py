@@ -2,19 +2,16 @@
 
 - `KNOWN`: known failures in the log of Marathon.
 - `explain`: why an app has too few healthy instances, from its last failure, its tasks, the queue and the slaves.
-- `fit_table`: which slave has room for one more task of an app, and what the others lack. Marathon 1.1 only reports
-  that a task waits, not why.
 - `explain_lock`: what the deployments that lock an app are doing, and why they do not end.
 
-Sources: Marathon's bin/marathon-framework, 'Framework ID', 'Constraints' and 'Ports' of its documentation,
-`ResourceMatcher.scala` and `Constraints.scala`; ZooKeeper's Administrator's Guide (jute.maxbuffer); scallop.
+Sources: Marathon's bin/marathon-framework, and 'Framework ID' of its documentation; ZooKeeper's Administrator's Guide
+(jute.maxbuffer); scallop.
 """
 
 from __future__ import annotations
 
 import re
-from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from typing import Any
 
@@ -24,15 +21,14 @@ from runbook.errors import AppLocked, ServiceError
 from runbook.findings import Finding, Findings
 from runbook.secrets import mask
 from runbook.services.common.known_failures import FailureKey, KnownFailure, find_failures, select
-from runbook.services.common.typed_table import Schema, typed_table
-from runbook.services.marathon.apps import App, app_id, docker_of, port_mappings_of
+from runbook.services.marathon.apps import App, app_id
 from runbook.services.marathon.client import Marathon
+from runbook.services.marathon.fit import FIT as FIT
+from runbook.services.marathon.fit import fit_table as fit_table
+from runbook.services.marathon.fit import host_ports as host_ports
+from runbook.services.marathon.fit import slaves_of as slaves_of
 from runbook.services.marathon.tables import Task, seconds, task_state
-from runbook.services.mesos.checks import masters_of
 from runbook.services.mesos.diagnose import KNOWN as KNOWN_OF_MESOS
-from runbook.services.mesos.tables import SCALARS, slaves_table
-from runbook.site import Site
-from runbook.site.ports import PortRanges
 from runbook.wording import plural
 
 # known failures in logs
@@ -107,12 +103,6 @@ KNOWN: tuple[KnownFailure, ...] = (
 
 
 # an app that does not run as it should
-
-
-def slaves_of(site: Site) -> pd.DataFrame:
-    """Return the slaves of a site (`slaves_table`). Raises ServiceError if Mesos does not answer."""
-    with masters_of(site) as masters:
-        return slaves_table(masters.state())
 
 
 def explain_app(
@@ -212,7 +202,7 @@ def _explain_waiting(app: App, count: int, slaves: pd.DataFrame) -> Iterator[Fin
                 hint = next(hint for reason, hint in _MAKE_ROOM.items() if reason in lacks)
                 yield Finding(host, "an instance does not fit", lacks, hint)
             else:
-                hint = "check the slave's GPUs and fault domain, and Marathon's log"
+                hint = "check the slave's GPUs, fault domain and reservations, and Marathon's log"
                 yield Finding(host, "unknown whether an instance fits", unknown, hint)
 
 
@@ -220,154 +210,12 @@ _MAKE_ROOM = {
     "not active": "start the slave, or find out why it is disconnected from the master (chapter 3)",
     "not among its ports": "set hostPort to 0: Mesos then assigns a port of its ranges",
     "in use": "set hostPort to 0: a fixed port allows one instance per host",
+    "roles": "add a slave for the app's roles, or change its acceptedResourceRoles or Marathon's mesos_role",
+    "no text": "give the attribute a value that is a text, such as r1 (the slave is then reset), or upgrade Marathon",
     "constraint": "relax the constraint, or reduce the number of instances",
     "": "reduce cpus or mem of the app, end other tasks there, or add a slave",
 }
 """Hints, keyed by a substring of the column `lacks` of `fit_table`. The first match applies."""
-
-
-# which slave has room
-
-FIT: Schema = {
-    "host": "string",
-    "fits": "boolean",  # <NA>: unknown
-    **{f"{name}_free": "float64" for name in SCALARS},
-    "ports_free": "Int64",
-    "lacks": "string",
-    "unknown": "string",  # requirements that cannot be checked from Mesos' state
-}
-
-
-def fit_table(app: App, slaves: pd.DataFrame, tasks: Iterable[Task] = ()) -> pd.DataFrame:
-    """Return for each slave whether one more task of an app fits, and what is missing.
-
-    `slaves` is Mesos' `slaves_table`. `tasks` are the current tasks of the app, needed to evaluate its constraints.
-    """
-    needed = {name: float(app.get(name, default)) for name, default in (("cpus", 1.0), ("mem", 128.0), ("disk", 0.0))}
-    needed_ports, gpus = host_ports(app), float(app.get("gpus") or 0)
-    records = slaves.to_dict("records")
-    attributes = {slave["id"]: _attributes(slave) for slave in records}
-    occupied = [attributes.get(task.get("slaveId"), _of_host(task["host"])) for task in tasks]
-    rows = []
-    for slave in records:
-        free_ports = PortRanges.of_mesos(slave["ports_free"])
-        lacks = [] if slave["active"] else ["it is not active"]
-        lacks += [
-            f"{name}: {amount:g} needed, {slave[f'{name}_free']:g} of {slave[name]:g} free"
-            for name, amount in needed.items()
-            if amount > slave[f"{name}_free"]
-        ]
-        lacks += _missing_ports(needed_ports, free_ports, PortRanges.of_mesos(slave["ports"]))
-        unknown = [f"gpus: {gpus:g} needed, number of free ones unknown"] if gpus else []
-        for constraint in app.get("constraints") or []:
-            text = f"constraint {' '.join(constraint)}"
-            if problem := _undecidable(constraint, attributes[slave["id"]]):
-                unknown.append(f"{text}: {problem}")
-            elif violation := _violation(constraint, attributes[slave["id"]], occupied):
-                lacks.append(f"{text}: {violation}")
-        rows.append(
-            {
-                "host": slave["host"],
-                "fits": False if lacks else None if unknown else True,
-                **{f"{name}_free": slave[f"{name}_free"] for name in SCALARS},
-                "ports_free": len(free_ports),
-                "lacks": "; ".join(lacks),
-                "unknown": "; ".join(unknown),
-            }
-        )
-    return typed_table(FIT, {column: [row[column] for row in rows] for column in FIT})
-
-
-def host_ports(app: App) -> list[int]:
-    """Return the ports that a task needs on its slave, one for each port mapping or definition; 0 means any port."""
-    mappings = port_mappings_of(app)
-    if mappings is not None and (docker_of(app).get("network") == "BRIDGE" or app.get("networks")):
-        ports = [mapping.get("hostPort", 0) for mapping in mappings]
-        return [int(port) for port in ports if port is not None]
-    if app.get("portDefinitions") is not None:
-        ports = [int(definition.get("port", 0)) for definition in app["portDefinitions"]]
-    else:
-        ports = [int(port) for port in app.get("ports", [0])]
-    return ports if app.get("requirePorts") else [0] * len(ports)
-
-
-def _missing_ports(needed: Collection[int], free: PortRanges, offered: PortRanges) -> list[str]:
-    fixed = [port for port in needed if port]
-    missing = [
-        f"port {port}: {'in use' if port in offered else f'not among its ports {offered}'}"
-        for port in fixed
-        if port not in free
-    ]
-    any_port = len(needed) - len(fixed)
-    left = len(free - PortRanges.of(fixed))
-    return [*missing, f"ports: {any_port} needed, {left} free"] if any_port > left else missing
-
-
-def _attributes(slave: Mapping[Any, Any]) -> dict[str, str]:
-    pairs = (text.partition(":") for text in str(slave["attributes"] or "").split(";") if text)
-    return {name: value for name, _, value in pairs} | _of_host(slave["host"])
-
-
-def _of_host(host: str) -> dict[str, str]:
-    return {"hostname": host, "@hostname": host}
-
-
-_OPERATORS = ("UNIQUE", "CLUSTER", "IS", "LIKE", "UNLIKE", "MAX_PER", "GROUP_BY")
-
-
-def _undecidable(constraint: list[str], attributes: Mapping[str, str]) -> str | None:
-    """Return why a constraint cannot be evaluated from Mesos' state, or None.
-
-    Fault domains (`@zone`, `@region`) are not attributes, and Mesos' state contains them only from 1.5 on.
-    """
-    name, operator, value = [*constraint, ""][:3]
-    if name.startswith("@") and name not in attributes:
-        return f"{name} is unknown"
-    if operator not in _OPERATORS:
-        return f"the operator {operator} is unknown"
-    try:
-        re.compile(value if "LIKE" in operator else "")
-    except re.error as error:
-        return f"the pattern is invalid: {error}"
-    return None
-
-
-def _violation(constraint: list[str], attributes: Mapping[str, str], occupied: list[dict[str, str]]) -> str | None:
-    """Return why one more task on a slave with these attributes would violate a constraint, or None if it would not.
-
-    `occupied`: for each current task, the attributes of its slave.
-    """
-    name, operator, value = [*constraint, ""][:3]
-    here = attributes.get(name)
-    if here is None:
-        return None if operator == "UNLIKE" else f"it has no {name}"
-    groups = Counter(task.get(name) for task in occupied)
-    match operator:
-        case "UNIQUE" if here in groups:
-            return f"a task is on {here} already"
-        case "CLUSTER" if value and value != here:
-            return f"its {name} is {here}"
-        case "CLUSTER" if set(groups) - {here}:
-            return f"the tasks are on {', '.join(map(str, groups))}"
-        case "IS" if _rounded(value) != _rounded(here):
-            return f"its {name} is {here}"
-        case "LIKE" if not re.fullmatch(value, here):
-            return f"its {name} is {here}"
-        case "UNLIKE" if re.fullmatch(value, here):
-            return f"its {name} is {here}"
-        case "MAX_PER" if value.isdigit() and groups[here] >= int(value):
-            return f"{here} has {plural(groups[here], 'task')} already"
-        case "GROUP_BY" if here in groups:
-            if len(groups) < (int(value) if value.isdigit() else 0):
-                return f"only {len(groups)} of {value} groups have tasks, and {here} is one of them"
-            if groups[here] > min(groups.values()):
-                return f"{here} has {plural(groups[here], 'task')}, another group {min(groups.values())}"
-    return None
-
-
-def _rounded(value: str) -> str:
-    """Return a number rounded to three decimal places, as Marathon compares it, and any other text unchanged."""
-    return f"{round(float(value), 3):g}" if re.fullmatch(r"[0-9]+(?:\.[0-9]+)?", value) else value
 
 
 # an app that is locked

@@ -33,6 +33,8 @@ ENVIRONMENT = "/etc/sysconfig/marathon"
 """The unit's EnvironmentFile, which is optional."""
 PORT = 8080
 """Marathon's default port."""
+_VARIABLES_ONLY = (1, 5)
+"""The first version whose package does not read `CONF`."""
 _WRITTEN = frozenset({"master", "zk", "hostname", "http_port"})
 """The flags that the runbook writes."""
 
@@ -71,7 +73,12 @@ def settings(site: Site, host: HostParameters) -> tuple[Step, ...]:
 
 def reads_directory(site: Site) -> bool:
     """Whether the package turns the files in /etc/marathon/conf into flags, as versions up to 1.4 do."""
-    return minor_version(site.marathon.version) < (1, 5)
+    return minor_version(site.marathon.version) < _VARIABLES_ONLY
+
+
+def place_of(flag: str, version: str) -> str:
+    """Return where a package of this version has a flag: its file, or its variable."""
+    return f"{CONF}/{flag}" if minor_version(version) < _VARIABLES_ONLY else f"MARATHON_{flag.upper()} in {DEFAULTS}"
 
 
 def flag_source(site: Site) -> FlagSource:

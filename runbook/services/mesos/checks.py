@@ -432,30 +432,50 @@ class Registrations:
     def of(cls, addresses: Mapping[str, str], state: State) -> Registrations:
         """Find the slave of each host in the state of the leader.
 
-        Slaves are matched by IP address only, so that a slave at another port is found too. If several have the same
-        address, the active one is used: a slave that registered again is listed beside its earlier registration.
+        A slave at another port is used only if none is listed at the host's `ip:port`. Among equals the active one is
+        used: a slave that registered again is listed beside its earlier registration.
         """
-        by_ip = {
-            _ip(address_of(slave["pid"])): slave
-            for slave in sorted(state["slaves"], key=lambda slave: bool(slave["active"]))
-        }
+        expected = set(addresses.values())
+
+        def rank(slave: State) -> tuple[bool, bool]:
+            return address_of(slave["pid"]) in expected, bool(slave["active"])
+
+        by_ip = {_ip(address_of(slave["pid"])): slave for slave in sorted(state["slaves"], key=rank)}
         entries = {host: by_ip[_ip(address)] for host, address in addresses.items() if _ip(address) in by_ip}
         return cls(addresses, state, entries=entries)
 
-    def registered(self, hosts: Sequence[str]) -> CheckOutcome:
-        """Check that the slaves on `hosts` (host names) are registered with the leader and active."""
+    def at_other_ports(self, host: str) -> list[State]:
+        """Return the active slaves at the IP address of a host whose port is not that of the parameters."""
+        address = self.addresses[host]
+        active = (slave for slave in (self.state or {}).get("slaves", ()) if slave["active"])
+        return [slave for slave in active if (at := address_of(slave["pid"])) != address and _ip(at) == _ip(address)]
+
+    def is_deactivated(self, host: str) -> bool:
+        """Return whether an operator has deactivated or drained the slave of a host (Mesos 1.9 and later)."""
+        return bool(self.entries.get(host, {}).get("deactivated"))
+
+    def registered(self, hosts: Sequence[str], *, or_deactivated: bool = False) -> CheckOutcome:
+        """Check that the slaves on `hosts` (host names) are registered with the leader and active.
+
+        `or_deactivated`: also accept a slave that an operator has deactivated.
+        """
         if self.state is None:
             assert self.problem is not None
             return CheckOutcome.of_error(self.problem)
         missing = [host for host in hosts if host not in self.entries]
-        lost = [host for host in hosts if host in self.entries and not self.entries[host]["active"]]
+        inactive = [host for host in hosts if host in self.entries and not self.entries[host]["active"]]
+        lost = [host for host in inactive if not self.is_deactivated(host)]
+        deactivated = [host for host in inactive if self.is_deactivated(host) and not or_deactivated]
         problems = [f"{', '.join(missing)}: not registered"] if missing else []
         problems += [f"{', '.join(lost)}: does not answer the leader"] if lost else []
+        problems += [f"{', '.join(deactivated)}: deactivated, so it receives no tasks"] if deactivated else []
         leader = address_of(self.state["leader"])
         text = "; ".join(problems) or f"{plural(len(hosts), 'slave is', 'slaves are')} registered with {leader}"
         hint = (
             "read the log of the slave (section 3.2); check that it and the leader reach each other's address and port"
         )
+        if deactivated and not (missing or lost):
+            hint = "when its maintenance is over, run the operation return_slaves"
         return CheckOutcome(not problems, text, self.table(hosts).frame if problems else None, hint)
 
     def table(self, hosts: Sequence[str] | None = None) -> Table:
@@ -463,6 +483,7 @@ class Registrations:
         names = list(self.addresses if hosts is None else hosts)
         slaves = {} if self.state is None else slaves_table(self.state).set_index("id", drop=False).to_dict("index")
         rows = [_row(name, slaves[self.entries[name]["id"]] if name in self.entries else None) for name in names]
+        rows = [row | {"state": "deactivated"} if self.is_deactivated(row["host"]) else row for row in rows]
         attributes = ["attributes"] if any(row.get("attributes") for row in rows) else []
         frame = pd.DataFrame(rows, columns=[*SLAVE_COLUMNS, *attributes], dtype=object).fillna("")
         caption = f"Mesos: {len(names)} slaves; amounts are total / used / free, memory and disk in GB"

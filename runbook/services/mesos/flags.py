@@ -10,6 +10,7 @@ import base64
 from collections.abc import Mapping
 from dataclasses import dataclass
 
+from runbook.errors import UnexpectedAnswer
 from runbook.hashing import sha256
 from runbook.remote.probes import values
 from runbook.remote.shell import facts, quote
@@ -105,6 +106,19 @@ def running_slave_flags(site: Site, host: HostParameters) -> dict[str, str]:
 
 
 # differences
+
+
+def flag_value(flags: Mapping[str, str], name: str) -> str:
+    """Return the value of a flag that Mesos 1.0 renamed from `slave` to `agent`. `name` is the old name.
+
+    A daemon reports each flag under the name by which it was given (stout, `flag.hpp`). Raises UnexpectedAnswer if it
+    reports neither.
+    """
+    names = name, name.replace("slave", "agent")
+    for known in names:
+        if known in flags:
+            return flags[known]
+    raise UnexpectedAnswer(f"Mesos reports no flag {' or '.join(names)}", "check that its version is supported")
 
 
 def runs_docker(containerizers: str | None) -> bool:

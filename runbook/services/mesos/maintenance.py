@@ -54,7 +54,7 @@ class MachineState:
 
     `slave`: its entry in the leader's state; None if it is not registered. `windows`: the whole schedule. `scheduled`:
     its id in the schedule, or None. `down`: the ids of all machines that are down. `tasks`: the ids of the tasks
-    that the leader lists on the host, under any registration.
+    that the leader lists on the host, under any registration. `connected`: the pids of the host's connected slaves.
     """
 
     slave: Json | None
@@ -62,13 +62,16 @@ class MachineState:
     scheduled: Json | None
     down: Sequence[Json]
     tasks: Sequence[str] = ()
+    connected: Sequence[str] = ()
 
     @classmethod
     def ask(cls, leader: MesosMaster, host: HostParameters) -> MachineState:
         """Ask the leader. Raises ServiceError."""
         ip, state = ip_of(host), leader.state()
         slave = Registrations.of({host.name: f"{ip}:"}, state).entries.get(host.name)
-        registrations = [entry["id"] for entry in state["slaves"] if f"@{ip}:" in entry["pid"]]
+        entries = [entry for entry in state["slaves"] if f"@{ip}:" in entry["pid"]]
+        registrations = [entry["id"] for entry in entries]
+        connected = sorted({entry["pid"] for entry in entries if is_connected(entry)})
         tasks = tasks_table(state)
         live = sorted(tasks["id"][tasks["live"] & tasks["slave_id"].isin(registrations)])
         windows = leader.endpoint.get(SCHEDULE).json().get("windows", [])
@@ -81,7 +84,7 @@ class MachineState:
             if machine.get("ip") == ip and "hostname" in machine
             if slave is None or machine["hostname"].lower() == slave["hostname"].lower()
         ]
-        return cls(slave, windows, max(ids, key=lambda machine: machine in down, default=None), down, live)
+        return cls(slave, windows, max(ids, key=lambda machine: machine in down, default=None), down, live, connected)
 
     @property
     def is_active(self) -> bool:
@@ -93,6 +96,9 @@ class MachineState:
 
         Without `hosts`, the second cannot be proved. Raises HostUnreachable and StepFailed.
         """
+        if len(self.connected) > 1:
+            hint = "stop the slave that was started by hand, and end its tasks; then run this again"
+            return CheckOutcome(False, f"it runs several slaves: {', '.join(self.connected)}", hint=hint)
         if self.is_active:
             return CheckOutcome(True, f"its slave is active, with {plural(len(self.tasks), 'task')}")
         text = f"its slave is not {'registered' if self.slave is None else 'active'}"
@@ -108,6 +114,12 @@ class MachineState:
         if self.slave is None or not self.slave.get("deactivated"):
             return "up"
         return "down" if "drain_info" in self.slave else "draining"
+
+    def has_drained(self) -> CheckOutcome:
+        """Check that DRAIN_AGENT is not in progress: until it ends, the leader refuses REACTIVATE_AGENT."""
+        draining = (self.slave or {}).get("drain_info", {}).get("state") == "DRAINING"
+        text = f"it is still ending {plural(len(self.tasks), 'task')}" if draining else "no task is being ended"
+        return CheckOutcome(not draining, text, hint="read the log of the slave; run this again when they have ended")
 
     @property
     def has_agent_calls(self) -> bool:
@@ -150,6 +162,9 @@ class MaintenanceMode(ApiStep[Masters, MachineState]):
         return Change(summary, before_after({"mode": (state.mode, self.desired)}) + ended)
 
     def preconditions(self, client: Masters, change: Change) -> Sequence[Precondition]:
+        if self.desired == "up" and self.read(client).has_agent_calls:
+            claim = f"Mesos has finished the drain of {self.host.name}"
+            return [Precondition(claim, lambda: self.read(client).has_drained(), 120.0)]
         if self.desired != "down":
             return ()
         return [Precondition(f"the tasks have left {self.host.name}", lambda: self._may_end(self.read(client)), 30.0)]
@@ -197,7 +212,7 @@ def is_idle(site: Site, masters: Masters, host: HostParameters, hosts: Hosts | N
 
     `hosts`: open connections to use. Raises ServiceError, HostUnreachable and StepFailed.
     """
-    machine, hint = MachineState.ask(masters.leader(), host), f"read mesos-slave.INFO on {host.name}"
+    machine, hint = MachineState.ask(masters.leader(), host), f"read the log of the slave on {host.name}"
     if machine.mode != "down":
         return CheckOutcome(False, f"it is {machine.mode}, and may receive tasks", hint="drain it again")
     if machine.slave is not None:

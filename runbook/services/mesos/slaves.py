@@ -14,6 +14,7 @@ from runbook.remote.results import ApplyResult
 from runbook.remote.step import Step
 from runbook.services.common import logs
 from runbook.services.common.daemon import AllowUnitStart
+from runbook.services.common.versions import version_numbers
 from runbook.services.mesos import guards, steps
 from runbook.services.mesos.checks import Registrations
 from runbook.services.mesos.client import State
@@ -22,6 +23,7 @@ from runbook.services.mesos.flags import SLAVE, flag_differences, running_slave_
 from runbook.services.mesos.forecast import ENDED_TASKS, Forecast, forecasts, slave_states
 from runbook.services.mesos.guards import INTERRUPT
 from runbook.services.mesos.reset import RESET, EndSlaveTasks, ResetSlaveMetadata, describe_loss
+from runbook.services.mesos.resources import parse_attributes
 from runbook.services.mesos.slave_tasks import SlaveTask, ended_tasks
 from runbook.site import HostParameters, Site
 from runbook.site.ports import PortRanges
@@ -43,7 +45,9 @@ def roll_out(site: Site, hosts: Hosts) -> ApplyResult:
     return hosts.rolling(
         rollout.steps,
         until=rollout.is_back,
-        all_well=lambda earlier: Registrations.ask(site).registered([host.name for host in earlier]),
+        all_well=lambda earlier: Registrations.ask(site).registered(
+            [host.name for host in earlier], or_deactivated=True
+        ),
         name="service mesos-slave start",
     )
 
@@ -87,7 +91,7 @@ class _RollingSlaves:
 
     def is_back(self, host: HostParameters) -> CheckOutcome:
         """Check that a slave is registered, and that its restart has ended no task without an approval."""
-        outcome = registration(self.hosts.only(host.name))
+        outcome = registration(self.hosts.only(host.name), or_deactivated=True)
         before, named = self.restarted.get(host.name, (Forecast(host.name), set()))
         if not outcome.holds or not before.live:
             return outcome
@@ -168,9 +172,12 @@ def start_steps(
     )
 
 
-def registration(hosts: Hosts) -> CheckOutcome:
-    """Check that the slaves of these hosts are registered, according to the leader and to their own logs (3.2)."""
-    outcome = Registrations.ask(hosts.site).registered([host.name for host in hosts])
+def registration(hosts: Hosts, *, or_deactivated: bool = False) -> CheckOutcome:
+    """Check that the slaves of these hosts are registered, according to the leader and to their own logs (3.2).
+
+    `or_deactivated`: also accept a slave that an operator has deactivated.
+    """
+    outcome = Registrations.ask(hosts.site).registered([host.name for host in hosts], or_deactivated=or_deactivated)
     if not outcome.holds:
         return outcome
     reached = logs.reached_milestones(hosts, hosts.site.mesos.master.log_dir, SLAVE, REGISTRATION)
@@ -189,10 +196,15 @@ def offered(site: Site, hosts: Hosts) -> CheckOutcome:
         return CheckOutcome.of_error(registrations.problem)
     states = slave_states(site, tuple(hosts))
     offers = [_Offer.of(site, host, registrations.entries.get(host.name), states.get(host.name)) for host in hosts]
+    others = {host.name: registrations.at_other_ports(host.name) for host in hosts}
+    offers = [offer.beside(others[offer.host]) for offer in offers]
     table = pd.DataFrame([offer.row for offer in offers], columns=["host", "ports", "containerizers", "findings"])
     wrong = [offer.host for offer in offers if offer.problems]
     text = f"{', '.join(wrong)}: see the table" if wrong else f"{len(offers)} slaves offer {site.mesos.slave.ports}"
-    return CheckOutcome(not wrong, text, table, "run section 3.2 again: it writes the files and restarts the slave")
+    hint = "run section 3.2 again: it writes the files and restarts the slave"
+    if any(others.values()):
+        hint = f"stop any slave that was started by hand, and end its tasks; then {hint}"
+    return CheckOutcome(not wrong, text, table, hint)
 
 
 @dataclass(frozen=True)
@@ -221,6 +233,14 @@ class _Offer:
             host.name, problems, list(_warnings(site, flags, ports)), str(ports), flags.get("containerizers", "")
         )
 
+    def beside(self, slaves: Sequence[State]) -> _Offer:
+        """Return the offer with a problem for each of these slaves, which run on the same host at other ports."""
+        problems = (
+            f"a slave at another port, {slave['pid']}, offers {PortRanges.of_mesos(slave['resources'].get('ports'))}"
+            for slave in slaves
+        )
+        return replace(self, problems=[*self.problems, *problems])
+
     @property
     def row(self) -> tuple[str, ...]:
         findings = [*(f"✗ {problem}" for problem in self.problems), *(f"⚠ {warning}" for warning in self.warnings)]
@@ -237,3 +257,7 @@ def _warnings(site: Site, flags: Mapping[str, str], ports: PortRanges) -> Iterat
         yield "it runs no Docker tasks yet: chapter 5 installs Docker and adds that containerizer"
         flags = {**flags, "containerizers": containerizers}
     yield from slave_warnings(flags, ports=ports, open_ports=site.open_ports)
+    if site.having("marathon") and version_numbers(site.marathon.version) < (1, 2):  # Constraints.scala of 1.1.7
+        for name, value in parse_attributes(flags.get("attributes")).items():
+            if not isinstance(value, str):
+                yield f"Marathon 1.1 reads its attribute {name} as empty: for constraints, use a text such as r1"

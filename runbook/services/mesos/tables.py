@@ -47,6 +47,7 @@ SLAVES: Schema = {
     "port_count": "Int64",
     "port_count_free": "Int64",
     "attributes": "string",
+    "reserved": "object",  # the part of the total that is reserved, as Mesos' resources by role
 }
 
 TASKS: Schema = {
@@ -128,6 +129,7 @@ def slaves_table(state: State) -> pd.DataFrame:
         "port_count": list(map(len, ports)),
         "port_count_free": list(map(len, ports_free)),
         "attributes": [_attributes(slave.get("attributes", {})) for slave in slaves],
+        "reserved": [slave.get("reserved_resources") or {} for slave in slaves],
     }
     for name in SCALARS:
         amounts = [resources.get(name, 0.0) for resources in total]
