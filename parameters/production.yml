@@ -66,6 +66,11 @@ mesos:
   version: 0.28.0-2.0.16.centos701406 # (2.1)
   zk_path: /mesos # (1.1)
   cluster: null # the name of the cluster in the master's web UI
+  # For a cluster that is already protected. Both secrets are references to `user:password`, such as env:NAME.
+  zk_digest: null # the credentials in /etc/mesos/zk
+  credentials: null # if masters or slaves ask HTTP clients for them
+  https: false
+  ca: null # the CA of their certificates; null: the public CAs
   master:
     port: 8150 # (2.2.5)
     work_dir: /var/lib/mesos # contains the replicated log
@@ -101,6 +106,11 @@ marathon:
   http_port: 8080 # (5.3)
   zk_path: /marathon # (4.2)
   libprocess_port: null # the port at which masters reach the framework; null: any free port
+  zk_digest: null # as for Mesos, in the URL of Marathon's state
+  credentials: null # a reference to `user:password`, if Marathon runs with --http_credentials
+  https_port: null # the port at which it speaks HTTPS, which the runbook then uses
+  disable_http: false # whether it runs with --disable_http
+  ca: null # the CA of its certificates; null: the public CAs
   allowed_flags: [] # as for the master, for instance [event_subscriber, JAVA_OPTS]
   allowed_drop_ins: [] # as for the master
 

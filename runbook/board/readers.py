@@ -29,7 +29,7 @@ from runbook.concurrency import run_concurrently
 from runbook.errors import RunbookError, ServiceError, UnexpectedAnswer
 from runbook.pages.workers import Throttle
 from runbook.secrets import mask
-from runbook.services.common.zookeeper_session import session
+from runbook.services.common.zookeeper_session import session_of
 from runbook.services.marathon.client import Marathon
 from runbook.services.mesos.client import Masters
 from runbook.services.mesos.election import read_election
@@ -76,7 +76,7 @@ def zookeeper_members(site: Site) -> Sequence[MemberState]:
 def mesos_masters(site: Site, masters: Masters) -> MastersState:
     """Ask each master, and ZooKeeper for the replicas of the registry's log."""
     views, replicas = masters.views(), None
-    with suppress(ServiceError), session(site.zookeeper_hosts, timeout=5.0) as zookeeper:
+    with suppress(ServiceError), session_of(site, timeout=5.0) as zookeeper:
         replicas = len(read_election(zookeeper, site.mesos.zk_path).replicas)
     return MastersState(views, replicas, site.quorum)
 

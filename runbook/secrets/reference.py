@@ -15,7 +15,7 @@ from pydantic_core import CoreSchema, PydanticCustomError, core_schema
 
 from runbook.errors import SecretError
 from runbook.paths import open_regular
-from runbook.secrets.redaction import Secret, register
+from runbook.secrets.redaction import SHORTEST, Secret, register
 
 LONGEST = 65536
 """Maximum size of a file with a secret, in bytes: a longer secret fits into no variable or header."""
@@ -78,6 +78,15 @@ class SecretReference(str):
         except SecretError as error:
             raise SecretError(f"{self}: {error.message}", error.hint) from error.__cause__
         return Secret(value)
+
+    def resolve_login(self) -> tuple[str, Secret]:
+        """Fetch a secret of the form `user:password`, and return its parts. Raises SecretError like `resolve`."""
+        user, colon, password = self.resolve().reveal().partition(":")
+        if not (user and colon and password):
+            raise SecretError(f"{self}: the secret is not of the form user:password", "store both, with a colon")
+        if len(password) >= SHORTEST:
+            register(password)
+        return user, Secret(password)
 
     @classmethod
     def __get_pydantic_core_schema__(cls, source: object, handler: GetCoreSchemaHandler) -> CoreSchema:

@@ -44,6 +44,9 @@ def missing_files(site: SiteParameters, file: ParameterFile, roles: Collection[R
             yield file.problem(field, *undeclared(section, declared, name))
     for location, upload in needed.items():
         yield from _wrong_upload(upload, location, file)
+    for field in ("mesos.ca", "marathon.ca"):
+        if (ca := site.value(field)) is not None and not os.path.isfile(ca):
+            yield file.problem(field, f"{ca} is not a file", "correct the path")
     if "registry" in present and site.registry.security == "tls" and site.registry.tls is not None:
         for field, path in site.registry.tls:
             if not os.path.isfile(path):  # Path.is_file() raises an error for a name that is too long

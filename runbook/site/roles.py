@@ -83,7 +83,7 @@ ROLES: Mapping[Role, RoleFacts] = {
     "marathon": RoleFacts(
         title="Marathon",
         needs="mesos_master",
-        ports=("marathon.http_port", "marathon.libprocess_port"),
+        ports=("marathon.http_port", "marathon.libprocess_port", "marathon.https_port"),
         public_port="marathon.http_port",
         process="marathon",
         logs_to_syslog=True,

@@ -240,6 +240,11 @@ class MesosParameters(Parameters):
     version: Version = "0.28.0-2.0.16.centos701406"  # its version-release
     zk_path: ZnodePath = "/mesos"  # the znode of the masters (1.1)
     cluster: Annotated[str, AfterValidator(_cluster)] | None = None  # the name of the cluster in the master's web UI
+    # `user:password` in the ZooKeeper URL of the masters, for a cluster that has it there
+    zk_digest: SecretReference | None = None
+    credentials: SecretReference | None = None  # `user:password`, if masters or slaves ask HTTP clients for it
+    https: Switch = False  # whether masters and slaves speak HTTPS
+    ca: LocalPath | None = None  # the CA of their certificates (PEM); null: the public CAs
     master: MesosMasterParameters = MesosMasterParameters()
     slave: MesosSlaveParameters = MesosSlaveParameters()
 
@@ -270,6 +275,21 @@ class MarathonParameters(DaemonParameters):
     http_port: Port = 8080  # for the API and the web UI (5.3)
     zk_path: ZnodePath = "/marathon"  # the znode of its state (4.2)
     libprocess_port: Port | None = None  # the port at which masters reach the framework; null: any free port
+    zk_digest: SecretReference | None = None  # `user:password` in the ZooKeeper URL of its state, if it is there
+    credentials: SecretReference | None = None  # `user:password`, if Marathon asks for it (`--http_credentials`)
+    https_port: Port | None = None  # the port at which it speaks HTTPS, which the runbook then uses; null: none
+    disable_http: Switch = False  # whether it runs with `--disable_http`, and so announces `https_port`
+    ca: LocalPath | None = None  # the CA of its certificates (PEM); null: the public CAs
+
+    @property
+    def api_port(self) -> int:
+        """The port that the runbook uses."""
+        return self.https_port or self.http_port
+
+    @property
+    def announced_port(self) -> int:
+        """The port by which instances name their leader. Source: `provideHostPort` in `MarathonModule.scala`."""
+        return self.api_port if self.disable_http else self.http_port
 
 
 class DockerParameters(Parameters):

@@ -33,6 +33,8 @@ _SECRETS: Mapping[str | int, tuple[frozenset[str], tuple[Role, ...]]] = {
     "registry": (frozenset({"7", "8"}), ("registry",)),
 }
 """Sections with secrets that only some chapters need: the numbers of those chapters, and the roles they require."""
+_LOGINS = {("credentials",), ("zk_digest",)}
+"""The fields of a section whose secrets have the form `user:password`."""
 
 
 class Site(SiteParameters):
@@ -178,7 +180,7 @@ class Site(SiteParameters):
             if not self._needs_secret(location, chapters):
                 continue
             try:
-                reference.resolve()
+                (reference.resolve_login if location[1:] in _LOGINS else reference.resolve)()
             except SecretError as error:
                 problems.append(self._file.problem(location, error.message, error.hint or ""))
         return sorted(problems)

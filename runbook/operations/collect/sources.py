@@ -10,6 +10,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
 from runbook.remote.shell import quote
+from runbook.services.common.protection import Protection
 from runbook.services.marathon.client import instance_url
 from runbook.services.mesos.client import master_url, slave_url
 from runbook.site import HostParameters, Site
@@ -176,8 +177,10 @@ def endpoints(site: Site, host: HostParameters) -> Iterator[tuple[str, str]]:
 
 def sources(site: Site, host: HostParameters) -> tuple[HostSource, ...]:
     """Return all sources of a host."""
-    fetched = (
-        HostSource(f"{name}.json", f"curl -sS -g -m 15 --noproxy '*' -H 'Accept: application/json' {quote(url)}\n")
-        for name, url in endpoints(site, host)
-    )
-    return (*ALWAYS, *fetched)
+
+    def fetched(name: str, url: str) -> HostSource:
+        protection = Protection.of_marathon(site) if name.startswith("marathon") else Protection.of_mesos(site)
+        arguments = f"-sS -g -m 15 --noproxy '*' -H 'Accept: application/json' {quote(url)}"
+        return HostSource(f"{name}.json", f"{protection.curl(arguments)}\n")
+
+    return (*ALWAYS, *(fetched(name, url) for name, url in endpoints(site, host)))

@@ -9,7 +9,7 @@ from kazoo.client import KazooClient
 from kazoo.exceptions import NoAuthError, NoNodeError
 
 from runbook.errors import ServiceError
-from runbook.services.common.zookeeper_session import session
+from runbook.services.common.zookeeper_session import session_of
 from runbook.site import Site
 
 MOST = 20_000
@@ -22,7 +22,7 @@ def listing(site: Site) -> str:
     If ZooKeeper does not answer, the text is the error.
     """
     try:
-        with session(site.zookeeper_hosts) as zookeeper:
+        with session_of(site) as zookeeper:
             return "".join(f"{line}\n" for line in ["bytes children ephemeral changed path", *_lines(zookeeper)])
     except ServiceError as error:
         return f"{error.message}\n"

@@ -24,7 +24,7 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import BAD, StepResult
 from runbook.services.marathon.client import Marathon
-from runbook.services.mesos.client import MesosMaster, master_url
+from runbook.services.mesos.client import MesosMaster
 from runbook.services.zookeeper.marathon import canary
 from runbook.site import HostParameters, Role, Site
 from runbook.site.roles import ROLES
@@ -194,7 +194,7 @@ def _removal(site: Site, scenario: Scenario, observer: Observer, host: str) -> C
     if (leader := observer.leader("mesos_master")) is None:
         return CheckOutcome(False, "no master leads")
     # The leader is asked directly: a frozen master would delay the answer.
-    with MesosMaster(master_url(site, _host(site, leader))) as master:
+    with MesosMaster.of(site, _host(site, leader)) as master:
         return removal(master, _host(site, host), scenario.before.removals, scenario.before.reregistration)
 
 

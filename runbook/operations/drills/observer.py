@@ -11,8 +11,8 @@ from contextlib import contextmanager
 from runbook.concurrency import run_concurrently
 from runbook.errors import ServiceError
 from runbook.services.common.http import Timeouts
-from runbook.services.marathon.client import Marathon, instance_url
-from runbook.services.mesos.client import MesosMaster, master_url
+from runbook.services.marathon.client import Marathon
+from runbook.services.mesos.client import MesosMaster
 from runbook.services.mesos.election import RECOVERED
 from runbook.services.zookeeper.client import four_letter_word, parse_srvr
 from runbook.site import HostParameters, Role, Site
@@ -29,13 +29,13 @@ def _zookeeper(site: Site, host: HostParameters) -> bool:
 
 
 def _master(site: Site, host: HostParameters) -> bool:
-    with MesosMaster(master_url(site, host), timeouts=TIMEOUTS) as master:
+    with MesosMaster.of(site, host, timeouts=TIMEOUTS) as master:
         return RECOVERED in master.metrics()
 
 
 def _marathon(site: Site, host: HostParameters) -> bool:
-    with Marathon({host.name: instance_url(site, host)}, timeouts=TIMEOUTS) as marathon:
-        return marathon.leader() == marathon.instances[host.name].address
+    with Marathon.of(site, [host], timeouts=TIMEOUTS) as marathon:
+        return marathon.leader() == marathon.announced(host.name)
 
 
 _LEADS: Mapping[Role, Callable[[Site, HostParameters], bool]] = {

@@ -22,7 +22,7 @@ from runbook.services.common.addresses import ip_of
 from runbook.services.marathon.checks import Instances
 from runbook.services.marathon.client import Marathon
 from runbook.services.mesos.checks import MasterEnsemble, Registrations
-from runbook.services.mesos.client import MesosMaster, master_url
+from runbook.services.mesos.client import MesosMaster
 from runbook.services.mesos.diagnose import duration
 from runbook.services.mesos.flags import flag_value
 from runbook.services.mesos.tables import tasks_table
@@ -96,7 +96,7 @@ class ClusterSnapshot:
         hosts = {entry["id"]: host for host, entry in registrations.entries.items()}
         live = tasks_table(registrations.state).query("live")
         tasks = {task: hosts.get(slave, slave) for task, slave in zip(live["id"], live["slave_id"], strict=True)}
-        with MesosMaster(master_url(site, next(host for host in site.hosts if host.name == master))) as leader:
+        with MesosMaster.of(site, next(host for host in site.hosts if host.name == master)) as leader:
             removals = Removals.ask(leader)
         leaders: dict[Role, str] = {"zookeeper": zookeeper, "mesos_master": master, "marathon": marathon}
         reregistration = duration(flag_value(flags, "slave_reregister_timeout")).total_seconds()

@@ -7,8 +7,9 @@ import socket
 
 from runbook.errors import EndpointUnreachable
 from runbook.remote.step import Step
+from runbook.services.common.protection import url_file, with_digest
 from runbook.site import HostParameters, Site
-from runbook.steps import Directory, File
+from runbook.steps import Directory
 
 CONNECTION_ROLES = frozenset({"zookeeper", "mesos_master", "mesos_slave", "marathon"})
 """The roles whose hosts have /etc/mesos/zk: the ZooKeeper members, and every daemon that looks up a leader."""
@@ -16,7 +17,8 @@ CONNECTION_ROLES = frozenset({"zookeeper", "mesos_master", "mesos_slave", "marat
 
 def connection_file(site: Site) -> tuple[Step, ...]:
     """Return the steps for /etc/mesos/zk (1.1), the ZooKeeper URL that Mesos and Marathon read at start."""
-    return Directory("/etc/mesos"), File("/etc/mesos/zk", f"{site.mesos_zk}\n")
+    url = with_digest(site.mesos_zk, site.mesos.zk_digest)
+    return Directory("/etc/mesos"), url_file("/etc/mesos/zk", url, "mesos.zk_digest")
 
 
 def ip_of(host: HostParameters) -> str:

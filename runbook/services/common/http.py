@@ -144,6 +144,7 @@ class Endpoint(HttpClient):
     `url`: `http://host:port`, optionally with a path; credentials in it are used for basic authentication.
     `name`: the name in messages, such as `mesos-master on node1`; default: the URL. `auth`: user and password,
     or an object that adds credentials to each request. `verify`: True, False, or the path of a CA certificate.
+    `peers`: `host:port` of other instances of the service. A redirect to one of them keeps the credentials.
     """
 
     def __init__(
@@ -154,6 +155,7 @@ class Endpoint(HttpClient):
         timeouts: Timeouts | None = None,
         auth: tuple[str, str] | AuthBase | None = None,
         verify: bool | str = True,
+        peers: Container[str] = (),
     ) -> None:
         parts = urlsplit(url)
         if parts.scheme not in ("http", "https") or not parts.hostname:
@@ -163,6 +165,7 @@ class Endpoint(HttpClient):
         self.url = redact_url(url).rstrip("/")
         self.name = name
         self.timeouts = timeouts or Timeouts()
+        self._peers = peers
         self._auth = basic_auth(*auth) if isinstance(auth, tuple) else auth
         # For a small request, a `requests.Session` uses more CPU time than the exchange itself.
         self._pools = urllib3.PoolManager(
@@ -277,7 +280,7 @@ class Endpoint(HttpClient):
     @contextmanager
     def _open(self, method: str, url: str, pause: float | None = None, **content: Any) -> Iterator[BaseHTTPResponse]:
         """Send one request and yield the response, its body unread. Library exceptions become named errors."""
-        auth = self._auth if _origin(urlsplit(url)) == self.address else None
+        auth = self._auth if self._trusts(urlsplit(url)) else None
         silence = pause or self.timeouts.read
         try:
             request = _prepared(method, url, auth, **content)
@@ -302,6 +305,11 @@ class Endpoint(HttpClient):
                 response.release_conn()
         except (requests.RequestException, urllib3.exceptions.HTTPError) as error:
             raise self._named_error(error, url, silence) from error
+
+    def _trusts(self, parts: SplitResult) -> bool:
+        """Return whether a URL may get the credentials: one of this service, and no step down from HTTPS."""
+        weaker = parts.scheme == "http" and self.url.startswith("https:")
+        return not weaker and (_origin(parts) == self.address or _origin(parts) in self._peers)
 
     def _read(self, response: BaseHTTPResponse, deadline: float) -> Answer:
         chunks = []
@@ -504,7 +512,7 @@ def _origin(parts: SplitResult) -> str:
 def _hint(answer: Answer) -> str:
     match answer.status:
         case 401 | 403:
-            return "set the credentials of this service as a secret reference in the parameters"
+            return "set the credentials of this service as a secret reference in the parameters, or correct them"
         case 404:
             return "check that the address and port belong to this service and that its version has this path"
         case 405:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import logging
 import socket
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Iterable, Iterator
+from contextlib import AbstractContextManager, contextmanager, suppress
 from typing import Any
 
 from kazoo.client import KazooClient
@@ -14,6 +14,8 @@ from kazoo.handlers.threading import KazooTimeoutError, SequentialThreadingHandl
 
 from runbook.concurrency import run_concurrently
 from runbook.errors import NotReady, ServiceError
+from runbook.secrets import Secret
+from runbook.site import Site
 
 ANSWER_TIMEOUT = 3.0
 """Seconds to wait for one member; a healthy one answers within milliseconds."""
@@ -39,9 +41,10 @@ def _listens(member: str) -> bool:
 
 
 @contextmanager
-def session(members: str, timeout: float = 10.0) -> Iterator[KazooClient]:
+def session(members: str, timeout: float = 10.0, *, digests: Iterable[Secret] = ()) -> Iterator[KazooClient]:
     """Open a session with one of `members` (`a:2181,b:2181`), and close it afterwards.
 
+    `digests`: `user:password` of each identity that the session has.
     Raises NotReady if no member listens or none opens a session within `timeout` seconds, and ServiceError for an
     error of ZooKeeper within the context.
     """
@@ -49,7 +52,8 @@ def session(members: str, timeout: float = 10.0) -> Iterator[KazooClient]:
     hint = "check that a majority of the members runs (section 1.3)"
     if not any(run_concurrently(_listens, members.split(","))):  # kazoo would try until its time-out
         raise NotReady(f"{ensemble}: no member listens", hint)
-    client = KazooClient(members, timeout=timeout, logger=_log, handler=_Handler())
+    identities = {("digest", digest.reveal()) for digest in digests}
+    client = KazooClient(members, timeout=timeout, logger=_log, handler=_Handler(), auth_data=identities)
     try:
         try:
             client.start(timeout)
@@ -57,7 +61,7 @@ def session(members: str, timeout: float = 10.0) -> Iterator[KazooClient]:
             raise NotReady(f"{ensemble} opened no session within {timeout:g} s", hint) from error
         yield client
     except NoAuthError as error:
-        hint = "check the ACLs (zkCli.sh: getAcl) and let their owner grant access"
+        hint = "set mesos.zk_digest and marathon.zk_digest, or check the ACLs (zkCli.sh: getAcl)"
         raise ServiceError(f"{ensemble}: an ACL denies this machine access", hint) from error
     except KazooException as error:
         raise ServiceError(
@@ -66,6 +70,12 @@ def session(members: str, timeout: float = 10.0) -> Iterator[KazooClient]:
     finally:
         client.stop()
         client.close()
+
+
+def session_of(site: Site, timeout: float = 10.0) -> AbstractContextManager[KazooClient]:
+    """Open a session with the ensemble of a site, as Mesos and Marathon. Raises like `session`, and SecretError."""
+    references = filter(None, (site.mesos.zk_digest, site.marathon.zk_digest))
+    return session(site.zookeeper_hosts, timeout, digests=[reference.resolve() for reference in references])
 
 
 def read_children(zookeeper: KazooClient, path: str) -> dict[str, bytes]:

@@ -27,7 +27,8 @@ from runbook.findings import Finding, Findings
 from runbook.remote.checks import CheckOutcome
 from runbook.secrets import mask
 from runbook.services.common.http import Endpoint, Timeouts
-from runbook.services.common.zookeeper_session import read_children, session
+from runbook.services.common.protection import without_digest
+from runbook.services.common.zookeeper_session import read_children, session_of
 from runbook.services.marathon.apps import app_id
 from runbook.services.marathon.client import InstanceView, Marathon
 from runbook.services.marathon.diagnose import explain_app, slaves_of
@@ -82,7 +83,7 @@ def members_of(site: Site) -> tuple[MarathonMember, ...]:
 def _election(site: Site) -> tuple[str, tuple[MarathonMember, ...]]:
     """Return the znode below which the instances elect, and its members. Without members, all searched znodes."""
     paths = [f"{site.marathon.zk_path}/{name}" for name in ("leader-curator", "leader")]
-    with session(site.zookeeper_hosts) as zookeeper:
+    with session_of(site) as zookeeper:
         for path in paths:
             members = (MarathonMember.parse(name, data) for name, data in read_children(zookeeper, path).items())
             if ordered := tuple(sorted(filter(None, members))):
@@ -287,7 +288,7 @@ def other_settings(site: Site, info: Mapping[str, Any]) -> list[str]:
     return [
         f"--{name} is {mask(str(current[section, name]))}, expected {mask(str(value))}"
         for (section, name), value in desired.items()
-        if current[section, name] is not None and str(current[section, name]) != str(value)
+        if current[section, name] is not None and without_digest(str(current[section, name])) != str(value)
     ]
 
 
@@ -368,7 +369,7 @@ class StoredState:
     @classmethod
     def ask(cls, site: Site) -> StoredState:
         """Read the sizes. Raises ServiceError if ZooKeeper does not answer."""
-        with session(site.zookeeper_hosts) as zookeeper:
+        with session_of(site) as zookeeper:
             return cls(dict(_sizes(zookeeper, f"{site.marathon.zk_path}/state")))
 
     def within_limit(self) -> CheckOutcome:

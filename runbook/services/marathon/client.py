@@ -48,6 +48,7 @@ from runbook.errors import (
 from runbook.remote.presence import Presence, presence_of
 from runbook.secrets import mask
 from runbook.services.common.http import SUCCESS, Answer, Endpoint, HttpClient, Timeouts
+from runbook.services.common.protection import OPEN, Protection
 from runbook.services.marathon.apps import (
     App,
     AppDifference,
@@ -115,24 +116,46 @@ class InstanceView:
 
 def instance_url(site: Site, host: HostParameters) -> str:
     """Return the base URL of the instance on a host."""
-    return f"http://{host.address}:{site.marathon.http_port}"
+    return f"{'https' if site.marathon.https_port else 'http'}://{host.address}:{site.marathon.api_port}"
 
 
 class Marathon(HttpClient):
-    """A client for all instances of one Marathon. `instances` maps their names in messages to `http://host:port`."""
+    """A client for all instances of one Marathon. `instances` maps their names in messages to `http://host:port`.
 
-    def __init__(self, instances: Mapping[str, str], *, timeouts: Timeouts = TIMEOUTS) -> None:
+    `announced_port`: the port by which the instances name each other, if it is not that of these URLs.
+    """
+
+    def __init__(
+        self,
+        instances: Mapping[str, str],
+        *,
+        timeouts: Timeouts = TIMEOUTS,
+        protection: Protection = OPEN,
+        announced_port: int | None = None,
+    ) -> None:
         if not instances:
             raise ValueError("a Marathon needs at least one instance")
         self.instances = {
-            name: Endpoint(url, name=f"marathon on {name}", timeouts=timeouts) for name, url in instances.items()
+            name: protection.endpoint(url, name=f"marathon on {name}", timeouts=timeouts)
+            for name, url in instances.items()
         }
+        self._announced_port = announced_port
         self._preferred = next(iter(self.instances))
 
     @classmethod
-    def of(cls, site: Site) -> Marathon:
-        """Return the client for the Marathon of a site."""
-        return cls({host.name: instance_url(site, host) for host in site.having("marathon")})
+    def of(cls, site: Site, hosts: Sequence[HostParameters] = (), *, timeouts: Timeouts = TIMEOUTS) -> Marathon:
+        """Return the client for the Marathon of a site; with `hosts`, for their instances only. Raises SecretError."""
+        return cls(
+            {host.name: instance_url(site, host) for host in hosts or site.having("marathon")},
+            timeouts=timeouts,
+            protection=Protection.of_marathon(site),
+            announced_port=site.marathon.announced_port,
+        )
+
+    def announced(self, instance: str) -> str:
+        """Return the `host:port` by which Marathon and its election name an instance."""
+        host, _, port = self.instances[instance].address.rpartition(":")
+        return f"{host}:{self._announced_port or port}"
 
     @property
     def url(self) -> str:
@@ -365,9 +388,9 @@ class Marathon(HttpClient):
             info = self._object(_ask(endpoint, "GET", "/v2/info", None, {}), "version", "leader")
         except ServiceError as error:
             silent = error.answer is None and presence_of(error) is not Presence.ABSENT
-            return InstanceView(name, endpoint.address, problem=error.message, silent=silent)
+            return InstanceView(name, self.announced(name), problem=error.message, silent=silent)
         framework = info.get("frameworkId")
-        return InstanceView(name, endpoint.address, info["version"], info["leader"], framework, info.get("elected"))
+        return InstanceView(name, self.announced(name), info["version"], info["leader"], framework, info.get("elected"))
 
     @staticmethod
     def _object(answer: Answer, *needed: str) -> Json:

@@ -14,11 +14,14 @@ read the directory).
 
 from __future__ import annotations
 
+import shlex
+
 from runbook.remote.step import Step
 from runbook.services.common.addresses import ip_of
 from runbook.services.common.daemon import ConfiguredDaemon
 from runbook.services.common.flag_directory import FlagDirectory
 from runbook.services.common.flags import FlagSource, ForeignFlags
+from runbook.services.common.protection import AsksForCredentials, UrlVariables, url_file, with_digest
 from runbook.services.marathon.apps import minor_version
 from runbook.site import HostParameters, Site
 from runbook.steps import Absent, Directory, File, Lines, Rpm
@@ -37,6 +40,10 @@ _VARIABLES_ONLY = (1, 5)
 """The first version whose package does not read `CONF`."""
 _WRITTEN = frozenset({"master", "zk", "hostname", "http_port"})
 """The flags that the runbook writes."""
+_DIGESTS = {"master": "mesos.zk_digest", "zk": "marathon.zk_digest"}
+"""The parameter with the credentials in the URL of each flag."""
+PROTECTING = ("http_credentials", "MESOSPHERE_HTTP_CREDENTIALS", "plugin_conf")
+"""The flags and variables that make Marathon ask for credentials, itself or by a plugin."""
 
 
 def install(site: Site) -> Rpm:
@@ -56,15 +63,20 @@ def settings(site: Site, host: HostParameters) -> tuple[Step, ...]:
     """
     marathon = site.marathon
     libprocess = {"LIBPROCESS_IP": ip_of(host), "LIBPROCESS_PORT": str(marathon.libprocess_port or "")}
-    flags = {"master": site.mesos_zk, "zk": site.marathon_zk, "hostname": host.address}
+    urls = {
+        "master": with_digest(site.mesos_zk, site.mesos.zk_digest),
+        "zk": with_digest(site.marathon_zk, marathon.zk_digest),
+    }
     if not reads_directory(site):
-        flags |= {"http_port": str(marathon.http_port), "mesos_user": "root"}
-        variables = {f"MARATHON_{name.upper()}": value for name, value in flags.items()}
-        return (shell_variables(DEFAULTS, variables | libprocess),)
+        flags = urls | {"hostname": host.address, "http_port": str(marathon.http_port), "mesos_user": "root"}
+        variables = {f"MARATHON_{name.upper()}": shlex.quote(value) for name, value in flags.items()}
+        digests = tuple((f"MARATHON_{name.upper()}", parameter) for name, parameter in _DIGESTS.items())
+        return (UrlVariables(DEFAULTS, shell_variables(DEFAULTS, variables | libprocess).lines, digests),)
     port = f"{CONF}/http_port"
     return (
         Directory(CONF),
-        *(File(f"{CONF}/{name}", f"{value}\n") for name, value in flags.items()),
+        *(url_file(f"{CONF}/{name}", url, _DIGESTS[name]) for name, url in urls.items()),
+        File(f"{CONF}/hostname", f"{host.address}\n"),
         Absent(port) if marathon.http_port == PORT else File(port, f"{marathon.http_port}\n"),
         shell_variables(DEFAULTS, libprocess),
         FlagDirectory(flag_source(site), known=FLAGS, written=_WRITTEN),
@@ -105,7 +117,9 @@ def flag_source(site: Site) -> FlagSource:
 
 def drift(site: Site) -> tuple[Step, ...]:
     """Return the steps that report changes made by others to the unit, the flags, and the permissions of the files."""
+    protected = AsksForCredentials(flag_source(site), PROTECTING, "marathon.credentials")
     return (
+        *([protected] if site.marathon.credentials else []),
         PackagedUnit(PROGRAM, site.marathon.package, allowed=site.marathon.allowed_drop_ins),
         ForeignFlags(flag_source(site), frozenset(site.marathon.allowed_flags)),
         SafePaths(PROGRAM, (CONF.rpartition("/")[0], CONF, DEFAULTS, ENVIRONMENT)),

@@ -28,8 +28,8 @@ from runbook.remote.shell import facts, quote
 from runbook.services.common import logs
 from runbook.services.common.addresses import ip_of
 from runbook.services.common.typed_table import shared_frame
-from runbook.services.common.zookeeper_session import session
-from runbook.services.mesos.client import Masters, MesosMaster, State, master_url
+from runbook.services.common.zookeeper_session import session_of
+from runbook.services.mesos.client import Masters, MesosMaster, State
 from runbook.services.mesos.election import Election, MasterView, address_of, judge_masters, read_election
 from runbook.services.mesos.flags import MASTER, flag_differences, master_flags
 from runbook.services.mesos.tables import slaves_table
@@ -51,7 +51,7 @@ _START_OTHERS = "start the masters that do not run, and wait until the log of ea
 
 def masters_of(site: Site) -> Masters:
     """Return clients for all masters of a site. Each client has the name of its host."""
-    return Masters(MesosMaster(master_url(site, host), name=host.name) for host in site.having("mesos_master"))
+    return Masters(MesosMaster.of(site, host) for host in site.having("mesos_master"))
 
 
 def master_probe(site: Site) -> str:
@@ -109,13 +109,13 @@ class MasterEnsemble:
         With `hosts`, the hosts of masters that do not answer are probed for the process. With `also`, the masters on
         these hosts are asked too, and those on all other hosts without the role that have a log replica.
         """
-        with session(site.zookeeper_hosts) as zookeeper:
+        with session_of(site) as zookeeper:
             election = read_election(zookeeper, site.mesos.zk_path)
         members = {host.name: host for host in (*site.having("mesos_master"), *also)}
         if also:
             members |= {host.name: host for host in site.hosts if ip_of(host) in map(_ip, election.replicas)}
         addresses = {name: f"{ip_of(host)}:{site.mesos.master.port}" for name, host in members.items()}
-        with Masters(MesosMaster(master_url(site, host), name=name) for name, host in members.items()) as masters:
+        with Masters(MesosMaster.of(site, host) for host in members.values()) as masters:
             ensemble = cls(masters.views(), election, addresses, site.quorum)
         if hosts is None:
             return ensemble

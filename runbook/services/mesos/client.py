@@ -16,12 +16,14 @@ Source: recorded from Mesos 0.28.0; 'HTTP Endpoints' of Mesos' documentation; `s
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from dataclasses import replace
 from typing import Any
 from urllib.parse import urljoin, urlsplit
 
 from runbook.concurrency import run_concurrently
 from runbook.errors import NoLeader, NotReady, RunbookError, ServiceError, UnexpectedAnswer
-from runbook.services.common.http import Answer, Endpoint, HttpClient, Timeouts
+from runbook.services.common.http import Answer, HttpClient, Timeouts
+from runbook.services.common.protection import OPEN, Protection
 from runbook.services.mesos.election import MasterView, address_of, uptime_of
 from runbook.site import HostParameters, Site
 
@@ -31,12 +33,16 @@ State = Mapping[str, Any]
 
 def master_url(site: Site, host: HostParameters) -> str:
     """Return the base URL of the master on a host."""
-    return f"http://{host.address}:{site.mesos.master.port}"
+    return f"{_scheme(site)}://{host.address}:{site.mesos.master.port}"
 
 
 def slave_url(site: Site, host: HostParameters) -> str:
     """Return the base URL of the slave on a host."""
-    return f"http://{host.address}:{site.mesos.slave.port}"
+    return f"{_scheme(site)}://{host.address}:{site.mesos.slave.port}"
+
+
+def _scheme(site: Site) -> str:
+    return "https" if site.mesos.https else "http"
 
 
 class _Daemon(HttpClient):
@@ -47,10 +53,13 @@ class _Daemon(HttpClient):
 
     KIND = "mesos"
 
-    def __init__(self, url: str, *, name: str | None = None, timeouts: Timeouts | None = None) -> None:
+    def __init__(
+        self, url: str, *, name: str | None = None, timeouts: Timeouts | None = None, protection: Protection = OPEN
+    ) -> None:
+        self.protection = protection
         self.name = name or urlsplit(url).netloc.rpartition("@")[2]
         service = f"{self.KIND} on {name}" if name else self.KIND
-        self.endpoint = Endpoint(url, name=service, timeouts=timeouts)
+        self.endpoint = protection.endpoint(url, name=service, timeouts=timeouts)
 
     def __repr__(self) -> str:
         return f"{type(self).__name__}({self.endpoint.url!r})"
@@ -69,6 +78,17 @@ class MesosMaster(_Daemon):
     """A client for one master: the leader or a standby."""
 
     KIND = "mesos-master"
+
+    @classmethod
+    def of(cls, site: Site, host: HostParameters, *, timeouts: Timeouts | None = None) -> MesosMaster:
+        """Return the client for the master on a host. Raises SecretError."""
+        return cls(master_url(site, host), name=host.name, timeouts=timeouts, protection=Protection.of_mesos(site))
+
+    def peer(self, address: str) -> MesosMaster:
+        """Return a client for another master at `host:port`. It gets the credentials only if it is one of the site."""
+        known = address in self.protection.peers
+        protection = self.protection if known else replace(self.protection, credentials=None)
+        return MesosMaster(protection.url(address), timeouts=self.endpoint.timeouts, protection=protection)
 
     def metrics(self) -> dict[str, float]:
         """Return the metrics by name, from `/metrics/snapshot`.
@@ -192,7 +212,7 @@ class Masters(HttpClient):
                 address = master.leader_address()
                 named = next((other for other in self.masters if other.address == address), None)
                 if named is None:
-                    named = MesosMaster(f"http://{address}", timeouts=master.endpoint.timeouts)
+                    named = master.peer(address)
                 if named.leads():
                     return named
                 answers.append(f"{master.name} names {address}, which does not lead")
@@ -209,6 +229,11 @@ class MesosSlave(_Daemon):
     """A client for one slave."""
 
     KIND = "mesos-slave"
+
+    @classmethod
+    def of(cls, site: Site, host: HostParameters, *, timeouts: Timeouts | None = None) -> MesosSlave:
+        """Return the client for the slave on a host. Raises SecretError."""
+        return cls(slave_url(site, host), name=host.name, timeouts=timeouts, protection=Protection.of_mesos(site))
 
     def state(self) -> State:
         """Return `/slave(1)/state`. Raises `NotReady` while the slave recovers (503)."""

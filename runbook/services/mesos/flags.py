@@ -18,6 +18,7 @@ from runbook.remote.step import Change, Step
 from runbook.secrets import mask_arguments
 from runbook.services.common.addresses import ip_of
 from runbook.services.common.flags import FlagSource
+from runbook.services.common.protection import without_digest
 from runbook.services.mesos.resources import parse_attributes, parse_resources, show
 from runbook.site import HostParameters, Site
 from runbook.steps import Absent, File
@@ -28,6 +29,9 @@ SLAVE = "mesos-slave"
 
 DEFAULT_WORK_DIR = "/tmp/mesos"
 """The work_dir of a slave of Mesos 0.28 that runs without `--work_dir`."""
+
+PROTECTING = ("authenticate_http_readwrite", "authenticate_http_readonly", "authenticate_http")
+"""The flags that make a daemon ask HTTP clients for credentials: from 1.0 on, and the one of 0.28."""
 
 LISTS = ("attributes", "resources")
 """Flags of a slave that may also be set by a directory: each file in it is one entry, `file name:content`."""
@@ -128,7 +132,7 @@ def runs_docker(containerizers: str | None) -> bool:
 
 def same_value(flag: str, value: str | None, other: str | None) -> bool:
     """Return whether Mesos treats two values of a flag as equal. An invalid value never compares equal."""
-    value, other = value or "", other or ""
+    value, other = without_digest(value or ""), without_digest(other or "")  # the steps on the host compare digests
     try:
         if flag == "resources":
             return parse_resources(value) == parse_resources(other)

@@ -25,7 +25,6 @@ from runbook.remote.hosts import Hosts, Output
 from runbook.remote.probes import values
 from runbook.remote.shell import Facts, decoded, facts, quote
 from runbook.remote.step import Step, state_path
-from runbook.services.common.addresses import ip_of
 from runbook.services.common.logs import as_extended
 from runbook.services.common.versions import version_numbers
 from runbook.services.mesos.checks import Registrations
@@ -161,7 +160,7 @@ def slave_states(site: Site, hosts: Sequence[HostParameters]) -> dict[str, State
     """
 
     def state(host: HostParameters) -> State | None:
-        with MesosSlave(f"http://{ip_of(host)}:{site.mesos.slave.port}", name=host.name) as slave:
+        with MesosSlave.of(site, host) as slave:
             try:
                 return slave.state()
             except RunbookError:

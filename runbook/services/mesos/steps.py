@@ -28,10 +28,11 @@ from runbook.services.common.addresses import connection_file, ip_of
 from runbook.services.common.daemon import AllowUnitStart, BlockUnitStart, ConfiguredDaemon
 from runbook.services.common.flag_directory import FlagDirectory
 from runbook.services.common.flags import Flags, ForeignFlags
+from runbook.services.common.protection import AsksForCredentials
 from runbook.services.mesos.checks import is_one_step
 from runbook.services.mesos.configuration import daemon, defaults, files_among, parameters_of
 from runbook.services.mesos.configuration import slave_settings as slave_settings
-from runbook.services.mesos.flags import MASTER, SLAVE, flag_source
+from runbook.services.mesos.flags import MASTER, PROTECTING, SLAVE, flag_source
 from runbook.services.mesos.guards import MasterGuard, Observer, SlaveGuard, before_stop_of_master
 from runbook.services.mesos.reset import StopSlave
 from runbook.site import HostParameters, Site
@@ -67,7 +68,9 @@ def drift(site: Site, program: str) -> tuple[Step, ...]:
         site.mesos.master.log_dir,
     )
     own = (AllowUnitStart(program).path,)
+    protected = AsksForCredentials(flag_source(program), PROTECTING, "mesos.credentials")
     return (
+        *([protected] if site.mesos.credentials and program == MASTER else []),
         PackagedUnit(program, site.mesos.package, own=own, allowed=parameters.allowed_drop_ins),
         ForeignFlags(flag_source(program), frozenset(parameters.allowed_flags)),
         SafePaths(program, paths),

@@ -11,7 +11,7 @@ tens of tasks.
 - `apps`: app definitions with defaults, validation and updates
 
 Not implemented and refused: groups, COMMAND and HTTPS health checks, persistent volumes, IP per task, event callbacks,
-authentication and HTTPS, and LIKE and UNLIKE without a valid expression.
+plugins and HTTPS, and LIKE and UNLIKE without a valid expression.
 
 Differences from 1.1.1 that it does not report:
 

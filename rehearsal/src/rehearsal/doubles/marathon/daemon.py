@@ -17,7 +17,7 @@ from .flags import Flags
 from .health import HealthChecker
 from .mesos import Masters
 from .scheduler import Scheduler
-from .web import LEADER, SERVER, Answer, forward, jetty_error, message, with_header
+from .web import LEADER, SERVER, Answer, challenge, forward, jetty_error, message, with_header
 
 RETRIES, PAUSE = 10, 0.25  # attempts of a request to find the leader, and seconds between them
 
@@ -68,6 +68,9 @@ class Daemon:
             HealthChecker(scheduler).start()
 
     def _answer(self, request: Request) -> Answer:
+        credentials = self.flags.get("http_credentials") or os.environ.get("MESOSPHERE_HTTP_CREDENTIALS")
+        if credentials and (refusal := challenge(request, credentials)):
+            return refusal
         for _ in range(RETRIES):
             term, leader = self._term, self._election.leader
             if term and not term[0].stopped:

@@ -1,5 +1,6 @@
 """HTTP as Marathon serves it: JSON, error pages of its web server Jetty, and forwarding to the leader."""
 
+import base64
 import html
 import json
 import socket
@@ -55,6 +56,16 @@ def jetty_error(status: int, path: str, reason: str) -> Response:
         '<hr /><a href="http://eclipse.org/jetty">Powered by Jetty:// 9.3.z-SNAPSHOT</a><hr/>\n</body>\n</html>\n'
     )
     return Response(status, page.encode("latin-1", "replace"), {"Content-Type": "text/html; charset=ISO-8859-1"})
+
+
+def challenge(request: Request, credentials: str) -> Answer | None:
+    """Return the refusal of a request that lacks `user:password`; None if it has them.
+
+    Source: `HttpModule.scala` of mesosphere/chaos, which guards every path with Jetty's basic authentication.
+    """
+    if request.headers.get("authorization") == f"Basic {base64.b64encode(credentials.encode()).decode()}":
+        return None
+    return with_header(jetty_error(401, request.path, "Unauthorized"), "WWW-Authenticate", 'basic realm="Mesosphere"')
 
 
 def forward(leader: str, standby: str, request: Request, connect: float, read: float) -> Answer:
