@@ -14,6 +14,7 @@ ssh:
   become: none # none | sudo
   become_password: null # a reference to the password for sudo, for instance env:RUNBOOK_SUDO; null: sudo asks for none
   gateway: null # an SSH host through which hosts are reached: {address: …, user: …, port: 22, key: …}
+  tunnel: auto # reach services through SSH: auto (where the login passes a gateway or a proxy) | always | never
   relay: false # true: upload an image or package once; hosts pass it on over SSH, with a temporary key in authorized_keys
 
 # The hosts (0.2). Services advertise `address` as ip and hostname (2.2.4).

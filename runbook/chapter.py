@@ -45,7 +45,7 @@ from runbook.records import record
 from runbook.records.history import ChapterHistory, SectionHistory, last_runs
 from runbook.records.process import ProcessIdentity
 from runbook.records.summary import Summary
-from runbook.remote import changing
+from runbook.remote import changing, routes
 from runbook.remote.checks import CheckOutcome, CheckResult, check
 from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult
@@ -280,7 +280,7 @@ class Chapter:
     def hosts(self, role: str | None = None) -> Hosts:
         """Return the hosts with a role, or all hosts. Their connections stay open until `finish()`."""
         if self._hosts is None:
-            from runbook.remote.hosts import Hosts  # a chapter that only uses HTTP need not load SSH
+            from runbook.remote.hosts import Hosts  # a chapter that only uses HTTP need not load the engine
 
             hosts = Hosts.of(self._reachable, mode=self.mode, yes=self.yes)
             terminal = self._supervisor.ask if self._supervisor and self._terms.terminal else None
@@ -307,6 +307,7 @@ class Chapter:
         self._refuse_closed()
         if self._running is not None:
             raise ChapterMisused(f"section {number} inside section {self._running.number}: sections do not nest")
+        routes.use(self._reachable)
         self._recording.renew_lock(RENEWAL)
         call = call or (f"block {self._called.count(number)}" if is_batch() else "block")  # in batch no cell is rerun
         self._called.append(number)

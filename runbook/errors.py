@@ -181,6 +181,14 @@ class EndpointUnreachable(ServiceError):
     """Nothing answers at an address: connection refused, no route, unknown name, TLS refused."""
 
 
+class TunnelFailed(EndpointUnreachable):
+    """SSH could not carry a connection to a service. Whether the service runs is unknown."""
+
+
+class ForwardingForbidden(TunnelFailed):
+    """The SSH servers on the way to a service do not allow TCP forwarding."""
+
+
 class EndpointTimeout(ServiceError):
     """A connection, a pause within an answer, or a whole answer exceeded its time limit."""
 

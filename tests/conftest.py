@@ -18,7 +18,7 @@ from xdist.scheduler import LoadFileScheduling
 from runbook import events
 from runbook.chapter import Chapter
 from runbook.records import record
-from runbook.remote import session
+from runbook.remote import routes, session
 from runbook.remote.shell import Piece
 
 ON_NODES = re.compile(r"tests/(lab/|browser/\w+_nodes\.py)")
@@ -72,6 +72,13 @@ def locks(monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     with tempfile.TemporaryDirectory(prefix="runbook-locks-") as directory:
         monkeypatch.setenv("RUNBOOK_LOCKS", directory)
         yield Path(directory)
+
+
+@pytest.fixture(autouse=True)
+def no_routes_remain() -> Iterator[None]:
+    """Close the tunnels of a test: the next one may use the same loopback addresses directly."""
+    yield
+    routes.forget()
 
 
 @pytest.fixture

@@ -141,6 +141,7 @@ class SshServer:
         self.commands: list[str] = []
         self.offered: list[paramiko.PKey] = []
         self.refused_destinations: set[tuple[str, int]] = set()
+        self.forwarded: list[tuple[str, int]] = []
         self.uploaded = 0
         self.ended = threading.Event()
         self.children: list[subprocess.Popen[bytes]] = []
@@ -232,8 +233,10 @@ class SshServer:
             if channel is None:
                 continue
             accepted.append(channel)
-            if destination := interface.destinations.get(channel.get_id()):
+            if destination := interface.destinations.pop(channel.get_id(), None):
                 self.start(_forward, channel, destination)
+        for destination in interface.destinations.values():
+            destination.close()
 
     def run(self, channel: paramiko.Channel, command: str) -> None:
         """Run the command of an exec request."""
@@ -354,8 +357,8 @@ def _feed(channel: paramiko.Channel, target: IO[bytes]) -> None:
                 return
 
 
-def _forward(channel: paramiko.Channel, destination: tuple[str, int]) -> None:
-    with channel, socket.create_connection(destination) as sock:
+def _forward(channel: paramiko.Channel, sock: socket.socket) -> None:
+    with suppress(EOFError, OSError), channel, sock:
         back = threading.Thread(target=_pump, args=(sock.recv, channel.sendall, channel.close), daemon=True)
         back.start()
         _pump(channel.recv, sock.sendall, lambda: sock.shutdown(socket.SHUT_RDWR))
@@ -377,7 +380,7 @@ class _Interface(paramiko.ServerInterface):
     def __init__(self, server: SshServer, transport: paramiko.Transport) -> None:
         self.server = server
         self.transport = transport
-        self.destinations: dict[int, tuple[str, int]] = {}
+        self.destinations: dict[int, socket.socket] = {}
 
     def get_allowed_auths(self, username: str) -> str:
         return self.server.faults.allowed_logins
@@ -403,8 +406,27 @@ class _Interface(paramiko.ServerInterface):
     ) -> int:
         if destination in self.server.refused_destinations:
             return paramiko.OPEN_FAILED_ADMINISTRATIVELY_PROHIBITED
-        self.destinations[chanid] = destination
+        try:
+            self.destinations[chanid] = socket.create_connection(destination)
+        except OSError as error:
+            self._explain(error.strerror or "")
+            return paramiko.OPEN_FAILED_CONNECT_FAILED
+        self.server.forwarded.append(destination)
         return paramiko.OPEN_SUCCEEDED
+
+    def _explain(self, text: str) -> None:
+        """Give the next refusal of a channel a text, as OpenSSH does (channels.c). paramiko's has none."""
+        transport: Any = self.transport
+        send = transport._send_message
+
+        def explained(message: paramiko.Message) -> None:
+            if message.asbytes()[0] == paramiko.common.MSG_CHANNEL_OPEN_FAILURE:
+                del transport._send_message
+                head, message = message.asbytes()[:9], paramiko.Message()
+                message.add_bytes(head).add_string(text).add_string("")
+            send(message)
+
+        transport._send_message = explained
 
     def check_channel_subsystem_request(self, channel: paramiko.Channel, name: str) -> bool:
         return not self.server.faults.no_sftp and super().check_channel_subsystem_request(channel, name)

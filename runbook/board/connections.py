@@ -9,6 +9,7 @@ from typing import Any, cast
 from runbook.board import readers
 from runbook.board.sources import Source
 from runbook.board.state import MarathonEvent, MesosState
+from runbook.remote import routes
 from runbook.services.marathon.client import Marathon
 from runbook.services.mesos.checks import masters_of
 from runbook.site import Site
@@ -21,6 +22,7 @@ Sources = Mapping[str, Source[Any]]
 
 def sources_of(site: Site, changed: Changed) -> Sources:
     """Return the sources for all roles that hosts of the site have. They do not read until they are started."""
+    routes.use(site)
     sources: dict[str, Source[Any]] = {}
 
     def add(name: str, read: Callable[[Any], None], interval: float, client: Any = None) -> None:

@@ -16,6 +16,7 @@ from typing import Self
 from runbook.concurrency import run_concurrently
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused, RunbookError, StepFailed
 from runbook.events import emit
+from runbook.remote import routes
 from runbook.remote.checks import CheckOutcome, Precondition, require
 from runbook.remote.connection import OPENING, Gateway
 from runbook.remote.engine import HostRun
@@ -105,8 +106,9 @@ class Hosts:
     def of(cls, site: Site, role: str | None = None, mode: Mode | str = Mode.PLAN, yes: bool = False) -> Hosts:
         """Return the hosts of `site` that have `role`, or all hosts if no role is given. `yes` approves all gates.
 
-        No connection is opened yet.
+        No connection is opened yet. From now on the services of these hosts are reached as `ssh.tunnel` describes.
         """
+        routes.use(site)
         hosts = cls(site, tuple(site.hosts), Mode(mode), Approval.of(site, yes), _fleet=_Fleet.of(site))
         return hosts.having(role) if role else hosts
 

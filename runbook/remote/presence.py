@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-import socket
 from collections.abc import Iterator
 from enum import StrEnum
+
+from runbook.errors import TunnelFailed
+from runbook.remote.routes import open_connection
 
 
 class Presence(StrEnum):
@@ -24,8 +26,8 @@ class Presence(StrEnum):
 def listening(address: str, port: int, timeout: float = 3.0) -> Presence:
     """Return whether a program accepts TCP connections at a port, after at most `timeout` seconds."""
     try:
-        socket.create_connection((address, port), timeout).close()
-    except OSError as error:
+        open_connection(address, port, timeout).close()
+    except (OSError, TunnelFailed) as error:
         return presence_of(error)
     return Presence.PRESENT
 
@@ -33,9 +35,13 @@ def listening(address: str, port: int, timeout: float = 3.0) -> Presence:
 def presence_of(error: BaseException) -> Presence:
     """Return what a failed request shows about its server: absent if the connection was refused, otherwise unknown.
 
-    A time-out, a reset and a missing route also happen to a server that runs.
+    A time-out, a reset and a missing route also happen to a server that runs. Behind a tunnel that failed, a refusal
+    is that of an SSH server.
     """
-    refused = any(isinstance(cause, ConnectionRefusedError) for cause in _causes(error))
+    causes = list(_causes(error))
+    if any(isinstance(cause, TunnelFailed) for cause in causes):
+        return Presence.UNKNOWN
+    refused = any(isinstance(cause, ConnectionRefusedError) for cause in causes)
     return Presence.ABSENT if refused else Presence.UNKNOWN
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import socket
+import threading
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, ClassVar
@@ -103,6 +104,38 @@ class Transport(paramiko.Transport):
 
     farewell = ""
     """The reason that the server gave for a disconnect."""
+
+    def __init__(self, sock: Any, **options: Any) -> None:
+        super().__init__(sock, **options)
+        self._requested = threading.local()
+        self._refusals: dict[int, paramiko.ChannelException] = {}
+
+    def forward(self, address: str, port: int, timeout: float) -> paramiko.Channel:
+        """Return a channel that the server has connected to a port.
+
+        Raises ChannelException with the server's own code and text. paramiko drops the text, and keeps one error for
+        all threads. Other errors are those of `open_channel`.
+        """
+        self._requested.channel = None
+        try:
+            return self.open_channel("direct-tcpip", (address, port), ("127.0.0.1", 0), timeout=timeout)
+        except paramiko.SSHException as error:
+            if (refusal := self._refusals.pop(self._requested.channel, None)) is not None:
+                raise refusal from None
+            if isinstance(error, paramiko.ChannelException):  # that of another thread
+                raise EOFError("the connection ended") from None
+            raise
+
+    def _next_channel(self) -> int:
+        number: int = super()._next_channel()  # type: ignore[misc]  # missing in its types
+        self._requested.channel = number
+        return number
+
+    def _parse_channel_open_failure(self, message: paramiko.Message) -> None:
+        number, code, text = message.get_int(), message.get_int(), message.get_text()
+        self._refusals[number] = paramiko.ChannelException(code, text)
+        message.rewind()
+        super()._parse_channel_open_failure(message)  # type: ignore[misc]  # missing in its types
 
     @property
     def preferred_pubkeys(self) -> tuple[str, ...]:

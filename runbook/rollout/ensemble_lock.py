@@ -8,11 +8,9 @@ from __future__ import annotations
 
 import contextlib
 import logging
-import socket
-from collections.abc import Callable
+from collections.abc import Callable, Collection, Iterable
 from typing import Any
 
-from kazoo.client import KazooClient
 from kazoo.exceptions import (
     ConnectionClosedError,
     ConnectionLoss,
@@ -28,8 +26,9 @@ from kazoo.protocol.states import KazooState
 from kazoo.retry import RetryFailedError
 from kazoo.security import ACL, CREATOR_ALL_ACL
 
-from runbook.concurrency import run_concurrently
-from runbook.errors import LockHeld, LockUnavailable
+from runbook.errors import ForwardingForbidden, LockHeld, LockUnavailable, TunnelFailed
+from runbook.remote import routes
+from runbook.remote.routed_kazoo import KazooClient, connection_errors
 from runbook.rollout.holder import Holder, lock_held
 from runbook.site import Site
 
@@ -82,7 +81,7 @@ class EnsembleLock:
         """Take the lock. Return None, or the reason why no ensemble is available to hold it.
 
         Raises LockHeld if another rollout holds the lock, and LockUnavailable if ZooKeeper answers but refuses the
-        znode.
+        znode, or if the only route to it is a tunnel that SSH forbids.
         """
         self.release()
         members = self._site.zookeeper_hosts
@@ -90,10 +89,12 @@ class EnsembleLock:
             return "the parameters name no ensemble"
         if self._site.zookeeper.lock_path is None:
             return "zookeeper.lock_path is null in the parameters"
-        if not accepts_connections(self._site):
-            return f"no member of {members} accepts connections"  # kazoo would retry until PATIENCE is over
+        errors = _connection_errors(self._site)
+        listening = [member for member, error in errors.items() if error is None]
+        if not listening:  # kazoo would retry until PATIENCE is over
+            return self._out_of_reach(errors.values())
         try:
-            self._take()
+            self._take(listening)
         except NOT_ANSWERING as error:
             self.release()
             return f"the ensemble {members} does not answer ({type(error).__name__})"
@@ -107,8 +108,16 @@ class EnsembleLock:
             self.client.close()
             self.client = None
 
-    def _take(self) -> None:
-        client = self.client = new_client(self._site, self._session)
+    def _out_of_reach(self, errors: Iterable[Exception | None]) -> str:
+        """Return why no member can be reached. Raises LockUnavailable if an ensemble that runs could not be either."""
+        failures = [error for error in errors if isinstance(error, TunnelFailed)]
+        for failure in failures:
+            if isinstance(failure, ForwardingForbidden):
+                raise LockUnavailable(f"{self._place}: the lock cannot be taken: {failure.message}", failure.hint)
+        return failures[0].message if failures else f"no member of {self._site.zookeeper_hosts} accepts connections"
+
+    def _take(self, listening: Collection[str]) -> None:
+        client = self.client = new_client(self._site, self._session, listening)
         try:
             client.start(PATIENCE)
             client.add_listener(self._watch)
@@ -197,27 +206,26 @@ def znode(site: Site, name: str) -> str:
     return f"{(site.zookeeper.lock_path or '').rstrip('/')}/{name}"
 
 
-def new_client(site: Site, session: float) -> KazooClient:
-    """Return a client, not started, with the site's credentials. `session` is the session timeout in seconds."""
+def new_client(site: Site, session: float, first: Collection[str] = ()) -> KazooClient:
+    """Return a client, not started, with the site's credentials.
+
+    `session` is the session timeout in seconds. The members in `first` (`host:port`) are tried before the others.
+    """
+    routes.use(site)
     options: dict[str, Any] = {}
     if (digest := site.zookeeper.lock_digest) is not None:
         options = {"auth_data": [("digest", digest.resolve().reveal())], "default_acl": CREATOR_ALL_ACL}
-    return KazooClient(site.zookeeper_hosts, timeout=session, **options)
+    return KazooClient(site.zookeeper_hosts, timeout=session, first=first, **options)
 
 
 def accepts_connections(site: Site) -> bool:
     """Return whether a member of the site's ensemble accepts connections, after at most `PATIENCE` seconds."""
-    members = list(filter(None, site.zookeeper_hosts.split(",")))
-    return any(run_concurrently(_accepts_connections, members, name="zookeeper"))
+    return None in _connection_errors(site).values()
 
 
-def _accepts_connections(member: str) -> bool:
-    host, _, port = member.rpartition(":")
-    try:
-        socket.create_connection((host, int(port)), PATIENCE).close()
-    except OSError:
-        return False
-    return True
+def _connection_errors(site: Site) -> dict[str, OSError | TunnelFailed | None]:
+    routes.use(site)
+    return connection_errors(site.zookeeper_hosts, PATIENCE)
 
 
 def _describe(holder: Holder) -> str:

@@ -124,6 +124,8 @@ class SshParameters(Parameters):
     become: Literal["none", "sudo"] = "none"  # sudo: run commands as root by sudo, for a `user` other than root
     become_password: SecretReference | None = None  # the password for sudo; null: sudo asks for none
     gateway: GatewayParameters | None = None
+    # whether services are reached through SSH; auto: where the login passes a gateway or a proxy
+    tunnel: Literal["auto", "always", "never"] = "auto"
     # upload an image or package once, and let the hosts pass it on over SSH, with a temporary key in authorized_keys
     relay: Switch = False
 

@@ -134,7 +134,7 @@ class _Connection:
     def __init__(self, address: tuple[str, int], timeout: float | None = None) -> None:
         self._host, _ = network.connect(World.process.cluster, *address)
         self._word = ""
-        self.settimeout = self.close = _ignore
+        self.settimeout = self.setsockopt = self.close = _ignore
 
     def __enter__(self) -> _Connection:
         return self
@@ -236,9 +236,8 @@ def installed() -> Iterator[pytest.MonkeyPatch]:
         patch.setattr(socket, "socket", _no_socket)
         patch.setattr(socket, "create_connection", _Connection)
         patch.setattr(zookeeper_session, "KazooClient", _Kazoo)
-        patch.setattr(zookeeper_session, "_Handler", _ignore)
         patch.setattr(http.Endpoint, "request", _request)
-        patch.setattr(urllib3, "PoolManager", lambda **options: set())
+        patch.setattr(http, "RoutedPools", lambda **options: set())
         patch.setattr(subprocess, "Popen", _reboot)
         patch.setattr("runbook.operations.drain.chapter.command_lock", lambda site, host: nullcontext())
         patch.setattr(Recording, "open", _recording)

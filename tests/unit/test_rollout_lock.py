@@ -328,7 +328,7 @@ def test_held_znode_is_a_refusal_even_if_its_holder_cannot_be_read(site: Site, m
         close = stop
 
     monkeypatch.setattr(ensemble_lock, "KazooClient", Lost)
-    monkeypatch.setattr(ensemble_lock, "_accepts_connections", lambda member: True)
+    monkeypatch.setattr(ensemble_lock, "connection_errors", lambda members, timeout: {members: None})
     with pytest.raises(LockHeld, match="its lock does not name the holder"), SiteLock(site, US):
         pass
     assert holder_of(site) is None

@@ -6,6 +6,7 @@ An `Endpoint` is the base URL of one service on one host. In addition to what th
 - named errors with the service, the cause and a hint: `EndpointUnreachable`, `EndpointTimeout`, `ConnectionCut`,
   `NotReady` (503) and `UnexpectedAnswer`, which quotes the answer, be it JSON, text (Mesos) or HTML (Marathon's Jetty);
 - redirects only to the same host and port, unless the caller allows others; credentials are never sent elsewhere;
+- the route of its host, which may be SSH (`runbook.remote.routes`);
 - one `Accept` header line per media type: registry 2.3 compares whole lines;
 - no credentials in messages and logs, no cookies, and no proxies, `.netrc` or certificates from the environment.
 
@@ -41,9 +42,11 @@ from runbook.errors import (
     EndpointUnreachable,
     NotReady,
     ServiceError,
+    TunnelFailed,
     UnexpectedAnswer,
 )
 from runbook.secrets import mask
+from runbook.services.common.routed_pools import RoutedPools
 
 Query = Mapping[str, str | int | list[str]]
 """Query parameters; a list repeats its parameter."""
@@ -168,7 +171,7 @@ class Endpoint(HttpClient):
         self._peers = peers
         self._auth = basic_auth(*auth) if isinstance(auth, tuple) else auth
         # For a small request, a `requests.Session` uses more CPU time than the exchange itself.
-        self._pools = urllib3.PoolManager(
+        self._pools = RoutedPools(
             maxsize=_KEPT,
             cert_reqs="CERT_REQUIRED" if verify else "CERT_NONE",
             ca_certs=DEFAULT_CA_BUNDLE_PATH if verify is True else verify or None,
@@ -305,6 +308,8 @@ class Endpoint(HttpClient):
                 response.release_conn()
         except (requests.RequestException, urllib3.exceptions.HTTPError) as error:
             raise self._named_error(error, url, silence) from error
+        except TunnelFailed as error:
+            raise type(error)(f"{self._service(url)}: {error.message}", error.hint) from error
 
     def _trusts(self, parts: SplitResult) -> bool:
         """Return whether a URL may get the credentials: one of this service, and no step down from HTTPS."""

@@ -3,17 +3,15 @@
 from __future__ import annotations
 
 import logging
-import socket
 from collections.abc import Iterable, Iterator
 from contextlib import AbstractContextManager, contextmanager, suppress
-from typing import Any
 
-from kazoo.client import KazooClient
 from kazoo.exceptions import KazooException, NoAuthError, NoNodeError
-from kazoo.handlers.threading import KazooTimeoutError, SequentialThreadingHandler
+from kazoo.handlers.threading import KazooTimeoutError
 
-from runbook.concurrency import run_concurrently
-from runbook.errors import NotReady, ServiceError
+from runbook.errors import NotReady, ServiceError, TunnelFailed
+from runbook.remote import routes
+from runbook.remote.routed_kazoo import KazooClient, connection_errors
 from runbook.secrets import Secret
 from runbook.site import Site
 
@@ -24,36 +22,25 @@ _log = logging.getLogger("runbook.kazoo")
 _log.addHandler(logging.NullHandler())  # lost connections reach the caller as errors
 
 
-class _Handler(SequentialThreadingHandler):  # type: ignore[misc]  # kazoo has no types
-    """kazoo's handler, with a shorter connection timeout per member, since other members can be tried."""
-
-    def create_connection(self, *args: Any, **kwargs: Any) -> Any:
-        return super().create_connection(*args, **(kwargs | {"timeout": ANSWER_TIMEOUT}))
-
-
-def _listens(member: str) -> bool:
-    host, _, port = member.rpartition(":")
-    try:
-        socket.create_connection((host, int(port)), timeout=ANSWER_TIMEOUT).close()
-    except OSError:
-        return False
-    return True
-
-
 @contextmanager
 def session(members: str, timeout: float = 10.0, *, digests: Iterable[Secret] = ()) -> Iterator[KazooClient]:
     """Open a session with one of `members` (`a:2181,b:2181`), and close it afterwards.
 
     `digests`: `user:password` of each identity that the session has.
-    Raises NotReady if no member listens or none opens a session within `timeout` seconds, and ServiceError for an
-    error of ZooKeeper within the context.
+    Raises NotReady if no member listens or none opens a session within `timeout` seconds, TunnelFailed if SSH
+    leaves that unknown, and ServiceError for an error of ZooKeeper within the context.
     """
     ensemble = f"ZooKeeper at {members}"
     hint = "check that a majority of the members runs (section 1.3)"
-    if not any(run_concurrently(_listens, members.split(","))):  # kazoo would try until its time-out
+    errors = connection_errors(members, ANSWER_TIMEOUT)
+    listening = [member for member, error in errors.items() if error is None]
+    if not listening:  # kazoo would try until its time-out
+        for failure in errors.values():
+            if isinstance(failure, TunnelFailed):
+                raise type(failure)(f"{ensemble}: {failure.message}", failure.hint)
         raise NotReady(f"{ensemble}: no member listens", hint)
     identities = {("digest", digest.reveal()) for digest in digests}
-    client = KazooClient(members, timeout=timeout, logger=_log, handler=_Handler(), auth_data=identities)
+    client = KazooClient(members, timeout=timeout, logger=_log, first=listening, auth_data=identities)
     try:
         try:
             client.start(timeout)
@@ -74,6 +61,7 @@ def session(members: str, timeout: float = 10.0, *, digests: Iterable[Secret] = 
 
 def session_of(site: Site, timeout: float = 10.0) -> AbstractContextManager[KazooClient]:
     """Open a session with the ensemble of a site, as Mesos and Marathon. Raises like `session`, and SecretError."""
+    routes.use(site)
     references = filter(None, (site.mesos.zk_digest, site.marathon.zk_digest))
     return session(site.zookeeper_hosts, timeout, digests=[reference.resolve() for reference in references])
 

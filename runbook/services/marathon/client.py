@@ -43,8 +43,10 @@ from runbook.errors import (
     NotReady,
     RequestMalformed,
     ServiceError,
+    TunnelFailed,
     UnexpectedAnswer,
 )
+from runbook.remote import routes
 from runbook.remote.presence import Presence, presence_of
 from runbook.secrets import mask
 from runbook.services.common.http import SUCCESS, Answer, Endpoint, HttpClient, Timeouts
@@ -145,6 +147,7 @@ class Marathon(HttpClient):
     @classmethod
     def of(cls, site: Site, hosts: Sequence[HostParameters] = (), *, timeouts: Timeouts = TIMEOUTS) -> Marathon:
         """Return the client for the Marathon of a site; with `hosts`, for their instances only. Raises SecretError."""
+        routes.use(site)
         return cls(
             {host.name: instance_url(site, host) for host in hosts or site.having("marathon")},
             timeouts=timeouts,
@@ -378,8 +381,9 @@ class Marathon(HttpClient):
                 return answer
         if len(errors) == 1:
             raise errors[0]
-        # the error of an instance without a leader explains more than that of an instance that is down
-        worst = next((error for error in errors if isinstance(error, ELECTING)), errors[-1])
+        # an instance without a leader, or one that may run behind a broken tunnel, explains more than one that is down
+        telling = (error for kind in (ELECTING, TunnelFailed) for error in errors if isinstance(error, kind))
+        worst = next(telling, errors[-1])
         messages = "; ".join(error.message for error in errors)
         raise type(worst)(f"no instance of Marathon answers: {messages}", worst.hint, answer=worst.answer)
 

@@ -19,7 +19,7 @@ from typing import Any
 import humanize
 import pandas as pd
 
-from runbook.errors import EndpointUnreachable, RunbookError, ServiceError
+from runbook.errors import EndpointUnreachable, RunbookError, ServiceError, TunnelFailed
 from runbook.findings import Finding, Severity
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
@@ -376,7 +376,7 @@ class MasterEnsemble:
 def _is_refusal(error: RunbookError) -> bool:
     """Return whether a port refused the connection. An error of the network has that as its cause."""
     if error.__cause__ is None:
-        return isinstance(error, EndpointUnreachable)
+        return isinstance(error, EndpointUnreachable) and not isinstance(error, TunnelFailed)
     return presence_of(error) is Presence.ABSENT
 
 

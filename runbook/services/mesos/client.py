@@ -22,6 +22,7 @@ from urllib.parse import urljoin, urlsplit
 
 from runbook.concurrency import run_concurrently
 from runbook.errors import NoLeader, NotReady, RunbookError, ServiceError, UnexpectedAnswer
+from runbook.remote import routes
 from runbook.services.common.http import Answer, HttpClient, Timeouts
 from runbook.services.common.protection import OPEN, Protection
 from runbook.services.mesos.election import MasterView, address_of, uptime_of
@@ -82,6 +83,7 @@ class MesosMaster(_Daemon):
     @classmethod
     def of(cls, site: Site, host: HostParameters, *, timeouts: Timeouts | None = None) -> MesosMaster:
         """Return the client for the master on a host. Raises SecretError."""
+        routes.use(site)
         return cls(master_url(site, host), name=host.name, timeouts=timeouts, protection=Protection.of_mesos(site))
 
     def peer(self, address: str) -> MesosMaster:
@@ -233,6 +235,7 @@ class MesosSlave(_Daemon):
     @classmethod
     def of(cls, site: Site, host: HostParameters, *, timeouts: Timeouts | None = None) -> MesosSlave:
         """Return the client for the slave on a host. Raises SecretError."""
+        routes.use(site)
         return cls(slave_url(site, host), name=host.name, timeouts=timeouts, protection=Protection.of_mesos(site))
 
     def state(self) -> State:

@@ -33,6 +33,7 @@ from runbook.errors import (
     UnexpectedAnswer,
 )
 from runbook.remote.hosts import Output
+from runbook.remote.routes import open_connection
 from runbook.remote.shell import heredoc, quote
 from runbook.secrets import Secret
 from runbook.site import Site
@@ -137,19 +138,28 @@ class MySqlServer:
     def _connect(
         self, account: Account, database: str | None, *, plain: bool
     ) -> pymysql.connections.Connection[pymysql.cursors.Cursor]:
-        return pymysql.connect(
+        connection = pymysql.connect(
             host=self.host,
             port=self.port,
             user=account.user,
             password=account.password.reveal().encode(),  # PyMySQL would encode a str as Latin-1
             database=database,
             charset="utf8mb4",
-            connect_timeout=CONNECT_TIMEOUT,
             read_timeout=ANSWER_TIMEOUT,
             write_timeout=ANSWER_TIMEOUT,
             autocommit=True,
             ssl_disabled=plain,
+            defer_connect=True,
         )
+        try:
+            sock = open_connection(self.host, self.port, CONNECT_TIMEOUT)
+        except TimeoutError:
+            raise
+        except OSError as error:
+            message = f"Can't connect to MySQL server on {self.host!r} ({error})"
+            raise pymysql.err.OperationalError(CR.CR_CONN_HOST_ERROR, message) from error
+        connection.connect(sock)
+        return connection
 
 
 def _identifier(name: str) -> str:

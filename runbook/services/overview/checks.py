@@ -343,10 +343,15 @@ def _takeover(site: Site, role: Role, port: int, container: Published) -> str | 
 
 
 def _reach(site: Site, report: HostReport) -> Finding:
+    if (error := report.no_tunnel) is not None:
+        return report.warning("no tunnel", error.message, error.hint or "check SSH to this host")
     if not report.reachable:
-        return report.ok("through the gateway" if report.host.ssh.gateway else "no ports")
+        return report.ok("no ports")
     closed = ", ".join(str(port) for port, answers in sorted(report.reachable.items()) if not answers)
     if not closed:
-        return report.ok(f"{len(report.reachable)} ports")
+        return report.ok(f"{len(report.reachable)} ports" + (" through SSH" if report.tunnelled else ""))
+    if report.tunnelled:
+        evidence = f"SSH gets no answer from ports {closed}, and some checks of the chapters query them"
+        return report.warning(f"not {closed}", evidence, "let the host's firewall accept connections from the cluster")
     evidence = f"this machine gets no answer from ports {closed}, and some checks of the chapters query them"
     return report.warning(f"not {closed}", evidence, "open the firewall for this machine, or work inside the network")

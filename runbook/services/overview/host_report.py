@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
-import socket
 from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import cached_property
 
 from runbook.concurrency import run_concurrently
+from runbook.errors import TunnelFailed
 from runbook.findings import Finding, Severity
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.probes import LISTENERS, OWN_NAMES, skew, timed, values
+from runbook.remote.routes import open_connection, through_ssh
 from runbook.remote.shell import Facts, facts, quote
 from runbook.remote.step import state_path
 from runbook.services.zookeeper.report import ENVIRONMENT
@@ -38,11 +39,14 @@ class HostReport:
     """The report of one host.
 
     `reachable`: for each port that this machine tried, whether it answered, even if it refused the connection.
+    `tunnelled`: they were tried through SSH. `no_tunnel`: why that was not possible.
     """
 
     host: HostParameters
     output: Output
     reachable: Mapping[int, bool]
+    tunnelled: bool = False
+    no_tunnel: TunnelFailed | None = None
 
     @cached_property
     def facts(self) -> Facts:
@@ -76,20 +80,23 @@ class HostReport:
 
 
 def ask(site: Site, host: HostParameters, hosts: Hosts) -> HostReport:
-    """Return the report of one host. Unless the host is behind a gateway, also try its ports from this machine."""
+    """Return the report of one host, and try its ports from this machine, by the route that the chapters take."""
     output = hosts.only(host.name).run(question(site, host))[host.name]
-    ports = sorted(set(site.listening(host).values())) if output.ok and host.ssh.gateway is None else []
-    answers = run_concurrently(lambda port: _answers(host.address, port), ports)
-    return HostReport(host, output, dict(zip(ports, answers, strict=True)))
+    ports = sorted(set(site.listening(host).values())) if output.ok else []
+    try:
+        answers = run_concurrently(lambda port: _answers(host.address, port), ports)
+    except TunnelFailed as error:
+        return HostReport(host, output, {}, no_tunnel=error)
+    return HostReport(host, output, dict(zip(ports, answers, strict=True)), through_ssh(host.address))
 
 
 def _answers(address: str, port: int) -> bool:
     """Return whether a port answers, even if it refuses the connection.
 
-    A firewall drops packets, or reports that there is no route.
+    A firewall drops packets, or reports that there is no route. Raises TunnelFailed.
     """
     try:
-        socket.create_connection((address, port), CONNECT_TIMEOUT).close()
+        open_connection(address, port, CONNECT_TIMEOUT).close()
     except ConnectionRefusedError:
         return True
     except OSError:

@@ -46,6 +46,7 @@ from runbook.errors import (
     UnexpectedAnswer,
 )
 from runbook.events import emit
+from runbook.remote import routes
 from runbook.secrets import Secret
 from runbook.services.common.http import SUCCESS, Answer, Endpoint, HttpClient, Query, Timeouts
 from runbook.services.registry.auth import RegistryAuth
@@ -105,6 +106,7 @@ class Registry(HttpClient):
         address = site.registry_address
         if address is None:
             raise ValueError("no host of the site has the role registry")
+        routes.use(site)
         settings = site.registry
         if settings.security == "insecure" or settings.tls is None:
             return cls(f"http://{address}")

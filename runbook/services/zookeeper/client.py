@@ -7,11 +7,11 @@ answers of real members in tests/payloads/zookeeper-*.
 from __future__ import annotations
 
 import re
-import socket
 import time
 from dataclasses import dataclass
 
 from runbook.errors import ConnectionCut, EndpointTimeout, EndpointUnreachable, NotReady, UnexpectedAnswer
+from runbook.remote.routes import open_connection
 from runbook.secrets import mask
 from runbook.services.common.zookeeper_session import ANSWER_TIMEOUT
 
@@ -19,14 +19,14 @@ from runbook.services.common.zookeeper_session import ANSWER_TIMEOUT
 def four_letter_word(address: str, port: int, word: str, timeout: float = ANSWER_TIMEOUT) -> str:
     """Send `ruok`, `srvr`, `mntr`, `stat`, `conf` or `envi` to the ZooKeeper at `address`, and return its answer.
 
-    `timeout` is in seconds, for the whole exchange. Raises EndpointUnreachable, EndpointTimeout, ConnectionCut,
-    NotReady if the member runs without a quorum, and UnexpectedAnswer if the word is not allowed.
+    `timeout` is in seconds, for connecting and for the whole exchange. Raises EndpointUnreachable, EndpointTimeout,
+    ConnectionCut, NotReady if the member runs without a quorum, and UnexpectedAnswer if the word is not allowed.
     """
     member = f"ZooKeeper at {address}:{port}"
-    deadline = time.monotonic() + timeout
     received = b""
     try:
-        with socket.create_connection((address, port), timeout) as connection:
+        with open_connection(address, port, timeout) as connection:
+            deadline = time.monotonic() + timeout
             connection.sendall(word.encode())
             while True:
                 connection.settimeout(max(0.01, deadline - time.monotonic()))

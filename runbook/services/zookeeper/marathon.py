@@ -9,7 +9,7 @@ from __future__ import annotations
 import uuid
 from dataclasses import dataclass, field
 
-from runbook.errors import AppLocked, EndpointUnreachable, NotFound, RunbookError
+from runbook.errors import AppLocked, EndpointUnreachable, NotFound, RunbookError, TunnelFailed
 from runbook.events import emit
 from runbook.remote.checks import CheckOutcome, CheckResult, check, wait_for
 from runbook.remote.gates import Approval
@@ -134,8 +134,8 @@ class MarathonProbe:
         with Marathon.of(self.site) as marathon:
             try:
                 address = marathon.leader()
-            except EndpointUnreachable:
-                if self.ran:
+            except EndpointUnreachable as error:
+                if self.ran or isinstance(error, TunnelFailed):
                     raise
                 return CheckOutcome.not_evaluated("Marathon does not run yet: chapter 4 starts it")
             registered = MarathonFramework.ask(self.site).registered()
