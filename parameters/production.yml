@@ -201,6 +201,9 @@ apps:
     mem: 256
     cmd: while sleep 10; do date -u +%T; done
 
+# More apps, in the files that you already have: files, directories or globs, for instance [apps, ../shop/*.json].
+app_files: []
+
 # Gates that are approved in advance, for runs without a person: names, for instance restart-docker, or mappings
 # {gate: restart-docker, reason: …, until: 2026-12-31, hosts: [node1], plan: …}, of which all but `gate` are optional.
 approvals: []

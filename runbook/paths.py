@@ -1,9 +1,11 @@
-"""Files of this machine: find them, read them safely, and read each only once."""
+"""Files of this machine: find them, read them safely and only once, and decode those that people write."""
 
 from __future__ import annotations
 
+import codecs
 import errno
 import os
+import re
 import stat
 import threading
 from collections.abc import Callable
@@ -70,3 +72,55 @@ def upwards(path: str | Path) -> Path:
         if os.path.exists(directory / relative):  # Path.exists() raises an error for a name that is too long
             return relative if directory == here else directory / relative
     return relative
+
+
+class NotText(ValueError):
+    """Bytes whose encoding cannot be known. `line` counts from 1. The message quotes nothing of them."""
+
+    hint = "save the file as UTF-8"
+
+    def __init__(self, message: str, line: int) -> None:
+        super().__init__(message, line)
+        self.message, self.line = message, line
+
+    def __str__(self) -> str:
+        return f"line {self.line}: {self.message}"
+
+
+_MARKS = (
+    (codecs.BOM_UTF32_LE, "utf-32"),  # before UTF-16, whose mark it begins with
+    (codecs.BOM_UTF32_BE, "utf-32"),
+    (codecs.BOM_UTF16_LE, "utf-16"),
+    (codecs.BOM_UTF16_BE, "utf-16"),
+)
+
+
+def decode(content: bytes, *, comments: bool = False) -> str:
+    """Return the text of a file that a person wrote, without byte order mark, and with each line end as a newline.
+
+    UTF-8 is read, and UTF-16 and UTF-32 as Notepad and PowerShell write them. Other encodings cannot be told apart, so
+    none is guessed. If the format has `comments` that begin with `#`, those may have any encoding that extends ASCII;
+    their bytes become U+FFFD. Raises NotText.
+    """
+    encoding = _encoding(content)
+    content = content.removeprefix(codecs.BOM_UTF8)
+    try:
+        text = content.decode(encoding)
+    except UnicodeDecodeError as error:
+        if encoding != "utf-8" or not comments:
+            line = content[: error.start].decode(encoding, "replace").count("\n") + 1
+            raise NotText(f"not {encoding.upper()} text", line) from None
+        text = content.decode("ascii", "replace")
+        for line, words in enumerate(text.split("\n"), 1):
+            if "\ufffd" in re.split(r"(?:^|\s)#", words, maxsplit=1)[0]:
+                raise NotText("not UTF-8 text", line) from None
+    return re.sub(r"\r\n?", "\n", text)
+
+
+def _encoding(content: bytes) -> str:
+    """Return the encoding that the first bytes show. UTF-16 without a mark has a zero byte in each ASCII character."""
+    if re.match(rb"([^\0]\0){2}", content) and not content.startswith(codecs.BOM_UTF16_LE):
+        return "utf-16-le"
+    if re.match(rb"(\0[^\0]){2}", content):
+        return "utf-16-be"
+    return next((encoding for mark, encoding in _MARKS if content.startswith(mark)), "utf-8")

@@ -62,7 +62,7 @@ def load() -> OperatorSettings:
     place = path()
     if not os.path.lexists(place) and not os.environ.get(FILE):
         return OperatorSettings()
-    file = parse(read_text(place), place)
+    file = parse(read_text(place), place, may_be_empty=True)
     try:
         settings = OperatorSettings.model_validate(file.data)
     except ValidationError as error:

@@ -71,7 +71,7 @@ def begin(
         "mode": mode,
         **origin(),
         **redact_data(dict(inputs or {})),
-        "parameters": redact_data(site.model_dump(mode="json")),
+        "parameters": site.masked(),
     }
     try:
         with journal_of(directory) as file:

@@ -7,9 +7,13 @@ rules        the rules that involve several fields
 files        images, artifacts and certificates on this machine
 values       the types of single values
 errors       pydantic's errors, converted to problems of the parameter file
-yaml_source  YAML with the line of every value
+apps         all apps of a site, and their order; app_files finds them, app_fields has the types of their fields
+source       the text of a file, and its data with the line of every value; yaml_source and json_source parse it
+characters   invisible characters, and those that only look like punctuation
+limits       the limits of input
 """
 
+from runbook.site.apps import read_app, read_apps
 from runbook.site.roles import ROLES, Role, RoleFacts
 from runbook.site.rules import environment_problems
 from runbook.site.schema import (
@@ -48,5 +52,7 @@ __all__ = [
     "Site",
     "SshParameters",
     "environment_problems",
+    "read_app",
+    "read_apps",
     "with_absolute_references",
 ]

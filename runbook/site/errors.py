@@ -12,8 +12,8 @@ from pydantic import BaseModel, ValidationError
 from pydantic_core import ErrorDetails
 
 from runbook.site.schema import SiteParameters
-from runbook.site.values import shortened
-from runbook.site.yaml_source import Location, ParameterFile
+from runbook.site.source import Location, ParameterFile
+from runbook.site.values import SWITCH_HINT, shortened
 
 
 def record_errors(error: ValidationError, file: ParameterFile, model: type[BaseModel] = SiteParameters) -> None:
@@ -23,7 +23,7 @@ def record_errors(error: ValidationError, file: ParameterFile, model: type[BaseM
     """
     details = [(_location(detail), detail) for detail in error.errors(include_url=False)]
     for location, detail in [(location, detail) for location, detail in details if not file.is_refused(location)]:
-        file.refuse(location, *_explanation(detail, location, model))
+        file.refuse_value(location, detail["input"], *_explanation(detail, location, model))
 
 
 def did_you_mean(word: str, known: Iterable[str]) -> str | None:
@@ -52,7 +52,7 @@ _EXPECTED: Mapping[str, tuple[str, str]] = {
     "path_type": ("a string", "put the value in quotes"),
     "int_type": ("a whole number", NUMBER_HINT),
     "float_type": ("a number", NUMBER_HINT),
-    "bool_type": ("true or false", "write true or false, without quotes"),
+    "bool_type": ("true or false", SWITCH_HINT),
     "tuple_type": ("a list", "write `- …` lines, or [a, b]"),
     "dict_type": ("a mapping", "write `key: value` lines, or {key: value}"),
     "model_type": ("a mapping", "write `key: value` lines, or {key: value}"),

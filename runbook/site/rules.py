@@ -7,22 +7,18 @@ is refused, this rule is skipped and the others are still checked, so that refus
 from __future__ import annotations
 
 import itertools
-import re
 from collections import defaultdict
 from collections.abc import Callable, Iterator
-from pathlib import Path
+from dataclasses import replace
 
-from pydantic import JsonValue
-
-from runbook import secrets
-from runbook.errors import Problem, SecretError
-from runbook.secrets import SecretReference
-from runbook.site.errors import NUMBER_HINT, did_you_mean, type_mismatch
+from runbook.errors import Problem
+from runbook.site import app_fields, apps
+from runbook.site.errors import did_you_mean
 from runbook.site.files import UPLOADS, undeclared
 from runbook.site.ports import PortRanges
 from runbook.site.roles import ROLES, Role
 from runbook.site.schema import MYSQL_DOES_NOT_START, AppDefinition, HostParameters, SiteParameters
-from runbook.site.values import LEAST, shortened
+from runbook.site.values import shortened
 from runbook.site.yaml_source import Location, ParameterFile
 from runbook.wording import plural
 
@@ -223,6 +219,15 @@ def offered_ports_are_open(site: SiteParameters, file: ParameterFile) -> Iterato
         )
 
 
+@rule("mesos.slave.ports")
+def two_ports_are_no_range(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
+    numbers = [file.written.get(("mesos", "slave", "ports", position)) for position in range(2)]
+    if all(numbers) and len(site.mesos.slave.ports) == len(site.mesos.slave.ports.spans) == 2:
+        first, last = site.mesos.slave.ports
+        message = f"ambiguous: the two ports {first} and {last}, or all ports from {first} to {last}"
+        yield "mesos.slave.ports", message, f'write "{first}-{last}" for the range, or "{first},{last}" for two ports'
+
+
 # registry
 
 
@@ -263,7 +268,7 @@ def web_ui_reaches_registry(site: SiteParameters, file: ParameterFile) -> Iterat
             yield (*location, "address"), message, "use the address at which other hosts reach this one"
 
 
-# uploads, apps, MySQL
+# uploads, MySQL
 
 
 @rule("images", "artifacts", *UPLOADS)
@@ -273,32 +278,6 @@ def uploads_are_declared(site: SiteParameters, file: ParameterFile) -> Iterator[
         name, declared = site.value(field), getattr(site, section)
         if file.gives(field) and name not in declared:
             yield field, *undeclared(section, declared, name)
-
-
-@rule("apps", "mysql.app")
-def app_ids_are_unique(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
-    places = {site.mysql.app.lstrip("/"): "the section `mysql`"}
-    for name, app in site.apps.items():
-        app_id = name.lstrip("/")
-        if str(app.get("id", name)).lstrip("/") != app_id:
-            yield ("apps", name, "id"), f"the id differs from the app's key {name}", "remove `id`"
-        if app_id in places:
-            message = f"{places[app_id]} already defines the app {app_id}"
-            yield ("apps", name), message, "choose another id for one of them"
-        places.setdefault(app_id, f"`apps.{name}`")
-
-
-@rule("apps")
-def app_settings(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
-    for name, app in site.apps.items():
-        yield from _environment(app, ("apps", name))
-        for field in ("cpus", "mem", "disk"):
-            amount = app.get(field) or 0
-            location = ("apps", name, field)
-            if isinstance(amount, bool) or not isinstance(amount, int | float):
-                yield location, type_mismatch("a number", amount), NUMBER_HINT
-            elif amount != 0 and not amount >= LEAST:
-                yield location, f"{amount} is out of range", f"write 0, or at least {LEAST}"
 
 
 @rule("mysql.host", "hosts.name", "hosts.roles")
@@ -364,10 +343,7 @@ def approvals_have_reasons(site: SiteParameters, file: ParameterFile) -> Iterato
             yield ("approvals", position), message, f"write {{gate: {approval.gate}, reason: …}}"
 
 
-# environments of apps
-
-_SECRET_NAME = re.compile(r"(PASS(WORD|WD|PHRASE)?|PWD|SECRET|TOKEN|CREDENTIALS?|(API|ACCESS|PRIVATE)_?KEY)$", re.I)
-_NO_SECRETS = frozenset({"", "0", "1", "yes", "no", "true", "false"})
+# apps, which `Site.parse` checks with apps.py because they may stand in other files
 
 
 def environment_problems(app: AppDefinition, file: ParameterFile) -> Iterator[Problem]:
@@ -376,67 +352,14 @@ def environment_problems(app: AppDefinition, file: ParameterFile) -> Iterator[Pr
     Values are strings, and secrets are references: `{secret: "env:NAME"}`, or the name of a secret that the app's
     `secrets` defines, as in Marathon.
     """
-    return itertools.starmap(file.problem, _environment(app, ()))
+    return itertools.starmap(file.problem, app_fields.environment_violations(app, ()))
 
 
-def _environment(app: AppDefinition, location: Location) -> Iterator[Violation]:
-    defined = app.get("secrets", {})
-    if not isinstance(defined, dict):
-        message = type_mismatch("a mapping", defined)
-        yield (*location, "secrets"), message, "write `NAME: {source: …}` lines"
-    names = secrets.names_of_secrets(app)
-    for name in sorted(names):
-        if _reference_error(name) is None:
-            message = "the name of a Marathon secret must not look like a reference"
-            hint = "choose a name that does not begin with env:, file: or keyring:"
-            yield (*location, "secrets", name), message, hint
-    environment = app.get("env", {})
-    if not isinstance(environment, dict):
-        message = type_mismatch("a mapping", environment)
-        yield (*location, "env"), message, "write `NAME: value` lines"
-        return
-    for variable, value in environment.items():
-        place = (*location, "env", variable)
-        if secrets.is_reference(value, names):
-            if error := _reference_error(value["secret"]):
-                message, hint = error.message, error.hint or ""
-                if defined:
-                    message = "is neither a reference to a secret nor a name that the app's `secrets` defines"
-                    hint = f"define the name under `secrets`, or: {hint}"
-                yield (*place, "secret"), message, hint
-        elif secrets.is_reference(value):
-            continue  # a secret of Marathon
-        elif not isinstance(value, str):
-            hint = 'write "text" or {secret: "env:NAME"}'
-            yield place, type_mismatch("a string or a reference to a secret", value), hint
-        elif is_secret(variable, value):
-            hint = (
-                'write {secret: "env:NAME"} (or file:PATH, keyring:SERVICE/USER), and change the secret: it has been '
-                "readable in this file"
-            )
-            yield place, "must be a reference to a secret, not the secret itself", hint
+def app_settings(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
+    """Yield the violations of the apps of a site: wrong fields, ids that are used twice, cycles."""
+    for problem in apps.apps_of(site, replace(file, problems=[], refused=set())).problems:
+        yield problem.field, problem.message, problem.hint
 
 
-def is_secret(variable: str, value: str) -> bool:
-    """Return whether the value of an environment variable is a secret, according to the variable's name."""
-    return _SECRET_NAME.search(variable) is not None and value.lower() not in _NO_SECRETS
-
-
-def _reference_error(text: JsonValue) -> SecretError | None:
-    try:
-        SecretReference(str(text)).within(Path("/"))
-    except SecretError as error:
-        return error
-    return None
-
-
-# protected services
-
-
-@rule("mesos.https", "mesos.ca", "marathon.https_port", "marathon.disable_http", "marathon.ca")
-def _https(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
-    if site.mesos.ca and not site.mesos.https:
-        yield "mesos.ca", "has no effect without HTTPS", "set mesos.https to true, or remove it"
-    for field in ("marathon.ca", "marathon.disable_http"):
-        if site.value(field) and site.marathon.https_port is None:
-            yield field, "has no effect without HTTPS", "set marathon.https_port, or remove it"
+app_ids_are_unique = app_settings  # released names
+is_secret = app_fields.is_secret

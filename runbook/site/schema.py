@@ -10,7 +10,7 @@ from __future__ import annotations
 import operator
 from collections import Counter
 from pathlib import Path
-from typing import Annotated, Any, Literal, get_args
+from typing import Annotated, Any, Literal, get_args, get_origin
 
 from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field, JsonValue, model_validator
 
@@ -87,6 +87,22 @@ class Parameters(BaseModel):
     """Base class of all sections: immutable, and unknown keys are refused."""
 
     model_config = ConfigDict(frozen=True, extra="forbid")
+
+    @model_validator(mode="before")
+    @classmethod
+    def _with_empty_sections(cls, data: Any) -> Any:
+        """Read a section or list with nothing below its key, which YAML calls null, as an empty one."""
+        if not isinstance(data, dict):
+            return data
+        empty = (name for name, value in data.items() if value is None and name in cls.model_fields)
+        return data | {name: _empty(cls.model_fields[name].annotation) for name in empty}
+
+
+def _empty(kind: Any) -> Any:
+    """Return the empty value of a section, mapping or list; None for other types."""
+    if get_origin(kind) is dict or (isinstance(kind, type) and issubclass(kind, BaseModel)):
+        return {}
+    return [] if get_origin(kind) is tuple else None
 
 
 def _not_empty(items: tuple[Any, ...]) -> tuple[Any, ...]:
@@ -457,7 +473,10 @@ class SiteParameters(Parameters):
     open_ports: PortRanges = PortRanges.parse("8000-9100")  # the ports that the firewall of the site opens (2.2.5)
     images: dict[Slug, ImageParameters] = {}  # Docker images that are copied to the hosts (5.3)
     artifacts: dict[Slug, ArtifactParameters] = {}  # other files that are copied to the hosts (4.1)
-    apps: dict[AppId, AppDefinition] = Field(default_factory=_document_apps)  # Marathon apps by id (4.3, 5.3)
+    # Marathon apps by id (4.3, 5.3). The default, the two demonstrations, applies only without `app_files`.
+    apps: dict[AppId, AppDefinition] = Field(default_factory=_document_apps)
+    # more apps: files, directories or globs. A file holds an app, a group, a list, or a saved answer of Marathon.
+    app_files: tuple[LocalPath, ...] = ()
     # gates that are approved in advance, for runs without a person
     approvals: Annotated[tuple[ApprovalParameters, ...], AfterValidator(_unique)] = ()
     require_reason: Switch = False  # whether an approval needs a reason

@@ -13,7 +13,9 @@ from runbook import secrets
 from runbook.errors import ParameterError, Problem, SecretError
 from runbook.secrets import SecretReference
 from runbook.site import files, rules
+from runbook.site.apps import DeclaredApps, apps_of, masked_app
 from runbook.site.errors import record_errors
+from runbook.site.limits import MOST_HOSTS
 from runbook.site.roles import ROLES, Role
 from runbook.site.schema import (
     AppDefinition,
@@ -41,6 +43,7 @@ class Site(SiteParameters):
     """The validated parameters of one cluster. Create it with `Site.load` or `Site.parse`."""
 
     _file: ParameterFile = PrivateAttr(default_factory=lambda: ParameterFile(Path("parameters")))
+    _apps: DeclaredApps = PrivateAttr(default_factory=DeclaredApps)
 
     @classmethod
     def load(cls, path: str | Path) -> Site:
@@ -58,14 +61,18 @@ class Site(SiteParameters):
         ParameterError like `load`.
         """
         file = parse(text, path)
+        if isinstance(hosts := file.data.get("hosts"), list) and len(hosts) > MOST_HOSTS:
+            message = f"{len(hosts):,} hosts, and the limit is {MOST_HOSTS:,}"
+            raise ParameterError([file.problem("hosts", message, "list the hosts of one cluster")])
         try:
             site = cls.model_validate(file.data, context=file)
         except ValidationError as error:
             record_errors(error, file)
             site = cls._without_refused(file)
-        if problems := {*file.problems, *rules.violations(site, file)}:
+        declared = apps_of(site, file)
+        if problems := {*file.problems, *declared.problems, *rules.violations(site, file)}:
             raise ParameterError(problems)
-        return site._completed(file)
+        return site._completed(file, declared)
 
     @model_validator(mode="before")
     @classmethod
@@ -92,7 +99,7 @@ class Site(SiteParameters):
         sections = {
             name: valid(field.rebuild_annotation(), (name,), file.data[name])
             for name, field in cls.model_fields.items()
-            if name != "hosts" and name in file.data and (name,) not in file.refused
+            if name != "hosts" and file.data.get(name) is not None and (name,) not in file.refused
         }
         data = file.data.get("hosts")
         items = enumerate(data if isinstance(data, list) else [])
@@ -100,8 +107,8 @@ class Site(SiteParameters):
         sections["hosts"] = tuple(filter(None, hosts))
         return cls.model_construct(**{name: value for name, value in sections.items() if value is not None})
 
-    def _completed(self, file: ParameterFile) -> Site:
-        """Return a copy with complete `ssh`, `slave` and `myid` for each host, and with absolute references in apps."""
+    def _completed(self, file: ParameterFile, declared: DeclaredApps) -> Site:
+        """Return a copy with complete `ssh`, `slave` and `myid` for each host, and with all apps in `apps`."""
         myids = dict(zip((host.name for host in self.having("zookeeper")), self.member_ids, strict=True))
         hosts = tuple(
             host.model_copy(
@@ -119,9 +126,8 @@ class Site(SiteParameters):
             )
             for host in self.hosts
         )
-        apps = {name: with_absolute_references(app, file.directory) for name, app in self.apps.items()}
-        site = self.model_copy(update={"hosts": hosts, "apps": apps})
-        site._file = file
+        site = self.model_copy(update={"hosts": hosts, "apps": declared.definitions})
+        site._file, site._apps = file, declared
         return site
 
     @property
@@ -137,6 +143,36 @@ class Site(SiteParameters):
             for role in roles
             if not self.having(role)
         ]
+
+    # apps. `apps` has all of them, also those of `app_files`, by key: the id without its leading slash.
+
+    def app_order(self) -> list[str]:
+        """Return the keys of all apps, each after the apps that it depends on."""
+        return list(self._apps.order)
+
+    def app_needs(self, key: str) -> tuple[str, ...]:
+        """Return the keys of the apps that must run before an app. Raises KeyError for an unknown app.
+
+        These are its `dependencies` and those of its groups, with each group replaced by its apps. The app of the
+        section `mysql` may be among them, although it is not in `apps`.
+        """
+        return self._apps.needs[key.strip("/")]
+
+    def undeclared_dependencies(self, key: str) -> tuple[str, ...]:
+        """Return the ids that an app depends on and that the site does not declare. Raises KeyError for an unknown app.
+
+        They may be apps that others deploy, so only Marathon can show whether they exist.
+        """
+        return self._apps.undeclared[key.strip("/")]
+
+    def app_origin(self, key: str) -> str:
+        """Return `FILE:LINE` of the definition of an app. Raises KeyError for an unknown app."""
+        return self._apps.declarations[key.strip("/")].origin
+
+    @property
+    def app_paths(self) -> tuple[Path, ...]:
+        """The files that `app_files` named when the site was loaded."""
+        return self._apps.paths
 
     # images, artifacts and certificates
 
@@ -182,8 +218,14 @@ class Site(SiteParameters):
             try:
                 (reference.resolve_login if location[1:] in _LOGINS else reference.resolve)()
             except SecretError as error:
-                problems.append(self._file.problem(location, error.message, error.hint or ""))
+                problems.append(self._problem(location, error.message, error.hint or ""))
         return sorted(problems)
+
+    def _problem(self, location: Location, message: str, hint: str) -> Problem:
+        """Return a problem with a value of the site, in the file that has the value."""
+        if location[0] == "apps" and (app := self._apps.declarations.get(str(location[1]))):
+            return app.file.problem((*app.location, *location[2:]), message, hint)
+        return self._file.problem(location, message, hint)
 
     def _needs_secret(self, location: Location, chapters: Collection[str] | None) -> bool:
         section = location[0]
@@ -206,7 +248,9 @@ class Site(SiteParameters):
 
     def masked(self) -> dict[str, Any]:
         """Return the parameters as JSON-like data for records: with references to secrets, and never a secret."""
-        masked: dict[str, Any] = secrets.redact_data(self.model_dump(mode="json"))
+        data = self.model_dump(mode="json")
+        data["apps"] = {key: masked_app(app) for key, app in data["apps"].items()}
+        masked: dict[str, Any] = secrets.redact_data(data)
         return masked
 
     def to_json(self) -> str:

@@ -18,6 +18,8 @@ from typing import Annotated
 from pydantic import AfterValidator, BeforeValidator, Field, ValidationInfo
 from pydantic_core import PydanticCustomError
 
+from runbook.site.characters import lookalike
+
 LONGEST_PATH, LONGEST_NAME = 4000, 255
 """The maximum length, in characters, of a path and of each of its components.
 
@@ -124,20 +126,58 @@ def _image_tag(text: str) -> str:
     return text
 
 
+_APP_ID = r"/?{0}([./]{0})*".format("[a-z0-9]([a-z0-9-]*[a-z0-9])?")
+APP_ID_HINT = "use a-z, 0-9 and -, with / or . between the parts"
+
+
+def is_app_id(text: str) -> bool:
+    """Return whether a text is the id of a Marathon app or group."""
+    return re.fullmatch(_APP_ID, text) is not None
+
+
+_SWITCHES = {"true": True, "yes": True, "on": True, "false": False, "no": False, "off": False}
+SWITCH_HINT = "write true or false"
+
+
+def as_switch(value: object) -> object:
+    """Return True or False for a word such as `Yes` or `off`, and any other value as it is."""
+    return _SWITCHES.get(value.lower(), value) if isinstance(value, str) else value
+
+
+MEMORY_HINT = "write megabytes as a number without quotes, or a size such as 512M or 2G"
+
+
+def as_megabytes(value: object) -> object:
+    """Return the megabytes of a size such as `2G`, `512 MB` or `1.5GiB`, and any other value as it is.
+
+    A gigabyte has 1024 megabytes, as in Mesos (stout/bytes.hpp), Docker and Java.
+    """
+    size = isinstance(value, str) and re.fullmatch(r"(\d{1,9}(?:\.\d{1,9})?) ?([MGT])(?:i?B|i)?", value, re.I | re.A)
+    if not size:
+        return value
+    megabytes = float(size[1]) * 1024 ** "MGT".index(size[2].upper())
+    return int(megabytes) if megabytes.is_integer() else megabytes
+
+
+def _megabytes(value: object) -> object:
+    if isinstance(megabytes := as_megabytes(value), str):
+        raise refusal("expected a number, got a string", MEMORY_HINT)
+    return megabytes
+
+
+def _plain_punctuation(text: str) -> str:
+    if lookalike(text):
+        raise refusal(f"{text!r} is not a user name", "use ASCII punctuation")
+    return text
+
+
 Slug = Annotated[
     str,
     _matching(r"(?=.{1,63}\Z)[a-z0-9]+([-_][a-z0-9]+)*", "a plain name", "use a-z and 0-9, with - or _ between them"),
 ]
 """A name for file names, tables and keys."""
 
-AppId = Annotated[
-    str,
-    _matching(
-        r"/?{0}([./]{0})*".format("[a-z0-9]([a-z0-9-]*[a-z0-9])?"),
-        "the id of a Marathon app",
-        "use a-z, 0-9 and -, with / or . between the parts",
-    ),
-]
+AppId = Annotated[str, _matching(_APP_ID, "the id of a Marathon app", APP_ID_HINT)]
 """A Marathon app's id, for instance `centos-marathon` or `group/app`."""
 
 Port = Annotated[int, Field(strict=True), AfterValidator(_port)]
@@ -152,6 +192,7 @@ User = Annotated[
         "a user name",
         "use no blanks, colons, quotes and backslashes, and no - at its beginning",
     ),
+    AfterValidator(_plain_punctuation),
 ]
 """A login name. A colon would end it in passwd(5), htpasswd and HTTP basic authentication."""
 
@@ -216,5 +257,5 @@ LEAST = 0.001
 """The smallest amount of a resource: Mesos counts in thousandths since 1.0 (values.cpp), and before 1.0 smaller amounts
 are of no use."""
 Cpus = Annotated[float, Field(strict=True, ge=LEAST, le=100_000, allow_inf_nan=False)]
-Megabytes = Annotated[float, Field(strict=True, ge=1, le=10**9, allow_inf_nan=False)]
-Switch = Annotated[bool, Field(strict=True)]
+Megabytes = Annotated[float, Field(strict=True, ge=1, le=10**9, allow_inf_nan=False), BeforeValidator(_megabytes)]
+Switch = Annotated[bool, Field(strict=True), BeforeValidator(as_switch)]

@@ -1,15 +1,13 @@
-"""Read a parameter file as YAML 1.2, with the line of every value.
+"""Read a file as YAML 1.2, with the line of every value.
 
-Anything that two people or two programs could read differently is refused: duplicate keys, aliases, tags, numbers that
-are not decimal, control and invisible characters.
+Anything that two people or two programs could read differently is refused: duplicate keys, tags, numbers that are not
+decimal, invisible characters, and characters that only look like the punctuation of YAML. Aliases and merge keys are
+expanded.
 """
 
 from __future__ import annotations
 
 import re
-import unicodedata
-from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -18,131 +16,129 @@ from ruamel.yaml.composer import MaxDepthExceededError
 from ruamel.yaml.error import MarkedYAMLError
 from ruamel.yaml.nodes import MappingNode, Node, ScalarNode, SequenceNode
 from ruamel.yaml.reader import ReaderError
+from ruamel.yaml.scanner import Scanner
 
-from runbook.errors import ParameterError, Problem
-from runbook.paths import read_regular
+from runbook.errors import ParameterError
+from runbook.site import characters
+from runbook.site.limits import DEEPEST, LARGEST, LARGEST_FILE, LONGEST_NUMBER, MOST_ALIASED, SMALLEST
+from runbook.site.source import Location, ParameterFile, as_location, read_text, unreadable
 
-Location = tuple[str | int, ...]
-"""The keys and list positions that lead to a value."""
+__all__ = [
+    "DEEPEST",
+    "LARGEST",
+    "LARGEST_FILE",
+    "LONGEST_NUMBER",
+    "SMALLEST",
+    "Location",
+    "ParameterFile",
+    "as_location",
+    "parse",
+    "parse_apps",
+    "read_text",
+]
 
-LARGEST_FILE = 4 << 20
-"""The largest size of a parameter file in bytes: a hundred times that of a file with 200 hosts."""
-LONGEST_NUMBER = 40
-"""The largest number of characters in a number. No parameter needs more, and Python converts at most 4,300 digits."""
-LARGEST, SMALLEST = 2.0**63, 1e-9
-"""The bounds of non-zero numbers: the limit of 64-bit JSON readers, and a nanosecond or a billionth of a CPU."""
-DEEPEST = 50
-"""The largest depth of nested lists and mappings."""
 
+def parse(text: str, path: Path, *, may_be_empty: bool = False) -> ParameterFile:
+    """Return the content of a YAML mapping. `path` is the name of the file in messages.
 
-@dataclass
-class ParameterFile:
-    """The content of a parameter file: its data as plain dicts, lists and scalars, the line of each value, and the
-    problems found so far.
-
-    `refused` contains the locations of values that cannot be used; in `data` these values may be None.
+    A key `x-…` at the top level that holds an anchor is left out, as in Docker Compose. Problems of single values are
+    collected in the result. Raises ParameterError for a text that is not a YAML mapping.
     """
-
-    path: Path
-    data: dict[str, Any] = field(default_factory=dict)
-    lines: dict[Location, int] = field(default_factory=dict)
-    problems: list[Problem] = field(default_factory=list)
-    refused: set[Location] = field(default_factory=set)
-
-    @property
-    def directory(self) -> Path:
-        """The directory of the file, from which relative paths are resolved."""
-        return self.path.parent.absolute()
-
-    def problem(self, location: Location | str, message: str, hint: str) -> Problem:
-        """Return a problem with the value at a location or dotted name.
-
-        Its line is that of the value, or, if the file lacks the value, of the nearest mapping or list around it.
-        """
-        location = as_location(location)
-        line = next((self.lines[place] for place in _outwards(location) if place in self.lines), 0)
-        name = "".join(f"[{part}]" if isinstance(part, int) else f".{part}" for part in location)
-        return Problem(self.path, line, name.removeprefix("."), message, hint)
-
-    def refuse(self, location: Location, message: str, hint: str) -> None:
-        """Record a problem with a value that cannot be used."""
-        self.problems.append(self.problem(location, message, hint))
-        self.refused.add(location)
-
-    def is_refused(self, location: Location) -> bool:
-        """Whether a value, or something that contains it, is refused."""
-        return any(place in self.refused for place in _outwards(location))
-
-    def gives(self, name: str) -> bool:
-        """Whether the file has a value for a field, so that its default does not apply."""
-        return as_location(name) in self.lines
+    root = _compose(text, path)
+    file = ParameterFile(path, lines={(): 1})
+    if root is None or _kind(root) == "null":
+        if may_be_empty:
+            return file
+        hint = "start from parameters/production.yml, which has every parameter"
+        raise unreadable(path, 1, "the file is empty", hint)
+    if not isinstance(root, MappingNode) or _kind(root) != "map":
+        line = root.start_mark.line + 1
+        hint = "write `key: value` lines at the top level"
+        raise _mistyped(text, path, line) or unreadable(path, line, "the file is not a mapping", hint)
+    root.value = [(key, value) for key, value in root.value if not _is_template(key, value)]
+    file.data = _Builder(file, apps=("apps",)).value(root, ())
+    return file
 
 
-def as_location(name: Location | str) -> Location:
-    """Return the location of a field by its dotted name (`mesos.master.port`)."""
-    return tuple(name.split(".")) if isinstance(name, str) else name
+def parse_apps(text: str, path: Path) -> tuple[ParameterFile, Any]:
+    """Return the lines and problems of a YAML file with apps, and its data, of any type. Raises ParameterError."""
+    root = _compose(text, path)
+    file = ParameterFile(path)
+    return file, None if root is None else _Builder(file, apps=()).value(root, ())
 
 
-def _outwards(location: Location) -> Iterator[Location]:
-    return (location[:length] for length in range(len(location), -1, -1))
+def _is_template(key: Node, value: Node) -> bool:
+    return isinstance(key.value, str) and key.value.startswith("x-") and value.anchor is not None
 
 
-def read_text(path: Path) -> str:
-    """Return the text of a parameter file.
-
-    Raises ParameterError if it cannot be read, is not a regular file (a device or a FIFO would never end), is longer
-    than `LARGEST_FILE`, or is not UTF-8.
-    """
-    try:
-        content = read_regular(path, LARGEST_FILE)
-    except OSError as error:
-        message, hint = f"cannot be read: {error.strerror}", "name an existing file that you may read"
-        raise ParameterError([Problem(path, 0, "", message, hint)]) from error
-    try:
-        return content.decode("utf-8-sig")
-    except UnicodeDecodeError as error:
-        line = content.count(b"\n", 0, error.start) + 1
-        raise ParameterError([Problem(path, line, "", "not UTF-8 text", "save the file as UTF-8")]) from None
+# syntax
 
 
-def parse(text: str, path: Path) -> ParameterFile:
-    """Return the content of a YAML text. `path` is the name of the file in messages.
+class _Scanner(Scanner):
+    """Skips tabs between tokens. YAML forbids them only as indentation (6.1, 6.2); ruamel.yaml refuses all."""
 
-    Problems of single values are collected in the result. Raises ParameterError for a text that is not a YAML mapping.
-    """
+    _REST_IS_EMPTY = re.compile(r"[ \t]*(?:#|\r?\n|\0)")
 
-    def unreadable(line: int, message: str, hint: str) -> ParameterError:
-        return ParameterError([Problem(path, line, "", message, hint)])
+    def scan_to_next_token(self) -> None:
+        reader = self.reader
+        super().scan_to_next_token()
+        while reader.peek() == "\t":
+            indents = not reader.buffer[reader.pointer - reader.column : reader.pointer].strip()
+            if indents and not self.flow_level and not self._REST_IS_EMPTY.match(reader.buffer, reader.pointer):
+                return
+            while reader.peek() in " \t":
+                reader.forward()
+            super().scan_to_next_token()
 
+
+def _compose(text: str, path: Path) -> Node | None:
     yaml = YAML(typ="safe", pure=True)
+    yaml.Scanner = _Scanner
     yaml.max_depth = DEEPEST
-    yaml.composer.warn_double_anchors = False  # an anchor without an alias has no effect, and aliases are refused
+    yaml.composer.warn_double_anchors = False  # an alias means the latest anchor of its name (YAML 1.2, 3.2.2.2)
     try:
-        root = yaml.compose(text)
+        root: Node | None = yaml.compose(text)
     except ReaderError as error:
         line = text.count("\n", 0, error.position) + 1
-        raise unreadable(line, f"contains {_description(chr(error.character))}", "remove the character") from None
+        raise unreadable(path, line, characters.describe_hidden(chr(error.character)), "remove the character") from None
     except MaxDepthExceededError as error:
-        message = f"more than {DEEPEST} lists or mappings inside each other"
-        raise unreadable(_line(error), message, "look for brackets that are not closed") from None
+        raise _too_deep(path, _line(error)) from None
     except MarkedYAMLError as error:
-        raise unreadable(_line(error), *_syntax_error(error.problem or "")) from None
+        line = _line(error)
+        raise _mistyped(text, path, line) or unreadable(path, line, *_syntax_error(error.problem or "")) from None
     except (AssertionError, OverflowError, ValueError):  # ruamel.yaml does not check these before it uses them
         message = "not valid YAML: invalid \\U escape, or unknown version in %YAML"
-        raise unreadable(0, message, "correct the escape, or remove the directive") from None
-    if root is None or _kind(root) == "null":
-        raise unreadable(1, "the file is empty", "start from parameters/production.yml, which has every parameter")
-    if not isinstance(root, MappingNode):
-        hint = "write `name: …`, `ssh: …`, `hosts: …` at the top level"
-        raise unreadable(root.start_mark.line + 1, "the file is not a mapping", hint)
-    file = ParameterFile(path, lines={(): 1})
-    file.data = _Builder(file).value(root, ())
-    return file
+        raise unreadable(path, 0, message, "correct the escape, or remove the directive") from None
+    return root
+
+
+def _too_deep(path: Path, line: int) -> ParameterError:
+    message = f"more than {DEEPEST} lists or mappings inside each other"
+    return unreadable(path, line, message, "look for brackets that are not closed, or an alias inside its own anchor")
 
 
 def _line(error: MarkedYAMLError) -> int:
     mark = error.problem_mark or error.context_mark
     return mark.line + 1 if mark else 1
+
+
+_QUOTED_OR_COMMENT = re.compile(r"""  "(?:[^"\\]|\\.)*+" | '[^']*+' | (?:^|\s)\#.*  """, re.VERBOSE)
+_TEXT_AFTER_KEY = re.compile(r"(?<=: )[^\[{\u3010\uff3b\uff5b\u201c\u2018].*")
+
+
+def _mistyped(text: str, path: Path, line: int) -> ParameterError | None:
+    """Return the error for a look-alike of punctuation that explains a syntax error in `line`; None if there is none.
+
+    YAML takes such a character for text, and fails at the next key.
+    """
+    lines = [_QUOTED_OR_COMMENT.sub("", words[:1000]) for words in text.split("\n")[:line]]
+    suspects = [(number, words) for number, words in enumerate(lines, 1) if words.strip(" \t")][-4:]
+    for number, words in suspects:
+        syntax = words if number == line or re.search(r"[\[{]", words) else _TEXT_AFTER_KEY.sub("", words)
+        if character := characters.lookalike(syntax, of=" :,-#[]{}\"'"):
+            message, hint = characters.describe_lookalike(character)
+            return unreadable(path, number, f"not valid YAML: the line {message}", hint)
+    return None
 
 
 def _syntax_error(problem: str) -> tuple[str, str]:
@@ -153,7 +149,8 @@ def _syntax_error(problem: str) -> tuple[str, str]:
     if r"'\t'" in problem:
         return "a tab is used for indentation", "indent with blanks"
     if "undefined alias" in problem or "undefined tag handle" in problem:
-        return "a value begins with * or !, which have a special meaning in YAML", "put the value in quotes"
+        hint = "put the value in quotes; define the anchor of an alias above it"
+        return "a value begins with * or !, which have a special meaning in YAML", hint
     if "found another document" in problem:
         return "the file has several YAML documents", "keep one document; `---` may only appear at its beginning"
     return (
@@ -166,97 +163,126 @@ def _syntax_error(problem: str) -> tuple[str, str]:
 
 _TEXTS = frozenset({"str", "timestamp", "merge", "value"})
 """The YAML types whose values are kept as strings, as written in the file."""
-_NUMBER = re.compile(r"[-+]?([0-9]+(\.[0-9]*)?|\.[0-9]+)([eE][-+]?[0-9]+)?")
-_INVISIBLE = re.compile(
-    "[\u034f\u115f\u1160\u17b4\u17b5\u180b-\u180f\u2800\u3164\ufe00-\ufe0f\uffa0\U000e0100-\U000e01ef]"
-)
-"""Letters and marks that are not visible: Unicode's Default_Ignorable_Code_Point beyond Cf, and the Braille blank."""
+_PROSE = "reason"
+"""The key whose value only people read, so that any punctuation is right in it."""
 
 
 class _Builder:
-    """Builds plain data from YAML nodes, and records lines and problems in a file."""
+    """Builds plain data from YAML nodes, and records lines and problems in a file.
 
-    def __init__(self, file: ParameterFile) -> None:
-        self._file = file
+    Texts below the location `apps` may have several lines; app_fields.py checks their characters.
+    """
+
+    def __init__(self, file: ParameterFile, apps: Location) -> None:
+        self._file, self._apps = file, apps
         self._built: set[int] = set()
+        self._aliased_values = self._aliased_text = 0
 
-    def value(self, node: Node, location: Location) -> Any:
-        """Return the data of a node; None if it cannot be used."""
+    def value(self, node: Node, location: Location, *, in_brackets: bool = False) -> Any:
+        """Return the data of a node; None if it cannot be used. Raises ParameterError if aliases exceed a limit."""
         self._file.lines.setdefault(location, node.start_mark.line + 1)
-        if id(node) in self._built:  # ruamel.yaml returns the anchor's node for an alias
-            return self._file.refuse(location, "YAML aliases are not supported", "write the value out")
-        self._built.add(id(node))
+        self._count(node, len(location))
         kind = _kind(node)
         if isinstance(node, MappingNode) and kind == "map":
             return self._mapping(node, location)
         if isinstance(node, SequenceNode) and kind == "seq":
-            return [self.value(item, (*location, position)) for position, item in enumerate(node.value)]
+            items = enumerate(node.value)
+            return [self.value(item, (*location, place), in_brackets=bool(node.flow_style)) for place, item in items]
         if isinstance(node, ScalarNode) and kind in _TEXTS:
-            return self._text(node.value, location)
+            return self._text(node, location, in_brackets)
         if isinstance(node, ScalarNode) and kind in ("int", "float"):
-            return self._number(node.value, location, int if kind == "int" else float)
+            return self._file.number(node.value, location, int if kind == "int" else float)
         if isinstance(node, ScalarNode) and kind == "bool" and node.value.lower() in ("true", "false"):
+            self._file.written[location] = node.value
             return node.value.lower() == "true"
         if isinstance(node, ScalarNode) and kind == "null":
             return None
         return self._file.refuse(location, "YAML tags are not supported", "remove the `!…`, or put the value in quotes")
 
+    def _count(self, node: Node, depth: int) -> None:
+        """Enforce the limits on what aliases add. ruamel.yaml returns the anchor's node for an alias."""
+        if depth > DEEPEST:
+            raise _too_deep(self._file.path, node.start_mark.line + 1)
+        if id(node) in self._built:
+            self._aliased_values += 1
+            self._aliased_text += len(node.value) if isinstance(node, ScalarNode) else 0
+        self._built.add(id(node))
+        if self._aliased_values > MOST_ALIASED or self._aliased_text > LARGEST_FILE:
+            message = f"aliases expand to more than {MOST_ALIASED:,} values or {LARGEST_FILE >> 20} MiB of text"
+            raise unreadable(self._file.path, node.start_mark.line + 1, message, "use fewer aliases inside anchors")
+
     def _mapping(self, node: MappingNode, location: Location) -> dict[str, Any]:
         data: dict[str, Any] = {}
-        for key_node, value_node in node.value:
+        for key_node, value_node in self._entries(node, location, len(location)):
             line = key_node.start_mark.line + 1
-            if _kind(key_node) not in _TEXTS or _hidden_character(key_node.value):
-                place = (*location, f"(key in line {line})")
-                self._file.lines[place] = line
-                self._file.refuse(place, "the key is not a string of visible characters", "put the key in quotes")
+            key = key_node.value if _is_text(key_node) else None
+            if not self._file.accepts_key(location, key, line) or key is None:
                 continue
-            key = key_node.value
             place = (*location, key)
             if key in data:
-                first, self._file.lines[place] = self._file.lines[place], line
-                self._file.refuse(place, f"duplicate key, first used in line {first}", "remove one of the two")
-                self._file.lines[place] = first
+                self._file.refuse_duplicate(place, line)
                 continue
             self._file.lines[place] = line
+            if _is_plain(key_node) and (character := _misread(key) or characters.lookalike(key, of=":,")):
+                self._refuse_lookalike(place, character)
             data[key] = self.value(value_node, place)
         return data
 
-    def _text(self, text: str, location: Location) -> str:
-        if character := _hidden_character(text):
+    def _entries(self, node: MappingNode, location: Location, depth: int) -> list[tuple[Node, Node]]:
+        """Return the keys and values of a mapping, with those that `<<` merges into it.
+
+        Its own keys take precedence, then those of the earlier mapping (yaml.org/type/merge.html).
+        """
+        entries = [(key, value) for key, value in node.value if _kind(key) != "merge"]
+        for key, merged in ((key, value) for key, value in node.value if _kind(key) == "merge"):
+            for other in merged.value if isinstance(merged, SequenceNode) else [merged]:
+                self._count(other, depth + 1)
+                if not isinstance(other, MappingNode):
+                    self._file.lines[*location, "<<"] = key.start_mark.line + 1
+                    self._file.refuse((*location, "<<"), "only mappings can be merged", "write `<<: *ANCHOR`")
+                    continue
+                taken = {name.value for name, _ in entries if _is_text(name)}
+                for name, value in self._entries(other, location, depth + 1):
+                    self._count(name, depth)
+                    if not _is_text(name) or name.value not in taken:
+                        entries.append((name, value))
+        return entries
+
+    def _text(self, node: ScalarNode, location: Location, in_brackets: bool) -> str:
+        text: str = node.value
+        if node.style in ("|", ">") and text.count("\n") == 1:
+            text = text.removesuffix("\n")  # one line in a block means that line
+        if location[: len(self._apps)] != self._apps and (character := characters.hidden(text)):
             hint = "write one line of visible characters (`>-` in YAML folds lines into one)"
-            self._file.refuse(location, f"contains {_description(character)}", hint)
+            self._file.refuse(location, characters.describe_hidden(character), hint)
+        elif not node.style and location[-1:] != (_PROSE,):
+            comma = characters.lookalike(text, of=",") if in_brackets else None
+            if character := _misread(text) or comma:
+                self._refuse_lookalike(location, character)
         return text
 
-    def _number(self, text: str, location: Location, convert: Callable[[str], float]) -> float | None:
-        if len(text) > LONGEST_NUMBER:
-            problem = f"the number has {len(text)} characters", "write a smaller number, or put it in quotes"
-        elif not _NUMBER.fullmatch(text):
-            problem = "not a finite decimal number", "write it in decimal digits, or put it in quotes"
-        elif not abs(number := convert(text)) < LARGEST:
-            problem = "the number is too large", "write a smaller one"
-        elif abs(number) < SMALLEST and re.search("[1-9]", re.split("[eE]", text)[0]):
-            problem = "the number is too small", "write 0, or a larger one"
-        else:
-            return number
-        self._file.refuse(location, *problem)
+    def _refuse_lookalike(self, location: Location, character: str) -> None:
+        message, hint = characters.describe_lookalike(character)
+        self._file.refuse(location, message, f"{hint}; if it is part of the text, put the text in ASCII quotes")
+
+
+def _misread(text: str) -> str | None:
+    """Return a character of an unquoted text that was meant as syntax: a quote around it, or a space at one end."""
+    if text.isascii():
         return None
+    ends = text[0] + text[-1]
+    quoted = characters.as_ascii(ends) in ('""', "''")
+    return characters.lookalike(ends, of="\"'" if quoted else " ")
+
+
+def _is_plain(node: Node) -> bool:
+    return isinstance(node, ScalarNode) and not node.style
+
+
+def _is_text(node: Node) -> bool:
+    return isinstance(node, ScalarNode) and _kind(node) in _TEXTS
 
 
 def _kind(node: Node) -> str:
     """Return the name of a node's type in YAML's own schema, or the tag that the file gives it."""
     return str(node.tag).removeprefix("tag:yaml.org,2002:")
-
-
-def _hidden_character(text: str) -> str | None:
-    """Return the first character of a text that is not visible, or None.
-
-    These are control characters, line separators, invisible letters, and code points that are unassigned or for private
-    use.
-    """
-    hidden = ("Cc", "Cf", "Cs", "Co", "Cn", "Zl", "Zp")
-    return next((char for char in text if unicodedata.category(char) in hidden or _INVISIBLE.match(char)), None)
-
-
-def _description(character: str) -> str:
-    names: Mapping[str, str] = {"\n": "a newline", "\t": "a tab", "\r": "a carriage return"}
-    return f"{names.get(character, 'a control or invisible character')} (U+{ord(character):04X})"

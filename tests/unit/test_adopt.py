@@ -146,7 +146,7 @@ def test_host_that_does_not_answer_keeps_the_roles_that_others_report() -> None:
 
 def test_values_that_parameters_refuse_become_findings() -> None:
     default = {"given=work_dir /var/lib/mesos": "given=work_dir /tmp/mesos"}
-    app = {"id": "/shop", "cmd": "one\ntwo", "instances": 1}
+    app = {"id": "/shop", "cmd": "one\x00two", "instances": 1}
     draft = read(Site.parse(DEFAULTS + IMAGES, PATH), [app], node1=default, node2=default, node3=default)
     _, site = accepted(draft, PATH)
     assert site.mesos.slave.work_dir == "/var/lib/mesos"

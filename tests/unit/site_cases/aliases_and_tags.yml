@@ -5,8 +5,6 @@ hosts:
 mesos: {cluster: !vault abc, version: !!int abc}
 docker: {1: 2, package: docker-engine}
 
-#| aliases_and_tags.yml:4: hosts[1].roles: YAML aliases are not supported
-#|   hint: write the value out
 #| aliases_and_tags.yml:5: mesos.cluster: YAML tags are not supported
 #|   hint: remove the `!…`, or put the value in quotes
 #| aliases_and_tags.yml:5: mesos.version: not a finite decimal number

@@ -8,7 +8,7 @@ apps:
     cmd: |
       echo one
       echo two
-    cpus: 0.1
+    user: "a\eb"
     "en\ev": {}
 
 #| control_characters.yml:1: name: contains a tab (U+0009)
@@ -19,7 +19,7 @@ apps:
 #|   hint: write one line of visible characters (`>-` in YAML folds lines into one)
 #| control_characters.yml:5: zookeeper.home: contains a control or invisible character (U+200B)
 #|   hint: write one line of visible characters (`>-` in YAML folds lines into one)
-#| control_characters.yml:8: apps.hello.cmd: contains a newline (U+000A)
-#|   hint: write one line of visible characters (`>-` in YAML folds lines into one)
+#| control_characters.yml:11: apps.hello.user: contains a control or invisible character (U+001B)
+#|   hint: remove the character
 #| control_characters.yml:12: apps.hello.(key in line 12): the key is not a string of visible characters
 #|   hint: put the key in quotes

@@ -1,0 +1,287 @@
+"""The types of the fields of a Marathon app: one validation for `apps:` and for files.
+
+A definition keeps the form of Marathon's API. What has only one reading is converted: `no` for a boolean, `2G` for
+memory, a number for a text. A field that is not listed here is kept as it is: which fields exist depends on the version
+of Marathon, and `runbook.services.marathon.apps.dropped_fields` reports those that it would ignore.
+
+Sources: AppDefinition.json of Marathon 1.1, and app.raml of 1.5 and later.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from enum import Enum, auto
+from pathlib import Path
+from typing import Any
+
+from pydantic import JsonValue
+
+from runbook import secrets
+from runbook.errors import SecretError
+from runbook.secrets import SecretReference
+from runbook.site import characters
+from runbook.site.errors import NUMBER_HINT, did_you_mean, type_mismatch
+from runbook.site.schema import AppDefinition
+from runbook.site.source import Location, ParameterFile
+from runbook.site.values import LEAST, MEMORY_HINT, SWITCH_HINT, as_megabytes, as_switch, shortened
+
+STATE = frozenset(
+    {"version", "versionInfo", "deployments", "lastTaskFailure", "readinessCheckResults", "taskStats", "tasksStats"}
+    | {"tasks", "tasksStaged", "tasksRunning", "tasksHealthy", "tasksUnhealthy"}
+)
+"""Fields that Marathon sets: they describe the state of an app and are not part of its definition."""
+
+
+class _Kind(Enum):
+    """The type of a single value. A shape is a kind, a tuple of choices, `[shape]`, or `{field: shape}`."""
+
+    TEXT = auto()
+    CONTENT = auto()  # a text, or a reference to a secret that stands for the whole text
+    SWITCH = auto()
+    AMOUNT = auto()
+    MEGABYTES = auto()
+    COUNT = auto()
+    PORT = auto()
+    SHARE = auto()
+    ANY = auto()
+
+
+_TEXT, _CONTENT, _SWITCH, _AMOUNT, _MEGABYTES, _COUNT, _PORT, _SHARE, _ANY = _Kind
+_EVERY = "*"
+"""In a shape, stands for each key of a mapping."""
+_LABELS = {_EVERY: _CONTENT}
+_PORT_MAPPING = {
+    **dict.fromkeys(("containerPort", "hostPort", "servicePort"), _PORT),
+    "protocol": _TEXT,
+    "name": _TEXT,
+    "labels": _LABELS,
+}
+_SCHEDULE = dict.fromkeys(("gracePeriodSeconds", "intervalSeconds", "timeoutSeconds", "delaySeconds"), _COUNT)
+_APP: Mapping[str, Any] = {
+    **dict.fromkeys(("user", "executor", "role"), _TEXT),
+    **dict.fromkeys(("cpus", "backoffFactor", "backoffSeconds", "maxLaunchDelaySeconds"), _AMOUNT),
+    **dict.fromkeys(("mem", "disk"), _MEGABYTES),
+    **dict.fromkeys(("instances", "gpus", "taskKillGracePeriodSeconds"), _COUNT),
+    **dict.fromkeys(("requirePorts", "tty"), _SWITCH),
+    **{name: [_TEXT] for name in ("acceptedResourceRoles", "dependencies")},
+    **{name: [_CONTENT] for name in ("args", "uris", "storeUrls")},
+    "cmd": _CONTENT,
+    "labels": _LABELS,
+    "constraints": [[_TEXT]],
+    "ports": [_PORT],
+    "portDefinitions": [{"port": _PORT, "protocol": _TEXT, "name": _TEXT, "labels": _LABELS}],
+    "fetch": [{"uri": _CONTENT, "destPath": _TEXT, **dict.fromkeys(("extract", "executable", "cache"), _SWITCH)}],
+    "networks": [{"mode": ("host", "container", "container/bridge"), "name": _TEXT, "labels": _LABELS}],
+    "ipAddress": {"networkName": _TEXT, "groups": [_TEXT], "labels": _LABELS},
+    "upgradeStrategy": {"minimumHealthCapacity": _SHARE, "maximumOverCapacity": _SHARE},
+    "residency": {"relaunchEscalationTimeoutSeconds": _COUNT, "taskLostBehavior": _TEXT},
+    "killSelection": _TEXT,
+    "container": {
+        "type": ("DOCKER", "MESOS"),
+        "portMappings": [_PORT_MAPPING],
+        "docker": {
+            "image": _TEXT,
+            "network": ("HOST", "BRIDGE", "USER", "NONE"),
+            "portMappings": [_PORT_MAPPING],
+            "privileged": _SWITCH,
+            "forcePullImage": _SWITCH,
+            "parameters": [{"key": _TEXT, "value": _CONTENT}],
+            "credential": {"principal": _TEXT, "secret": _CONTENT},
+        },
+        "volumes": [
+            {
+                "containerPath": _TEXT,
+                "hostPath": _TEXT,
+                "mode": ("RO", "RW"),
+                "persistent": {"size": _MEGABYTES, "maxSize": _MEGABYTES},
+                "external": {"name": _TEXT, "provider": _TEXT, "size": _COUNT},
+            }
+        ],
+    },
+    "healthChecks": [
+        {
+            **_SCHEDULE,
+            "protocol": ("HTTP", "HTTPS", "TCP", "COMMAND", "MESOS_HTTP", "MESOS_HTTPS", "MESOS_TCP"),
+            "path": _CONTENT,
+            "port": _PORT,
+            "portIndex": _COUNT,
+            "maxConsecutiveFailures": _COUNT,
+            "ignoreHttp1xx": _SWITCH,
+        }
+    ],
+    "readinessChecks": [
+        {
+            **_SCHEDULE,
+            **dict.fromkeys(("name", "protocol", "portName"), _TEXT),
+            "path": _CONTENT,
+            "httpStatusCodesForReady": [_COUNT],
+            "preserveLastResponse": _SWITCH,
+        }
+    ],
+}
+_OWN_SHAPE: Mapping[type, Any] = {dict: {}, list: [_ANY], str: _TEXT}
+"""The shape of a value that is not listed, by its type."""
+_LARGEST = {_PORT: 65535, _SHARE: 1, _COUNT: 2**31 - 1}
+_IN_TEXTS = "\n\t\r\u200d\ufe0f"
+"""The invisible characters that the texts of an app may have: scripts have lines, and emoji have joiners."""
+
+
+def checked(app: Mapping[str, Any], file: ParameterFile, location: Location) -> AppDefinition:
+    """Return the definition of the app at a location of a file, and record its problems in `file`.
+
+    The result has no `id`, no state and no null fields, and each `file:PATH` of a secret is absolute.
+    """
+    fields = {name: value for name, value in app.items() if name != "id" and name not in STATE}
+    for place, message, hint in environment_violations(fields, location):
+        if not file.is_refused(place):
+            at_fault = fields.get("env") if place == (*location, "env") else None
+            file.refuse_value(place, at_fault, message, hint)
+    definition: AppDefinition = _Checker(file, secrets.names_of_secrets(app)).value(fields, _APP, location) or {}
+    return definition
+
+
+@dataclass(frozen=True)
+class _Checker:
+    """Converts the values of one app. `names`: the secrets of Marathon that the app defines."""
+
+    file: ParameterFile
+    names: frozenset[str]
+
+    def value(self, value: Any, shape: Any, place: Location) -> Any:
+        """Return a value in its shape; None if it is refused."""
+        if self.file.is_refused(place):
+            return None
+        if shape in (_CONTENT, _ANY) and secrets.is_reference(value) and isinstance(value["secret"], str):
+            return self._reference(value, place)
+        if shape is _ANY:
+            shape = _OWN_SHAPE.get(type(value))
+        match shape:
+            case None:
+                return value
+            case dict():
+                return self._mapping(value, shape, place)
+            case [item] if isinstance(shape, list):
+                if isinstance(value, list):
+                    return [self.value(inner, item, (*place, position)) for position, inner in enumerate(value)]
+                return self._mismatch(place, value, "a list", "write `- …` lines, or [a, b]")
+            case tuple():
+                return self._choice(value, shape, place)
+            case _Kind.TEXT | _Kind.CONTENT:
+                return self._text(value, place)
+            case _Kind.SWITCH:
+                switch = as_switch(value)
+                return (
+                    switch if isinstance(switch, bool) else self._mismatch(place, value, "true or false", SWITCH_HINT)
+                )
+        return self._number(value, shape, place)
+
+    def _mapping(self, value: Any, shape: Mapping[str, Any], place: Location) -> Any:
+        if not isinstance(value, dict):
+            return self._mismatch(place, value, "a mapping", "write `key: value` lines, or {key: value}")
+        if secrets.is_reference(value, self.names) and isinstance(value["secret"], str):
+            message = "a mapping whose only key is `secret` is taken for a reference, which cannot stand here"
+            return self.file.refuse(place, message, "write KEY: {secret: REFERENCE}, or add another key")
+        return {
+            name: self.value(inner, shape.get(name) or shape.get(_EVERY, _ANY), (*place, name))
+            for name, inner in value.items()
+            if inner is not None or _EVERY in shape
+        }
+
+    def _reference(self, value: Mapping[str, Any], place: Location) -> Any:
+        if not secrets.is_reference(value, self.names) or self.file.is_refused((*place, "secret")):
+            return dict(value)
+        try:
+            return {"secret": SecretReference(value["secret"]).within(self.file.directory)}
+        except SecretError as error:
+            return self.file.refuse((*place, "secret"), error.message, error.hint or "")
+
+    def _text(self, value: Any, place: Location) -> Any:
+        text = value if isinstance(value, str) else self.file.written.get(place)
+        if text is None:
+            return self._mismatch(place, value, "a string", "put the value in quotes")
+        if character := characters.hidden(text, allowed=_IN_TEXTS):
+            return self.file.refuse(place, characters.describe_hidden(character), "remove the character")
+        return text
+
+    def _choice(self, value: Any, choices: tuple[str, ...], place: Location) -> Any:
+        if not isinstance(value, str):
+            return self._mismatch(place, value, "a string", f"known: {', '.join(choices)}")
+        if choice := next((choice for choice in choices if choice.lower() == value.lower()), None):
+            return choice
+        hint = did_you_mean(value, choices) or f"known: {', '.join(choices)}"
+        return self.file.refuse_value(place, value, f"unknown value {shortened(repr(value))}", hint)
+
+    def _number(self, value: Any, kind: _Kind, place: Location) -> Any:
+        number = as_megabytes(value) if kind is _MEGABYTES else value
+        if isinstance(number, bool) or not isinstance(number, int | float):
+            return self._mismatch(place, value, "a number", MEMORY_HINT if kind is _MEGABYTES else NUMBER_HINT)
+        if kind in (_COUNT, _PORT) and number != int(number):
+            return self._mismatch(place, value, "a whole number", NUMBER_HINT)
+        if kind in _LARGEST and not 0 <= number <= _LARGEST[kind]:
+            return self.file.refuse(place, f"{number} is out of range", f"write a number from 0 to {_LARGEST[kind]}")
+        if kind not in _LARGEST and number != 0 and number < LEAST:
+            return self.file.refuse(place, f"{number} is out of range", f"write 0, or at least {LEAST}")
+        return int(number) if kind in (_COUNT, _PORT) else number
+
+    def _mismatch(self, place: Location, value: Any, expected: str, hint: str) -> Any:
+        return self.file.refuse_value(place, value, type_mismatch(expected, value), hint)
+
+
+# environments
+
+_SECRET_NAME = re.compile(r"(PASS(WORD|WD|PHRASE)?|PWD|SECRET|TOKEN|CREDENTIALS?|(API|ACCESS|PRIVATE)_?KEY)$", re.I)
+_NO_SECRETS = frozenset({"", "0", "1", "yes", "no", "true", "false"})
+
+
+def environment_violations(app: Mapping[str, Any], location: Location) -> Iterator[tuple[Location, str, str]]:
+    """Yield place, message and hint for each problem of `env` and `secrets` in the app at a location."""
+    defined = {} if app.get("secrets") is None else app["secrets"]
+    if not isinstance(defined, dict):
+        message = type_mismatch("a mapping", defined)
+        yield (*location, "secrets"), message, "write `NAME: {source: …}` lines"
+    names = secrets.names_of_secrets(app)
+    for name in sorted(names):
+        if _reference_error(name) is None:
+            message = "the name of a Marathon secret must not look like a reference"
+            hint = "choose a name that does not begin with env:, file: or keyring:"
+            yield (*location, "secrets", name), message, hint
+    environment = {} if app.get("env") is None else app["env"]
+    if not isinstance(environment, dict):
+        message = type_mismatch("a mapping", environment)
+        yield (*location, "env"), message, "write `NAME: value` lines"
+        return
+    for variable, value in environment.items():
+        place = (*location, "env", variable)
+        if secrets.is_reference(value, names):
+            if error := _reference_error(value["secret"]):
+                message, hint = error.message, error.hint or ""
+                if defined:
+                    message = "is neither a reference to a secret nor a name that the app's `secrets` defines"
+                    hint = f"define the name under `secrets`, or: {hint}"
+                yield (*place, "secret"), message, hint
+        elif secrets.is_reference(value):
+            continue  # a secret of Marathon
+        elif not isinstance(value, str):
+            hint = 'write "text" or {secret: "env:NAME"}'
+            yield place, type_mismatch("a string or a reference to a secret", value), hint
+        elif is_secret(variable, value):
+            hint = (
+                'write {secret: "env:NAME"} (or file:PATH, keyring:SERVICE/USER), and change the secret: it has been '
+                "readable in this file"
+            )
+            yield place, "must be a reference to a secret, not the secret itself", hint
+
+
+def is_secret(variable: str, value: str) -> bool:
+    """Return whether the value of an environment variable is a secret, according to the variable's name."""
+    return _SECRET_NAME.search(variable) is not None and value.lower() not in _NO_SECRETS
+
+
+def _reference_error(text: JsonValue) -> SecretError | None:
+    try:
+        SecretReference(str(text)).within(Path("/"))
+    except SecretError as error:
+        return error
+    return None
