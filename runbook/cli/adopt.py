@@ -18,6 +18,7 @@ from runbook.cli.common import FILE, print_table
 @click.option(
     "--become-password", metavar="REFERENCE", help="Where the password for sudo is, such as env:RUNBOOK_SUDO."
 )
+@click.option("--ca", type=FILE, help="CA of Marathon and Mesos, if they speak HTTPS.  [default: the public CAs]")
 @click.option(
     "--output",
     type=FILE,
@@ -34,6 +35,7 @@ def adopt(
     key: Path | None,
     known_hosts: Path | None,
     become_password: str | None,
+    ca: Path | None,
     output: Path,
 ) -> None:
     """Write the parameter file of an existing cluster.
@@ -49,7 +51,7 @@ def adopt(
 
     if output.exists():
         raise RunbookError(f"{output}: the file exists", "choose another --output")
-    adoption = read(hosts, Access(user, port, key, known_hosts, become_password), output)
+    adoption = read(hosts, Access(user, port, key, known_hosts, become_password, ca=ca and ca.absolute()), output)
     try:
         output.write_text(adoption.text, encoding="utf-8")
     except OSError as error:

@@ -16,8 +16,10 @@ from runbook.operations.adopt.discovery import Access, Discovery, discover
 from runbook.operations.adopt.draft import Draft, Section
 from runbook.operations.adopt.mistakes import left_behind, mistakes
 from runbook.operations.adopt.parameters import parameters
+from runbook.operations.adopt.protection import protected
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
+from runbook.services.common.protection import Protection
 from runbook.services.marathon.apps import App
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.steps import PORT
@@ -47,7 +49,8 @@ def adopt(addresses: Sequence[str], access: Access, path: Path) -> Adoption:
     """Read the cluster to which the hosts at `addresses` belong. Changes nothing, and does not write the file.
 
     `path` is the future parameter file; the cluster is named after it. Raises HostUnreachable if none of the
-    hosts answers, RunbookError if they run nothing, and ParameterError if they cannot be described as a cluster.
+    hosts answers, RunbookError if they run nothing, ParameterError if they cannot be described as a cluster, and
+    SecretError if a secret of a protected cluster is missing.
     """
     discovery = discover(addresses, access)
     if not discovery.surveys:
@@ -55,7 +58,7 @@ def adopt(addresses: Sequence[str], access: Access, path: Path) -> Adoption:
         raise HostUnreachable(
             f"no host answered\n{reasons}", "correct the addresses, or --user, --key and --known-hosts"
         )
-    apps, problems = _apps(discovery)
+    apps, problems = _apps(discovery, access)
     draft = parameters(discovery, access, path.stem, apps)
     if not draft.hosts:
         message = f"{', '.join(addresses)}: neither ZooKeeper nor Mesos, Marathon or Docker runs there"
@@ -113,17 +116,17 @@ def _removed(data: Section, problem: Problem) -> bool:
             return False
 
 
-def _apps(discovery: Discovery) -> tuple[Sequence[App], list[str]]:
+def _apps(discovery: Discovery, access: Access) -> tuple[Sequence[App], list[str]]:
     """Return the apps of Marathon, or none and the reason."""
-    instances = {
-        host.login: f"http://{host.login}:{host.daemon('marathon').flag('http_port') or PORT}"
-        for host in discovery.surveys
-        if host.daemon("marathon").running
-    }
-    if not instances:
+    hosts = [host for host in discovery.surveys if host.daemon("marathon").running]
+    if not hosts:
         return (), []
+    site = protected(access.site([host.login for host in hosts]), discovery.surveys, access.ca)
+    protection = Protection.of_marathon(site)
+    ports = {host.login: site.marathon.https_port or host.daemon("marathon").flag("http_port") for host in hosts}
+    instances = {address: protection.url(f"{address}:{port or PORT}") for address, port in ports.items()}
     try:
-        with Marathon(instances) as marathon:
+        with Marathon(instances, protection=protection) as marathon:
             # the list has no tasks, and MySQL's data is where its task runs
             return [marathon.app(MYSQL) if app["id"] == f"/{MYSQL}" else app for app in marathon.apps()], []
     except RunbookError as error:

@@ -12,10 +12,12 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from runbook.errors import RunbookError
+from runbook.errors import RunbookError, SecretError
+from runbook.operations.adopt.protection import protected
 from runbook.operations.adopt.survey import HostSurvey, survey, zookeeper_url
 from runbook.remote.hosts import Hosts
-from runbook.services.common.zookeeper_session import session
+from runbook.services.common.protection import Protection
+from runbook.services.common.zookeeper_session import session_of
 from runbook.services.marathon.checks import members_of
 from runbook.services.mesos.client import MesosMaster
 from runbook.services.mesos.election import address_of, read_election
@@ -39,6 +41,8 @@ class Access:
     key: Path | None = None
     known_hosts: Path | None = None
     become_password: str | None = None
+    ca: Path | None = field(default=None, kw_only=True)
+    """The CA of Marathon and Mesos, if they speak HTTPS."""
 
     @property
     def parameters(self) -> dict[str, str | int]:
@@ -102,7 +106,10 @@ class Discovery:
 
 
 def discover(addresses: Sequence[str], access: Access) -> Discovery:
-    """Survey the hosts at `addresses`, and all other hosts of their cluster. Raises nothing for a host that fails."""
+    """Survey the hosts at `addresses`, and all other hosts of their cluster.
+
+    Raises nothing for a host that fails, and SecretError if a secret of a protected cluster is missing.
+    """
     discovery, waiting = Discovery(), list(dict.fromkeys(addresses))
     while waiting:
         with Hosts.of(access.site(waiting)) as hosts:
@@ -136,21 +143,24 @@ def _ask_services(discovery: Discovery, access: Access) -> None:
     if ensemble is None:
         return
     addresses, path = ensemble
+    names, port = zip(*(address.rsplit(":", 1) for address in addresses), strict=True)
+    sections: Mapping[str, object] = {
+        "zookeeper": {"allow_even": True, "client_port": int(port[0])},
+        "marathon": {"zk_path": marathon_path(discovery.surveys)},
+    }
     try:
-        with session(",".join(addresses)) as zookeeper:
+        site = protected(access.site(names, **sections), discovery.surveys, access.ca)
+        with session_of(site) as zookeeper:
             election = read_election(zookeeper, path)
         discovery.announce((_host(master.address) for master in election.masters), "mesos_master")
-        names, port = zip(*(address.rsplit(":", 1) for address in addresses), strict=True)
-        sections: Mapping[str, object] = {
-            "zookeeper": {"allow_even": True, "client_port": int(port[0])},
-            "marathon": {"zk_path": marathon_path(discovery.surveys)},
-        }
-        instances = members_of(access.site(names, **sections))
-        discovery.announce((_host(instance.address) for instance in instances), "marathon")
+        discovery.announce((_host(instance.address) for instance in members_of(site)), "marathon")
         if election.leader:
-            with MesosMaster(f"http://{election.leader.address}") as leader:
+            protection = Protection.of_mesos(site)
+            with MesosMaster(protection.url(election.leader.address), protection=protection) as leader:
                 slaves = leader.state()["slaves"]
             discovery.announce((_host(address_of(slave["pid"])) for slave in slaves), "mesos_slave")
+    except SecretError:
+        raise
     except RunbookError as error:
         discovery.problems[error.message] = None
 

@@ -18,6 +18,7 @@ from runbook.operations.adopt.discovery import Access, Discovery, marathon_path
 from runbook.operations.adopt.draft import Draft, Location, Section, cluster_hosts, without_defaults
 from runbook.operations.adopt.ensemble import zookeeper
 from runbook.operations.adopt.mesos import mesos
+from runbook.operations.adopt.protection import recognised
 from runbook.operations.adopt.survey import HostSurvey
 from runbook.secrets import located_references
 from runbook.services.marathon.apps import App
@@ -37,6 +38,8 @@ def parameters(discovery: Discovery, access: Access, name: str, running: Sequenc
     draft.data["mesos"] = mesos(draft)
     draft.data["syslog"] = _syslog(draft)
     draft.data["marathon"] = _marathon(draft)
+    for section, values in recognised(discovery.surveys, access.ca).items():
+        draft.data[section] |= {name: value if isinstance(value, int) else str(value) for name, value in values.items()}
     draft.data["docker"] = _docker(draft)
     images = _containers(draft)
     adopted = apps.adopted(running, {host.address: host.name for host in draft.hosts if "mesos_slave" in host.roles})

@@ -10,7 +10,7 @@ from runbook.chapter import Chapter, section
 from runbook.concurrency import run_concurrently
 from runbook.errors import DriftFound
 from runbook.findings import Finding, Findings, Severity
-from runbook.operations.cluster_check import baseline, hosts, scheduling, zookeeper
+from runbook.operations.cluster_check import access, baseline, hosts, scheduling, zookeeper
 from runbook.operations.cluster_check.baseline import Baseline
 from runbook.operations.cluster_check.scheduling import SchedulerNumbers
 from runbook.operations.cluster_check.thresholds import Thresholds
@@ -53,6 +53,18 @@ class ClusterCheck(Chapter):
     def headroom(self) -> Headroom:
         """Return a picture of the measured values in relation to their thresholds, the fullest first."""
         return Headroom(self._gauges)
+
+    @section("3", "Who is let in")
+    def access(self) -> Findings:
+        """Return the services that let anyone in, with what that allows.
+
+        Raises DriftFound in verify mode only if the parameters describe such a service as protected.
+        """
+        result = Findings(f"{self.site.name}, open services", tuple(access.findings(self.site)))
+        problems = [item for item in result if item.severity is Severity.PROBLEM]
+        if problems and self.mode is Mode.VERIFY:
+            raise DriftFound("\n".join(item.summary for item in problems), problems[0].hint, result=result)
+        return result
 
     def _judged(self, limits: Thresholds) -> list[Finding | Gauge]:
         """Ask all systems at once, store the numbers of the hosts, and evaluate all answers."""

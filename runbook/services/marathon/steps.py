@@ -42,8 +42,8 @@ _WRITTEN = frozenset({"master", "zk", "hostname", "http_port"})
 """The flags that the runbook writes."""
 _DIGESTS = {"master": "mesos.zk_digest", "zk": "marathon.zk_digest"}
 """The parameter with the credentials in the URL of each flag."""
-PROTECTING = ("http_credentials", "MESOSPHERE_HTTP_CREDENTIALS", "plugin_conf")
-"""The flags and variables that make Marathon ask for credentials, itself or by a plugin."""
+CREDENTIALS = ("http_credentials", "MESOSPHERE_HTTP_CREDENTIALS")
+"""The flag and the variable that make Marathon ask for credentials. A plugin can do so too."""
 
 
 def install(site: Site) -> Rpm:
@@ -117,7 +117,7 @@ def flag_source(site: Site) -> FlagSource:
 
 def drift(site: Site) -> tuple[Step, ...]:
     """Return the steps that report changes made by others to the unit, the flags, and the permissions of the files."""
-    protected = AsksForCredentials(flag_source(site), PROTECTING, "marathon.credentials")
+    protected = AsksForCredentials(flag_source(site), (*CREDENTIALS, "plugin_conf"), "marathon.credentials")
     return (
         *([protected] if site.marathon.credentials else []),
         PackagedUnit(PROGRAM, site.marathon.package, allowed=site.marathon.allowed_drop_ins),

@@ -1,0 +1,92 @@
+"""How the services of a cluster are protected, according to the flags and variables of their daemons.
+
+The secrets are not taken from the hosts. The parameters refer to variables, which the operator sets.
+
+Sources: Marathon's 'SSL and Basic Access Authentication'; Mesos' 'Authentication' and 'SSL'.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+from typing import Any
+
+from runbook.errors import SecretError
+from runbook.operations.adopt.survey import DaemonSurvey, HostSurvey
+from runbook.secrets import SecretReference
+from runbook.services.common.protection import without_digest
+from runbook.services.marathon import steps as marathon
+from runbook.services.mesos import flags as mesos
+from runbook.site import Site
+
+_HTTPS_PORT = 8443
+"""Marathon's default."""
+_KEYSTORE = ("ssl_keystore_path", "MESOSPHERE_KEYSTORE_PATH")
+_SSL = ("LIBPROCESS_SSL_ENABLED", "SSL_ENABLED")  # the second up to Mesos 1.0
+
+
+def recognised(surveys: Sequence[HostSurvey], ca: Path | None) -> dict[str, dict[str, Any]]:
+    """Return the parameters of the sections `mesos` and `marathon` that describe their protection.
+
+    `ca`: the CA of the certificates, for services that speak HTTPS.
+    """
+    daemons = [survey.daemon(name) for survey in surveys for name in (mesos.MASTER, mesos.SLAVE)]
+    instances = [survey.daemon(marathon.PROGRAM) for survey in surveys]
+    https = any(daemon.variable(name) in ("1", "true") for daemon in daemons for name in _SSL)
+    ports = [int(daemon.flag("https_port") or _HTTPS_PORT) for daemon in instances if _has([daemon], _KEYSTORE)]
+    switches = (_setting(daemon, name) for daemon in daemons for name in mesos.PROTECTING)
+    sections: dict[str, dict[str, Any]] = {
+        "mesos": {
+            "zk_digest": _has_digest(survey.facts.get("zk") for survey in surveys) and _reference("MESOS_ZK_DIGEST"),
+            "credentials": any(value in ("", "true") for value in switches) and _reference("MESOS_CREDENTIALS"),
+            "https": https,
+            "ca": https and ca,
+        },
+        "marathon": {
+            "zk_digest": _has_digest(_setting(daemon, "zk") for daemon in instances)
+            and _reference("MARATHON_ZK_DIGEST"),
+            "credentials": _has(instances, marathon.CREDENTIALS) and _reference("MARATHON_CREDENTIALS"),
+            "https_port": ports and ports[0],
+            "disable_http": ports and _has(instances, ["disable_http"]),
+            "ca": ports and ca,
+        },
+    }
+    return {name: {key: value for key, value in values.items() if value} for name, values in sections.items()}
+
+
+def protected(site: Site, surveys: Sequence[HostSurvey], ca: Path | None) -> Site:
+    """Return a preliminary site with the protection that the hosts show.
+
+    Raises SecretError, which names all secrets that are missing: without them, hosts and apps would be left out.
+    """
+    sections, missing = recognised(surveys, ca), []
+    for section, values in sections.items():
+        for name, value in values.items():
+            try:
+                if isinstance(value, SecretReference):
+                    value.resolve_login()
+            except SecretError as error:
+                missing.append(f"{section}.{name}: {error.message}")
+    if missing:
+        hint = "set each variable to `user:password` (read -rs NAME; export NAME), then run `adopt` again"
+        raise SecretError("\n".join(["the cluster is protected, and these secrets are needed:", *missing]), hint)
+    return site.model_copy(update={name: site.value(name).model_copy(update=new) for name, new in sections.items()})
+
+
+def _setting(daemon: DaemonSurvey, name: str) -> str | None:
+    """Return the value of a flag, wherever it is set, or of a variable; None if it is not set."""
+    prefixed = f"{daemon.flags.source.prefix}{name.upper()}" if daemon.flags else name
+    values = daemon.flag(name), daemon.variable(name), daemon.variable(prefixed)
+    return next((value for value in values if value is not None), None)
+
+
+def _has(daemons: Iterable[DaemonSurvey], names: Sequence[str]) -> bool:
+    return any(_setting(daemon, name) is not None for daemon in daemons for name in names)
+
+
+def _has_digest(urls: Iterable[str | None]) -> bool:
+    return any(url and without_digest(url) != url for url in urls)
+
+
+def _reference(name: str) -> SecretReference:
+    return SecretReference(f"env:RUNBOOK_{name}")

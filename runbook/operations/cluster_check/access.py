@@ -1,0 +1,115 @@
+"""Which services let anyone in, and what that allows. All requests only read.
+
+An open service is a warning; it is a problem if the parameters describe it as protected.
+
+Sources: Marathon's 'SSL and Basic Access Authentication'; `src/master/flags.cpp` of Mesos 0.28 and 1.11; 'ZooKeeper
+access control using ACLs' in the Programmer's Guide; the registry's API, `GET /v2/`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
+from dataclasses import replace
+
+from kazoo.exceptions import NoAuthError, NoNodeError
+from kazoo.security import Permissions
+
+from runbook.concurrency import run_concurrently
+from runbook.errors import ServiceError
+from runbook.findings import Finding, Severity
+from runbook.services.common.protection import Protection
+from runbook.services.common.zookeeper_session import session_of
+from runbook.services.marathon.client import TIMEOUTS, instance_url
+from runbook.services.mesos.client import MesosMaster
+from runbook.services.mesos.flags import PROTECTING
+from runbook.site import HostParameters, Role, Site
+
+_FIREWALL = "or let only trusted machines reach this port"
+_CHANGING = Permissions.WRITE | Permissions.CREATE | Permissions.DELETE | Permissions.ADMIN
+_MASTER: Mapping[str, tuple[str, ...]] = {
+    "register a framework, and so run any command as root on the slaves": ("authenticate_frameworks", "authenticate"),
+    "register a slave, and so receive tasks with their secrets": ("authenticate_agents", "authenticate_slaves"),
+    "tear a framework down with all its tasks": ("authenticate_http_readwrite", "authenticate_http"),
+}
+"""What anyone may do unless one of these flags is true."""
+
+
+def findings(site: Site) -> list[Finding]:
+    """Return a finding for each instance that lets anyone in, or of which that could not be determined."""
+    asks: Mapping[Role, Callable[[Site, HostParameters], Iterator[Finding]]] = {
+        "marathon": _marathon,
+        "mesos_master": _master,
+        "zookeeper": _zookeeper,
+        "registry": _registry,
+    }
+
+    def ask(instance: tuple[Role, HostParameters]) -> list[Finding]:
+        role, host = instance
+        try:
+            return list(asks[role](site, host))
+        except ServiceError as error:
+            hint = error.hint or "run the check again"
+            return [Finding(host.name, f"{role}: who is let in is unknown", error.message, hint, Severity.UNKNOWN)]
+
+    # The members of ZooKeeper share their ACLs.
+    instances = [(role, host) for role in asks for host in site.having(role)[: 1 if role == "zookeeper" else None]]
+    return [finding for found in run_concurrently(ask, instances) for finding in found]
+
+
+def _severity(described_as_protected: object) -> Severity:
+    return Severity.PROBLEM if described_as_protected else Severity.WARNING
+
+
+def _answers_anyone(protection: Protection, url: str, path: str) -> bool:
+    with replace(protection, credentials=None).endpoint(url, timeouts=TIMEOUTS) as endpoint:
+        return endpoint.get(path, expect={200, 401, 403}).status == 200
+
+
+def _marathon(site: Site, host: HostParameters) -> Iterator[Finding]:
+    url = instance_url(site, host)
+    if _answers_anyone(Protection.of_marathon(site), url, "/v2/deployments"):
+        evidence = f"whoever reaches {url} can read every app with its env, and run any command as root on the slaves"
+        hint = f"start it with --http_credentials and set marathon.credentials, {_FIREWALL}"
+        yield Finding(host.name, "Marathon lets anyone in", evidence, hint, _severity(site.marathon.credentials))
+
+
+def _master(site: Site, host: HostParameters) -> Iterator[Finding]:
+    with MesosMaster.of(site, host) as master:
+        required = {name for name, value in master.flags().items() if value == "true"}
+    if allowed := [action for action, flags in _MASTER.items() if required.isdisjoint(flags)]:
+        evidence = f"whoever reaches {master.address} can {'; '.join(allowed)}"
+        hint = (
+            "give every slave and framework credentials before a master requires them (up to Mesos 1.3 a slave without "
+            f"them ends its tasks), {_FIREWALL}"
+        )
+        severity = _severity(site.mesos.credentials and required.isdisjoint(PROTECTING))
+        yield Finding(host.name, "the master lets anyone in", evidence, hint, severity)
+
+
+def _zookeeper(site: Site, _: HostParameters) -> Iterator[Finding]:
+    owners = {
+        site.mesos.zk_path: ("make the slaves follow another master", site.mesos.zk_digest),
+        site.marathon.zk_path: ("change or delete the state of Marathon", site.marathon.zk_digest),
+    }
+    with session_of(site) as zookeeper:
+        for path, (action, digest) in owners.items():
+            acls = []
+            with suppress(NoNodeError, NoAuthError):  # absent, or so closed that even its ACL cannot be read
+                acls = zookeeper.get_acls(path)[0]
+            if any(acl.id.scheme == "world" and acl.perms & _CHANGING for acl in acls):
+                evidence = f"{path}: whoever reaches port {site.zookeeper.client_port} can {action}"
+                hint = f"restrict the ACL of every znode there (Marathon below 1.3 cannot use one), {_FIREWALL}"
+                yield Finding("", "ZooKeeper lets anyone in", evidence, hint, _severity(digest))
+
+
+def _registry(site: Site, host: HostParameters) -> Iterator[Finding]:
+    registry = site.registry
+    tls = registry.tls if registry.security == "tls" else None
+    protection = Protection(tls is not None, tls.ca if tls else None)
+    url = protection.url(f"{host.address}:{registry.port}")
+    if _answers_anyone(protection, url, "/v2/"):
+        actions = "read, replace and delete" if registry.delete_enabled else "read and replace"
+        evidence = f"whoever reaches {url} can {actions} the images that the slaves run"
+        hint = f"set registry.security to tls, with user and password, {_FIREWALL}"
+        yield Finding(host.name, "the registry lets anyone in", evidence, hint, _severity(tls and registry.user))
