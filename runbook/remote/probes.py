@@ -17,6 +17,27 @@ command_of() { tr '\0\n' '  ' 2>/dev/null < "/proc/$1/cmdline" | sed 's/ *$//'; 
 It prints nothing for a kernel thread or a process that has ended.
 """
 
+# The brackets keep grep from finding its own command line.
+HOST_PROCESSES = r"""
+in_container() {
+  _space=$(readlink "/proc/$1/ns/pid" 2>/dev/null) && _root=$(stat -L -c %d:%i "/proc/$1/root" 2>/dev/null) || return 1
+  [ "$_space $_root" != "$(readlink /proc/self/ns/pid) $(stat -L -c %d:%i /)" ]
+}
+host_processes() {
+  for _file in $(grep -lzE -e "[${1%"${1#?}"}]${1#?}" /proc/[0-9]*/cmdline 2>/dev/null); do
+    _file=${_file%/cmdline}
+    in_container "${_file#/proc/}" || echo "${_file#/proc/}"
+  done
+}
+"""
+"""Defines the sh functions that tell the daemons of a host from those in its containers, which /proc shows as well.
+
+`in_container PID` succeeds if a process has another PID namespace or, as with `docker run --pid host`, another root
+directory (namespaces(7), proc(5)). A process that cannot be inspected counts as the host's. `host_processes PATTERN`
+prints the ids of the host's own processes with an argument that matches an extended regular expression, whose first
+character must be literal.
+"""
+
 # Both ss and netstat print the local address and port in the fourth field. They show the process as
 # users:(("java",pid=12,fd=3)) (ss), users:(("java",12,3)) (ss of CentOS 7.2), or 12/java (netstat).
 _LISTENERS = r"""
@@ -29,13 +50,14 @@ _LISTENERS = r"""
   pid == "" && match($0, / [0-9]+\//) { pid = substr($0, RSTART + 1, RLENGTH - 2) }
   { print port, pid }' | sort -u | while read -r port pid; do
   echo "listen=$port ${pid:-?} $(command_of "$pid")"
+  if [ -n "$pid" ] && in_container "$pid"; then echo "contained=$pid"; fi
 done
 """
-LISTENERS = COMMAND_OF + _LISTENERS
+LISTENERS = COMMAND_OF + HOST_PROCESSES + _LISTENERS
 """Prints a line `listen=PORT PID COMMAND` for every process that listens on a TCP port, at any address.
 
 PID is `?` if it is unknown (without root, or for a port that the Linux kernel itself uses). A host that has neither ss
-nor netstat prints `listen=unknown ? `.
+nor netstat prints `listen=unknown ? `. A line `contained=PID` follows for a process in a container.
 """
 
 
@@ -87,24 +109,30 @@ def loopback_names(output: str) -> tuple[tuple[str, str, int], ...]:
 
 @dataclass(frozen=True)
 class Listener:
-    """A process that listens on a TCP port; `pid` is None if it is unknown."""
+    """A process that listens on a TCP port; `pid` is None if it is unknown. `contained`: it runs in a container."""
 
     port: int
     pid: int | None
     command: str
+    contained: bool = False
+
+    def is_daemon(self, process: str) -> bool:
+        """Return whether this is the host's own daemon, which has `process` in its command line."""
+        return process in self.command and not self.contained
 
     def __str__(self) -> str:
-        return f"pid {self.pid or '?'} ({shortened(self.command) or 'unknown process'})"
+        place = " in a container" if self.contained else ""
+        return f"pid {self.pid or '?'} ({shortened(self.command) or 'unknown process'}){place}"
 
 
 def listeners(output: str) -> tuple[Listener, ...] | None:
     """Return the listeners that LISTENERS printed, or None if the host could not determine them."""
-    listeners = []
+    listeners, contained = [], values(output, "contained")
     for line in values(output, "listen"):
         port, pid, command = (*line.split(" ", 2), "")[:3]
         if port == "unknown":
             return None
-        listeners.append(Listener(int(port), int(pid) if pid.isdecimal() else None, command))
+        listeners.append(Listener(int(port), int(pid) if pid.isdecimal() else None, command, pid in contained))
     return tuple(listeners)
 
 

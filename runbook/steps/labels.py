@@ -13,7 +13,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from runbook.remote.diff import ABSENT, Differences
-from runbook.remote.probes import values
+from runbook.remote.probes import HOST_PROCESSES, values
 from runbook.remote.shell import facts, quote
 from runbook.remote.step import Change, StateStep
 
@@ -21,11 +21,10 @@ TYPE = "svirt_sandbox_file_t"
 """The SELinux type that every container may write to, whatever its categories."""
 TYPES = frozenset({TYPE, "container_file_t"})
 
-# The brackets keep grep from finding its own command line.
 _PROBE = """\
 p={path}; selinux=no
 if command -v getenforce >/dev/null 2>&1 && [ "$(getenforce)" != Disabled ]; then
-  if [ -n "$(grep -lz '^--selinux-enable[d]\\(=true\\)\\{{0,1\\}}$' /proc/[0-9]*/cmdline 2>/dev/null)" ] ||
+  if [ -n "$(host_processes '--selinux-enabled(=true)?$')" ] ||
     grep -q '"selinux-enabled"[[:space:]]*:[[:space:]]*true' {settings} 2>/dev/null; then selinux=yes; fi
 fi
 echo "selinux=$selinux"
@@ -54,7 +53,7 @@ class ContainerDirectory(StateStep):
         return frozenset({self.path, *self.files})
 
     def probe(self) -> str:
-        return _PROBE.format(path=quote(self.path), settings=_SETTINGS)
+        return HOST_PROCESSES + _PROBE.format(path=quote(self.path), settings=_SETTINGS)
 
     def compare(self, state: str, pending: frozenset[str]) -> Differences:
         if facts(state)["selinux"] == "no":

@@ -9,7 +9,7 @@ from typing import ClassVar
 from runbook.errors import StepFailed
 from runbook.remote.checks import Precondition
 from runbook.remote.diff import Differences, before_after
-from runbook.remote.probes import values
+from runbook.remote.probes import HOST_PROCESSES, values
 from runbook.remote.queries import Queries, Query
 from runbook.remote.shell import Facts, facts, quote
 from runbook.remote.step import Change, StateStep, check_name, check_path
@@ -298,7 +298,10 @@ await() {{
 
 
 _PID_OF = """\
-ours() {{ [ -r "/proc/$1/cmdline" ] && tr '\\0' ' ' 2>/dev/null < "/proc/$1/cmdline" | grep -qF -e {process}; }}
+ours() {{
+  [ -r "/proc/$1/cmdline" ] && tr '\\0' ' ' 2>/dev/null < "/proc/$1/cmdline" | grep -qF -e {process} &&
+    ! in_container "$1"
+}}
 pid_of() {{
   pid=$(cat {pid_file} 2>/dev/null)
   case $pid in (''|*[!0-9]*) return 1;; esac
@@ -337,8 +340,9 @@ class CommandService(_Guarded):
     """A service with start and stop commands instead of a unit, such as ZooKeeper's zkServer.sh (document 1.2).
 
     The service counts as running if the process in `pid_file` exists and has `process` in its command line: the number
-    in a stale pid file may belong to another program by now. `start` and `stop` are lists of words. The daemon runs in
-    `directory` (in / if that does not exist) and with `locale`, not with those of the script that starts it.
+    in a stale pid file may belong to another program, or to a container, by now. `start` and `stop` are lists of words.
+    The daemon runs in `directory` (in / if that does not exist) and with `locale`, not with those of the script that
+    starts it.
     """
 
     name: str
@@ -367,7 +371,7 @@ class CommandService(_Guarded):
     @property
     def functions(self) -> str:
         """The definition of the sh function `pid_of`, which prints the id of the running process, or fails."""
-        return _PID_OF.format(process=quote(self.process), pid_file=quote(self.pid_file))
+        return HOST_PROCESSES + _PID_OF.format(process=quote(self.process), pid_file=quote(self.pid_file))
 
     def probe(self) -> str:
         return (

@@ -13,7 +13,7 @@ from functools import cached_property
 from typing import Any
 
 from runbook.remote.hosts import Hosts
-from runbook.remote.probes import COMMAND_OF, INSPECT_EACH, values
+from runbook.remote.probes import COMMAND_OF, HOST_PROCESSES, INSPECT_EACH, values
 from runbook.remote.shell import Facts, decoded, facts
 from runbook.remote.step import state_path
 from runbook.services.common.daemon import ConfiguredDaemon, PackagedDaemon
@@ -31,10 +31,10 @@ from runbook.steps.images import ASK_DOCKER
 PACKAGES = ("mesos", "marathon", "docker-engine", "docker-ce", "docker", "docker-io")
 """The packages whose versions are read. For Docker, the first installed package is used."""
 
-# The probe of the host itself. The expression `[Q]uorum…` does not match the command line of grep. A ZooKeeper in
-# another PID namespace runs in a container, with files of its own.
+# The probe of the host itself.
 HOST = (
     COMMAND_OF
+    + HOST_PROCESSES
     + SETTING
     + f"""
 echo "hostname=$(uname -n)"
@@ -53,10 +53,7 @@ done
 for d in /usr/hdp/[0-9]*/zookeeper /opt/zookeeper* /usr/local/zookeeper* /usr/lib/zookeeper /usr/share/zookeeper; do
   [ -x "$d/bin/zkServer.sh" ] && echo "home=$d"
 done
-pid=; own=$(readlink /proc/self/ns/pid)
-for p in $(grep -la '[{PROCESS[0]}]{PROCESS[1:]}' /proc/[0-9]*/cmdline 2>/dev/null | tr -cd '0-9\n'); do
-  [ "$(readlink "/proc/$p/ns/pid")" = "$own" ] && pid=$p
-done
+pid=$(host_processes {PROCESS} | tail -n 1)
 cfg=/etc/zookeeper/conf/zoo.cfg
 if [ -n "$pid" ]; then
   echo "pid=$pid"; echo "command=$(command_of "$pid")"

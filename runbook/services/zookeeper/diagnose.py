@@ -232,7 +232,7 @@ def _ports(report: MemberReport) -> Iterator[Finding]:
     for name in ("client_port", "quorum_port", "election_port"):
         port = getattr(report.site.zookeeper, name)
         for listener in report.listeners:
-            if listener.port == port and PROCESS not in listener.command:
+            if listener.port == port and not listener.is_daemon(PROCESS):
                 hint = "stop it or move it to another port, then start ZooKeeper (section 1.2)"
                 evidence = f"{listener} listens at port {port} (zookeeper.{name})"
                 yield report.finding("another process uses its port", evidence, hint)

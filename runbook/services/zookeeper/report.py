@@ -90,7 +90,7 @@ frames."""
 _PROBE = r"""
 conf={conf}; desired={data}; logs={logs}; pids={pids}
 own_names {addresses}
-grep -l '{process}' /proc/[0-9]*/cmdline 2>/dev/null | sed 's,/proc/\([0-9]*\).*,runs=\1,'
+host_processes {process} | sed 's/^/runs=/'
 if [ -e "$pids" ]; then
   pid=$(head -c 20 "$pids" | tr -cd '0-9'); echo "pidfile=$pid"
   [ -n "$pid" ] && [ -d "/proc/$pid" ] && echo "pidprocess=$(command_of "$pid")"
@@ -142,7 +142,7 @@ def probe(site: Site) -> str:
         logs=quote(zookeeper.log_dir),
         pids=quote(pid_file(site)),
         addresses=" ".join(quote(host.address) for host in site.having("zookeeper")),
-        process=f"[{PROCESS[0]}]{PROCESS[1:]}",  # does not match the command line of grep itself
+        process=PROCESS,
     )
     return timed(LISTENERS + OWN_NAMES + SETTING + _DATA_FILES + COMPLAINTS + script)
 

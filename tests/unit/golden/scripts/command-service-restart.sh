@@ -1,4 +1,18 @@
-ours() { [ -r "/proc/$1/cmdline" ] && tr '\0' ' ' 2>/dev/null < "/proc/$1/cmdline" | grep -qF -e QuorumPeerMain; }
+
+in_container() {
+  _space=$(readlink "/proc/$1/ns/pid" 2>/dev/null) && _root=$(stat -L -c %d:%i "/proc/$1/root" 2>/dev/null) || return 1
+  [ "$_space $_root" != "$(readlink /proc/self/ns/pid) $(stat -L -c %d:%i /)" ]
+}
+host_processes() {
+  for _file in $(grep -lzE -e "[${1%"${1#?}"}]${1#?}" /proc/[0-9]*/cmdline 2>/dev/null); do
+    _file=${_file%/cmdline}
+    in_container "${_file#/proc/}" || echo "${_file#/proc/}"
+  done
+}
+ours() {
+  [ -r "/proc/$1/cmdline" ] && tr '\0' ' ' 2>/dev/null < "/proc/$1/cmdline" | grep -qF -e QuorumPeerMain &&
+    ! in_container "$1"
+}
 pid_of() {
   pid=$(cat /var/run/zookeeper_server.pid 2>/dev/null)
   case $pid in (''|*[!0-9]*) return 1;; esac
