@@ -68,6 +68,18 @@ def _hosts(
     return ((location, host) for location, host in pairs if role is None or role in host.roles)
 
 
+# protected services
+
+
+@rule("mesos.https", "mesos.ca", "marathon.https_port", "marathon.disable_http", "marathon.ca")
+def _https(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
+    if site.mesos.ca and not site.mesos.https:
+        yield "mesos.ca", "has no effect without HTTPS", "set mesos.https to true, or remove it"
+    for field in ("marathon.ca", "marathon.disable_http"):
+        if site.value(field) and site.marathon.https_port is None:
+            yield field, "has no effect without HTTPS", "set marathon.https_port, or remove it"
+
+
 # hosts and roles
 
 
