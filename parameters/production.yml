@@ -90,6 +90,7 @@ mesos:
     cpus: null # null: all CPUs, of which masters and ZooKeeper on the same host need a share
     mem: null # MB; null: all memory less 1 GB
     attributes: {} # for instance {rack: r1}
+    allow_cgroup_v2: false # true: accept hosts with only cgroup v2, on which Apache's releases do not start
     allowed_flags: [] # as for the master, for instance [gc_delay]
     allowed_drop_ins: [] # as for the master
 

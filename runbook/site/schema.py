@@ -56,6 +56,7 @@ Gate = Literal[
     "delete-app",
     "restart-stateful-app",
     "move-app-data",
+    "upgrade",
     "restart-docker",
     "recreate-container",
     "delete-tag",
@@ -241,6 +242,7 @@ class MesosSlaveParameters(DaemonParameters):
     cpus: Cpus | None = None  # CPUs for tasks; null: all, although masters and ZooKeeper on the same host need some
     mem: Megabytes | None = None  # MB for tasks; null: all memory less 1 GB
     attributes: dict[AttributeName, Attribute] = {}  # labels for choosing slaves, for instance {rack: r1}
+    allow_cgroup_v2: Switch = False  # accept hosts with only cgroup v2, on which Apache's releases do not start
 
 
 def _cluster(text: str) -> str:

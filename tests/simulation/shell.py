@@ -168,6 +168,8 @@ def _executors(cluster: Cluster, host: Host) -> str:
 
 def answer(cluster: Cluster, host: Host, script: str) -> str:
     """Return the output of a read-only script."""
+    if "libmesos-" in script:  # the versions: the model has no packages
+        return ""
     if "currentEpoch" in script:
         return _member(cluster, host, (ZOO_CFG, MYID)) + "".join(_member_files(host))
     if end := re.search(r"\necho (end-\w+\n)$", script):  # the probes of several files

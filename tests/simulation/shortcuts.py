@@ -76,7 +76,7 @@ _FUNCTIONS = {
     **{
         function: _remembered(function, _identities)
         for function in (
-            *(mesos.install, mesos.drift, mesos.flag_directory, mesos.quorum, mesos.identity, mesos.master_settings),
+            *(mesos.drift, mesos.flag_directory, mesos.quorum, mesos.identity, mesos.master_settings),
             *(mesos.slave_settings, zookeeper.identity, zookeeper.settings, config.server_lines),
             *(addresses.connection_file, addresses.ip_of),
         )

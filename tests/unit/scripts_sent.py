@@ -92,6 +92,7 @@ from runbook.services.registry.trust import Trust
 from runbook.services.registry_web import diagnose as web_diagnose
 from runbook.services.registry_web import steps as web_steps
 from runbook.services.syslog import steps as syslog
+from runbook.services.versions.inventory import Inventory
 from runbook.services.zookeeper import report as zookeeper_report
 from runbook.services.zookeeper import steps as zookeeper
 from runbook.services.zookeeper.chapter import ZooKeeper
@@ -212,6 +213,8 @@ def steps_of(site: Site) -> Iterator[Step]:
     if not tls:
         yield Command("a command of its own", "[ -e /run/x ]", "touch /run/x\n")
         yield Container("other", "x:1", environment={"A": Secret("secret")}, volumes={"/opt/x": "/x"}, command=("a b",))
+        yield Package("x")
+        yield Rpm("x", "1-1", Path("x.rpm"), "0" * 64)
         yield Service("x", restart_if_newer=("/etc/x",))
         yield CommandService("x", ("/opt/x", "up"), ("/opt/x", "down"), "/run/x.pid", "x.jar", directory="/opt/a b")
         yield PackagedDaemon("x", package="x")
@@ -376,6 +379,7 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
         "rollout.resuming._rebooted": lambda: UPTIME,
         "rollout.anchors.log": lambda: anchors.log_script(anchor),
         "rollout.anchors.logged": lambda: anchors.LOGGED,
+        "services.versions.inventory.Inventory.ask": ask(Inventory.ask),
         "services.common.logs.links": ask(lambda hosts: logs.links(hosts, directory, masters)),
         "services.common.logs.last_lines": ask(lambda hosts: logs.last_lines(hosts, directory, (masters,), 5)),
         "services.common.configured.in_place": ask(

@@ -58,5 +58,5 @@ def test_unreachable_host_is_a_finding() -> None:
 
 
 def test_question_has_a_pattern_for_every_known_failure() -> None:
-    assert len(KNOWN) == 6
+    assert len(KNOWN) == 7
     assert question(site()).count(" -e ") == len(KNOWN)

@@ -19,6 +19,7 @@ from runbook.services.docker import steps
 from runbook.services.docker.checks import DockerSnapshot
 from runbook.services.docker.client import DaemonState
 from runbook.services.docker.steps import REGISTRY_DROP_IN, RESTART, DockerPackage, DockerService
+from runbook.services.versions.routes import UPGRADE
 from runbook.site import Site
 from runbook.steps.units import PackagedUnit
 
@@ -59,7 +60,7 @@ def process(given: str, *words: str) -> str:
 def test_change_of_the_package_version_is_gated_if_containers_run() -> None:
     assert PACKAGE.plan("installed=1.11.2-1.el7.centos\n" + RUNNING) is None
     assert planned(PACKAGE, "installed=\n").gate is None
-    assert planned(PACKAGE, "installed=1.11.1-1.el7.centos\n").gate is None
+    assert planned(PACKAGE, "installed=1.11.1-1.el7.centos\n").gate == UPGRADE
     change = planned(PACKAGE, "installed=1.11.1-1.el7.centos\n" + RUNNING)
     assert change.gate == RESTART
     assert change.consequence == (
@@ -73,7 +74,7 @@ def test_docker_that_hangs_may_have_containers(tmp_path: Path, shell: str, runni
     systemctl = f"exit {0 if running else 3}"
     state = answer(tmp_path, shell, steps.RUNNING, docker="exit 124", systemctl=systemctl).stdout
     change = planned(PACKAGE, f"installed=1.11.1-1.el7.centos\n{state}")
-    assert change.gate == (RESTART if running else None)
+    assert change.gate == (RESTART if running else UPGRADE)
     assert ("ends every container of the host; Docker runs but does not answer" in change.consequence) == running
 
 

@@ -21,6 +21,7 @@ from runbook.services.mesos.reset import RESET
 from runbook.services.mesos.steps import QUORUM, ROLES, off
 from runbook.services.registry.garbage import COLLECT
 from runbook.services.registry.tags import DELETE as DELETE_TAG
+from runbook.services.versions.routes import UPGRADE
 from runbook.services.zookeeper.marathon import ABDICATE
 from runbook.site import GATES
 from runbook.steps.containers import RECREATE
@@ -35,6 +36,7 @@ def test_every_gate_is_documented() -> None:
     assert listed == {
         *(QUORUM, ACTIVATE, RESET, KILL, CHANGE, DELETE_APP, RESTART, RECREATE, DELETE_TAG, COLLECT),
         *(ABDICATE, DRAIN, INTERRUPT, MEMBERS, MOVE, RETIRE, OVERWRITE, ABANDON, RESTART_STATEFUL, MOVE_DATA),
+        UPGRADE,
         *(off(program, "")[-1].gate for program in ROLES),
         *(f"drill-{drill}" for drill in DRILLS),
     }

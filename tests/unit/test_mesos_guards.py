@@ -233,7 +233,7 @@ def test_the_step_of_a_master_checks_its_files_and_the_quorum(monkeypatch: pytes
 
     monkeypatch.setattr(guards, "in_place", nothing_written)
     monkeypatch.setattr(MasterEnsemble, "ask", lambda *_: masters(2, 2, REFUSED))
-    files, spared = evaluated(steps.master_service(SITE), replace(RESTART, observed="/etc/mesos-master/ip"))
+    _, files, spared = evaluated(steps.master_service(SITE), replace(RESTART, observed="/etc/mesos-master/ip"))
     assert {"/etc/mesos-master/quorum", "/etc/mesos/zk"} <= set(files.text.split())
     assert "/etc/mesos-master/ip" not in files.text.split(), "the same wave writes it"
     assert (spared.holds, spared.text) == (False, "1 log replicas remain without node1, quorum needs 2")

@@ -78,6 +78,8 @@ def document(
         "apps": _apps(),
     }
     parameters["hosts"][0]["slave"] = {**MYSQL_OFFER}
+    if not Path("/sys/fs/cgroup/systemd").is_dir():  # the double of the slave does not need cgroup v1
+        parameters["mesos"]["slave"]["allow_cgroup_v2"] = True
     if len(nodes) < MEMBERS:
         parameters["zookeeper"] = {"allow_even": True}
         parameters["mesos"]["master"] = {"allow_even": True}

@@ -20,6 +20,7 @@ class FailureKey(StrEnum):
     FIREWALL_CHAINS_GONE = auto()
     DISK_NEARLY_FULL = auto()
     DOCKER_VERSION = auto()
+    DOCKER_TOO_NEW = auto()
     FRAMEWORK_UNREACHABLE = auto()
     BOUND_TO_LOOPBACK = auto()
     REGISTRY_REFUSES = auto()

@@ -15,6 +15,7 @@ from runbook.remote.checks import CheckOutcome, CheckResult
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult
+from runbook.remote.step import Step
 from runbook.services.common.sections import skipped
 from runbook.services.docker import checks, client, diagnose, steps, tables
 from runbook.services.marathon.apps import App, app_id, app_of
@@ -22,6 +23,8 @@ from runbook.services.marathon.deployments import DeployedApp
 from runbook.services.marathon.tables import tasks_of, tasks_table
 from runbook.services.mesos import forecast, slaves
 from runbook.services.mesos.flags import SLAVE
+from runbook.services.versions.order import review_route
+from runbook.site import HostParameters
 from runbook.steps.images import apply_images
 from runbook.views.tables import Table
 
@@ -59,7 +62,8 @@ class DockerHosts(Chapter):
         and GateRefused.
         """
         name = f"yum install {self.site.docker.package}"
-        return steps.apply_with_restarts(self.members, (steps.install(self.site),), name)
+        review_route(self.hosts(), "docker")
+        return steps.apply_with_restarts(self.members, lambda host: (steps.install(self.site, host),), name)
 
     @section("5.2 unit", "The unit as systemd reads it")
     def unit(self) -> Table:
@@ -69,9 +73,11 @@ class DockerHosts(Chapter):
     @section("5.2", "Enabled and running")
     def start(self) -> ApplyResult:
         """5.2: enable and start Docker's service. Raises ApplyFailed, CheckFailed and GateRefused."""
-        # in plan mode the package may not be installed yet
-        package = (steps.install(self.site),) if self.mode is Mode.PLAN else ()
-        service = (*package, *steps.drift(self.site), steps.service(self.site))
+
+        def service(host: HostParameters) -> tuple[Step, ...]:
+            package = (steps.install(self.site, host),) if self.mode is Mode.PLAN else ()  # it may be missing yet
+            return *package, *steps.drift(self.site), steps.service(self.site)
+
         return steps.apply_with_restarts(self.members, service, "service docker start")
 
     @section("5.2 engines", "Engines")

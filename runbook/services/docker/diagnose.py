@@ -32,6 +32,7 @@ KNOWN = select(
     FailureKey.FIREWALL_CHAINS_GONE,
     FailureKey.DISK_NEARLY_FULL,
     FailureKey.DOCKER_VERSION,
+    FailureKey.DOCKER_TOO_NEW,
 )
 """The known failures of Mesos that keep a container from running."""
 

@@ -10,14 +10,14 @@ Sources: docker-engine.spec of Docker 1.11 (the scriptlets); systemd.unit(5) (dr
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
 from runbook.remote.hosts import UPLOAD_DEADLINE as UPLOAD_DEADLINE  # released under this name too
 from runbook.remote.hosts import Hosts, Steps
 from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult, StepResult
-from runbook.remote.shell import Facts
+from runbook.remote.shell import Facts, facts
 from runbook.remote.step import Change, Step
 from runbook.secrets import mask
 from runbook.services.common.daemon import PackagedDaemon
@@ -25,6 +25,11 @@ from runbook.services.docker.checks import DockerSnapshot
 from runbook.services.docker.client import SETTINGS, DaemonState, daemon_states
 from runbook.services.docker.workload import READ_AWAITED, REMEMBER, RUNNING, Awaited, Workload
 from runbook.services.marathon.apps import image_of
+from runbook.services.versions.inventory import STORAGE_DRIVER, newest, newest_probe
+from runbook.services.versions.review import met_by_docker, unknown_newest
+from runbook.services.versions.routes import Hop, lost_storage, refuse, require_hop
+from runbook.services.versions.steps import gated
+from runbook.services.versions.table import Component, conflict
 from runbook.site import HostParameters, ImageParameters, Role, Site
 from runbook.steps import Package
 from runbook.steps.images import Image, familiar
@@ -44,19 +49,37 @@ PATIENCE = 180.0
 
 @dataclass(frozen=True)
 class DockerPackage(Package):
-    """Docker's package. A change of its version is behind the gate `restart-docker` if containers run."""
+    """Docker's package. A change of its version needs the gate `restart-docker` if containers run, else `upgrade`.
+
+    Without `version`, a new host gets the newest of its repositories. The step refuses a version that is not supported,
+    that would hide the stored images, or that does not work with `mesos`, the version of the host's slave.
+    """
+
+    mesos: str = ""
 
     def probe(self) -> str:
-        return super().probe() + RUNNING
+        return super().probe() + (STORAGE_DRIVER if self.version else newest_probe(self.name)) + RUNNING
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        change = super().plan(state, pending)
-        if change is None or not (ended := Workload.read(state)).at_stake:
+        if (change := super().plan(state, pending)) is None:
+            return None
+        present = facts(state)
+        hop = Hop(Component.DOCKER, present["installed"], self.version or newest(self.name, state))
+        refuse(None if hop.desired else unknown_newest(self.name, state))
+        require_hop(hop.component, hop.current, hop.desired)
+        refuse(conflict(hop.component, hop.desired, {Component.MESOS: self.mesos}))
+        if hop.current:
+            refuse(lost_storage(hop, present.get("driver", "")))
+            change = gated(change, hop, "the package restarts Docker, which runs no container")
+        elif self.version is None:
+            change = replace(change, summary=f"{change.summary} {hop.desired}, the newest", observed=hop.desired)
+        if not (ended := Workload.read(state)).at_stake:
             return change
         return replace(change, gate=RESTART, consequence=f"the package restarts Docker, which ends {ended}")
 
     def script(self, change: Change) -> str:
-        return REMEMBER + super().script(change)
+        # The version that was judged, even if the repository has a newer one by now.
+        return REMEMBER + Package(self.name, self.version or change.observed or None).script(change)
 
 
 @dataclass(frozen=True)
@@ -101,9 +124,14 @@ class DockerService(PackagedDaemon):
         return (REMEMBER if "restart" in change.actions else "") + super().script(change)
 
 
-def install(site: Site) -> Step:
-    """Return the step that installs the package, in the version set in the parameters (default: any version)."""
-    return DockerPackage(site.docker.package, site.docker.version)
+def install(site: Site, host: HostParameters | None = None) -> Step:
+    """Return the step that installs the package, in the version set in the parameters (default: any version).
+
+    Without `host`, the version must suit every Docker host of the site.
+    """
+    hosts = site.having("docker") if host is None else (host,)
+    has_slave = any(met_by_docker(site, member) for member in hosts)
+    return DockerPackage(site.docker.package, site.docker.version, site.mesos.version if has_slave else "")
 
 
 def service(site: Site) -> DockerService:
@@ -131,7 +159,7 @@ def drift(site: Site) -> tuple[Step, ...]:
     )
 
 
-def apply_with_restarts(hosts: Hosts, steps: Sequence[Step], name: str = "") -> ApplyResult:
+def apply_with_restarts(hosts: Hosts, steps: Steps, name: str = "") -> ApplyResult:
     """Apply steps that may restart Docker: first wherever Docker is known not to run, then `one_at_a_time`.
 
     Raises what `Hosts.apply` and `Hosts.rolling` raise.

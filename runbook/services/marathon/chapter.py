@@ -13,13 +13,13 @@ from runbook.chapter import Chapter, section
 from runbook.errors import ApplyFailed, CheckFailed, DeploymentFailed, GateRefused, ServiceError, StepFailed
 from runbook.events import emit
 from runbook.findings import Findings
-from runbook.remote.checks import CheckOutcome, CheckResult
+from runbook.remote.checks import CheckOutcome, CheckResult, Precondition
 from runbook.remote.gate_request import GateRequest
-from runbook.remote.hosts import UPLOAD_DEADLINE, Hosts
+from runbook.remote.hosts import DEADLINE, UPLOAD_DEADLINE, Hosts
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import ApplyResult
 from runbook.remote.shell import facts, quote
-from runbook.remote.step import Step
+from runbook.remote.step import Change, Step
 from runbook.remote.targets import NOT_SELECTED
 from runbook.services.common import logs
 from runbook.services.common.host_data import host_data
@@ -33,7 +33,11 @@ from runbook.services.marathon.diagnose import KNOWN, REGISTRATION
 from runbook.services.marathon.recovery import CrashDrill, HostLosses, as_reviewed
 from runbook.services.marathon.tables import apps_table, tasks_of, tasks_table
 from runbook.services.mesos.checks import Registrations
+from runbook.services.versions.inventory import Inventory
+from runbook.services.versions.order import UpgradeOrder, review_route, upgrades_daemons
+from runbook.services.versions.table import Component
 from runbook.site import HostParameters
+from runbook.steps import Rpm
 from runbook.views.distribution import Distribution
 from runbook.views.tables import Table, blank_missing
 from runbook.wording import plural
@@ -75,11 +79,14 @@ class MarathonChapter(Chapter):
     def install(self) -> ApplyResult:
         """4.1: upload the RPM file named in the parameters and install it with `rpm -ivh`.
 
+        Another version is an upgrade behind the gate `upgrade`: each instance gets the package and restarts as in 4.2.
         Raises ParameterError, before any host is changed, if the file is missing or has the wrong SHA-256.
         """
         if self.mode is not Mode.VERIFY:  # an installed package can be verified without the file
             self.site.check_files(["marathon"])
-        step = steps.install(self.site)
+        step = self._package()
+        if upgrades_daemons(review_route(self.hosts(), "marathon"), "marathon"):
+            return self._roll(upgrade=True)
         return self.members.apply([step], name=f"rpm -ivh {step.file.name}", deadline=UPLOAD_DEADLINE)
 
     @section("4.1 versions", "Installed versions")
@@ -109,8 +116,12 @@ class MarathonChapter(Chapter):
         while another one answers. The next restart begins when all earlier instances answer. Raises ApplyFailed
         or CheckFailed, with findings from the logs.
         """
+        return self._roll()
+
+    def _roll(self, upgrade: bool = False) -> ApplyResult:
         return self.members.rolling(
-            self._start_steps,
+            lambda host: self._start_steps(host, upgrade),
+            deadline=UPLOAD_DEADLINE if upgrade else DEADLINE,
             before=lambda host: self._instances().can_spare(host.name),
             until=lambda host: self._instances().is_back(host.name),
             all_well=lambda hosts: self._instances().are_back(hosts),
@@ -265,10 +276,27 @@ class MarathonChapter(Chapter):
                 marathon.info()  # raises if there is no Marathon yet, and so no data
         return StoredState.ask(self.site).within_limit()
 
-    def _start_steps(self, host: HostParameters) -> Sequence[Step]:
+    def _package(self) -> Rpm:
+        def leader_last(host: str, _: Change) -> Sequence[Precondition]:
+            return [Precondition(f"{host} does not lead older instances", lambda: self._is_not_too_early(host))]
+
+        return steps.install(self.site, UpgradeOrder(self.site, "marathon", self.members, leader_last))
+
+    def _is_not_too_early(self, host: str) -> CheckOutcome:
+        """The first new instance that leads may migrate the state, so no older one may be left by then."""
+        installed = Inventory.ask(self.members).installed(Component.MARATHON)
+        older = [name for name, version in installed.items() if name != host and version != self.site.marathon.version]
+        instances = self._instances()
+        if older and host in instances.answering and instances.leader in (host, None):
+            text = f"{host} may lead, and {', '.join(older)} must be upgraded first"
+            return CheckOutcome(False, text, hint="apply section 4.1 to all instances", final=bool(instances.leader))
+        return CheckOutcome(True, "it is a standby, or the last instance")
+
+    def _start_steps(self, host: HostParameters, upgrade: bool = False) -> Sequence[Step]:
         # a plan must foresee the files and the start of a package that is not installed yet
-        planned = (steps.install(self.site),) if self.mode is Mode.PLAN else ()
-        return *planned, *steps.settings(self.site, host), *steps.drift(self.site), steps.service(self.site, host)
+        planned = (self._package(),) if upgrade or self.mode is Mode.PLAN else ()
+        service = steps.service(self.site, host, self.members)
+        return *planned, *steps.settings(self.site, host), *steps.drift(self.site), service
 
     def _deploy(self, app: App) -> ApplyResult:
         return self._run(DeployedApp(self.site, app, keep_instances=app["id"] == app_id(HELLO)))

@@ -15,7 +15,10 @@ read the directory).
 from __future__ import annotations
 
 import shlex
+from dataclasses import dataclass
 
+from runbook.remote.hosts import Hosts
+from runbook.remote.shell import Facts
 from runbook.remote.step import Step
 from runbook.services.common.addresses import ip_of
 from runbook.services.common.daemon import ConfiguredDaemon
@@ -23,6 +26,8 @@ from runbook.services.common.flag_directory import FlagDirectory
 from runbook.services.common.flags import FlagSource, ForeignFlags
 from runbook.services.common.protection import AsksForCredentials, UrlVariables, url_file, with_digest
 from runbook.services.marathon.apps import minor_version
+from runbook.services.versions.order import UpgradeOrder
+from runbook.services.versions.steps import MarathonPackage
 from runbook.site import HostParameters, Site
 from runbook.steps import Absent, Directory, File, Lines, Rpm
 from runbook.steps.files import shell_variables
@@ -46,13 +51,15 @@ CREDENTIALS = ("http_credentials", "MESOSPHERE_HTTP_CREDENTIALS")
 """The flag and the variable that make Marathon ask for credentials. A plugin can do so too."""
 
 
-def install(site: Site) -> Rpm:
+def install(site: Site, order: UpgradeOrder | None = None) -> Rpm:
     """Return the step that installs the package from its RPM file (4.1).
 
+    Replacing another version is an upgrade, with the preconditions of `order`.
     Raises ParameterError if the file is not declared under `artifacts`.
     """
     artifact = site.artifact(site.marathon.artifact)
-    return Rpm(site.marathon.package, site.marathon.version, artifact.file, artifact.sha256)
+    order = order or UpgradeOrder(site, "marathon")
+    return MarathonPackage(site.marathon.package, site.marathon.version, artifact.file, artifact.sha256, order=order)
 
 
 def settings(site: Site, host: HostParameters) -> tuple[Step, ...]:
@@ -126,11 +133,32 @@ def drift(site: Site) -> tuple[Step, ...]:
     )
 
 
-def service(site: Site, host: HostParameters) -> ConfiguredDaemon:
-    """Return the step that runs Marathon with its current configuration. Tasks continue to run during a restart."""
+@dataclass(frozen=True)
+class MarathonService(ConfiguredDaemon):
+    """Marathon's daemon. It is also restarted if an upgrade of Mesos has replaced the library that it has loaded."""
+
+    def probe(self) -> str:
+        return super().probe() + _LIBRARY
+
+    def _stale(self, present: Facts, state: str, pending: frozenset[str]) -> list[str]:
+        return [*super()._stale(present, state, pending), *(["libmesos"] if "libmesos" in present else [])]
+
+
+_LIBRARY = f"""\
+pid=$(systemctl show -p MainPID {PROGRAM} 2>/dev/null | sed -n 's/^MainPID=//p')
+! grep -q '/libmesos-.*(deleted)$' "/proc/${{pid:-0}}/maps" 2>/dev/null || echo libmesos=replaced
+"""
+
+
+def service(site: Site, host: HostParameters, hosts: Hosts | None = None) -> ConfiguredDaemon:
+    """Return the step that runs Marathon with its current configuration. Tasks continue to run during a restart.
+
+    A start is refused unless its version fits the cluster. `hosts`: open connections, for that check.
+    """
     paths = (step.path for step in settings(site, host) if isinstance(step, File | Absent | Lines | Directory))
-    return ConfiguredDaemon(
+    return MarathonService(
         PROGRAM,
+        guard=UpgradeOrder(site, "marathon", hosts),
         restart_if_newer=tuple(paths),
         package=site.marathon.package,
         allowed_drop_ins=site.marathon.allowed_drop_ins,

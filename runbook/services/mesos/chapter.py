@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import ClassVar
 
@@ -26,11 +26,13 @@ from runbook.services.mesos import forecast, slaves, steps
 from runbook.services.mesos.checks import MasterEnsemble, Registrations, masters_complete, masters_of
 from runbook.services.mesos.diagnose import ELECTION, KNOWN, REGISTRATION
 from runbook.services.mesos.flags import DEFAULT_WORK_DIR, MASTER, SLAVE
+from runbook.services.mesos.guards import MasterGuard
 from runbook.services.mesos.reset import EndLeftoverTasks
 from runbook.services.mesos.resources import readable
 from runbook.services.mesos.tables import metrics_table, resources_table, slaves_table
 from runbook.services.syslog import steps as syslog
-from runbook.site import HostParameters
+from runbook.services.versions.order import UpgradeOrder, review_route, upgrades_daemons
+from runbook.site import HostParameters, Role
 from runbook.views.tables import Table
 from runbook.views.usage import Usage
 
@@ -53,8 +55,12 @@ class MesosChapter(Chapter):
         """The log directory, which mesos-master and mesos-slave share."""
         return self.site.mesos.master.log_dir
 
-    def _install(self) -> ApplyResult:
-        return self.members.apply(steps.install(self.site), name=f"yum install {self.site.mesos.package}")
+    def _install(self, role: Role, upgrade: Callable[[], ApplyResult]) -> ApplyResult:
+        """Install the package, or call `upgrade` if it replaces another version while daemons of `role` run."""
+        if upgrades_daemons(review_route(self.hosts(), role), role):
+            return upgrade()
+        package = steps.install(self.site, UpgradeOrder(self.site, role, self.members))
+        return self.members.apply(package, name=f"yum install {self.site.mesos.package}")
 
     def _versions(self) -> Table:
         """Return the installed versions, and record them."""
@@ -104,8 +110,11 @@ class MesosMasters(MesosChapter):
 
     @section("2.1", "Install with yum")
     def install(self) -> ApplyResult:
-        """Install the package from the hosts' yum repository; neither service can start before it is configured."""
-        return self._install()
+        """Install the package from the hosts' yum repository; neither service can start before it is configured.
+
+        Another version is an upgrade behind the gate `upgrade`: each master gets the package and restarts as in 2.2.6.
+        """
+        return self._install("mesos_master", lambda: self._roll(upgrade=True))
 
     @section("2.1 versions", "Installed versions")
     def installed(self) -> Table:
@@ -139,6 +148,9 @@ class MesosMasters(MesosChapter):
         before the next master is stopped. On hosts without the role `mesos_slave`, mesos-slave is stopped and disabled.
         Raises ApplyFailed or CheckFailed with the cause from the logs.
         """
+        return self._roll()
+
+    def _roll(self, upgrade: bool = False) -> ApplyResult:
         leaderless = False
         try:
             leaderless = poll(
@@ -149,18 +161,20 @@ class MesosMasters(MesosChapter):
         except RunbookError as error:
             display(unavailable(self.mode, error))
         return self.members.rolling(
-            lambda host: self._start_steps(host, leaderless),
+            lambda host: self._start_steps(host, leaderless, upgrade),
             until=lambda host: MasterEnsemble.ask(self.site).is_back(host.name),
             order=lambda hosts: MasterEnsemble.ask(self.site, self.members).order(hosts),
             name="service mesos-master start",
         )
 
-    def _start_steps(self, host: HostParameters, leaderless: bool) -> Sequence[Step]:
+    def _start_steps(self, host: HostParameters, leaderless: bool, upgrade: bool = False) -> Sequence[Step]:
         site = self.site
         planned: tuple[Step, ...] = ()
-        if self.mode is Mode.PLAN:  # a plan includes restarts that pending packages and settings will cause
+        if upgrade or self.mode is Mode.PLAN:  # a plan includes restarts that pending packages and settings will cause
             configuration = (steps.quorum(site), *steps.identity(site, host), *steps.master_settings(site))
-            planned = (*steps.install(site), *configuration)
+            can_spare = MasterGuard(site, lambda _: (), self.members, leaderless)  # the settings follow the package
+            order = UpgradeOrder(site, "mesos_master", self.members, can_spare)
+            planned = (*steps.install(site, order), *configuration)
         return (
             *planned,
             *steps.drift(site, MASTER),
@@ -274,8 +288,12 @@ class MesosSlaves(MesosChapter):
 
     @section("3.1", "Install")
     def install(self) -> ApplyResult:
-        """Install the package on slaves that do not have it yet. It contains both mesos-master and mesos-slave."""
-        return self._install()
+        """Install the package on slaves that do not have it yet. It contains both mesos-master and mesos-slave.
+
+        Another version is an upgrade behind the gate `upgrade`: once all masters run it, each slave gets the package
+        and restarts as in 3.2.
+        """
+        return self._install("mesos_slave", lambda: slaves.roll_out(self.site, self.members, upgrade=True))
 
     @section("3.1 versions", "Installed versions")
     def installed(self) -> Table:

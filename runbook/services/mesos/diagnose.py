@@ -32,6 +32,21 @@ KNOWN: tuple[KnownFailure, ...] = (
         key=FailureKey.NO_DOCKER_CONTAINERIZER,
     ),
     KnownFailure(
+        "Docker is too new",
+        re.compile(r"Unable to find 'ContainerConfig"),
+        cause="Docker 26 and later omit ContainerConfig, which the slave requires of every image",
+        hint="set docker.version to 25 or earlier, and run chapter 5",
+        source="Mesos, src/docker/docker.cpp; Docker, docs/deprecated.md",
+        key=FailureKey.DOCKER_TOO_NEW,
+    ),
+    KnownFailure(
+        "no cgroup v1",
+        re.compile(r"Failed to locate systemd cgroups hierarchy|Failed to find a mounted cgroups hierarchy"),
+        cause="the slave needs the hierarchies systemd and cpu of cgroup v1, which a host with cgroup v2 lacks",
+        hint="if /sys/fs/cgroup/cgroup.controllers exists, boot the host with systemd.unified_cgroup_hierarchy=0",
+        source="Mesos, src/linux/systemd.cpp and src/docker/docker.cpp",
+    ),
+    KnownFailure(
         "executor registered too late",
         re.compile(r"because it did not register within"),
         cause="pulling the image took longer than --executor_registration_timeout, 1 minute by default",

@@ -25,23 +25,25 @@ from runbook.services.mesos.guards import INTERRUPT
 from runbook.services.mesos.reset import RESET, EndSlaveTasks, ResetSlaveMetadata, describe_loss
 from runbook.services.mesos.resources import parse_attributes
 from runbook.services.mesos.slave_tasks import SlaveTask, ended_tasks
+from runbook.services.versions.order import UpgradeOrder
 from runbook.site import HostParameters, Site
 from runbook.site.ports import PortRanges
 from runbook.steps import Absent, File, Service
 from runbook.wording import plural
 
 
-def roll_out(site: Site, hosts: Hosts) -> ApplyResult:
+def roll_out(site: Site, hosts: Hosts, *, upgrade: bool = False) -> ApplyResult:
     """Configure and start the slaves of these hosts, one at a time.
 
     The next slave follows when this one is registered and its tasks still run. A start that may end tasks needs the
     gate `interrupt-tasks` (`gated`). If the last restart of any slave ended a task, that is every start with tasks.
 
     Chapter 5 calls this again after installing Docker: until then, slaves run without the containerizer `docker`.
+    `upgrade`: each host first gets the package of the parameters.
     Raises ApplyFailed, CheckFailed and GateRefused, each with the results of all hosts.
     """
     first = forecasts(site, hosts)
-    rollout = _RollingSlaves(site, hosts, first, destroying(first))
+    rollout = _RollingSlaves(site, hosts, first, destroying(first), upgrade=upgrade)
     return hosts.rolling(
         rollout.steps,
         until=rollout.is_back,
@@ -71,6 +73,7 @@ class _RollingSlaves:
     unused: dict[str, Forecast]
     destructive: bool
     restarted: dict[str, tuple[Forecast, set[str]]] = field(default_factory=dict)
+    upgrade: bool = False
 
     def steps(self, host: HostParameters) -> Sequence[Step]:
         """Return the steps of a host, according to its current state."""
@@ -87,6 +90,7 @@ class _RollingSlaves:
             hosts=self.hosts,
             observe=lambda last: self.restarted.update({last.host: (last, named)}),
             destructive=self.destructive,
+            upgrade=self.upgrade,
         )
 
     def is_back(self, host: HostParameters) -> CheckOutcome:
@@ -139,13 +143,16 @@ def start_steps(
     hosts: Hosts | None = None,
     observe: guards.Observer | None = None,
     destructive: bool = False,
+    upgrade: bool = False,
 ) -> Sequence[Step]:
     """Return the steps that configure and start the slave of a host.
 
     If the forecast requires a reset, the reset comes first, so that nothing is written if its gate is refused. The
     tasks on the host end before the slave gets a new id. Without a forecast the slave is not started. `hosts` and
     `observe` are those of `SlaveGuard`. `destructive`: restarts are known to end tasks (`destroying`).
+    `upgrade`: the package comes first. A plan always includes it, because it may not be installed yet.
     """
+    order = UpgradeOrder(site, "mesos_slave", hosts, lambda *_: [guards.led(site)])
     reset: tuple[Step, ...] = ()
     service: Service = steps.slave_service(site, host, hosts=hosts, observe=observe)
     end_tasks = EndSlaveTasks((forecast.work_dir,), forecast.slave_id)
@@ -161,7 +168,7 @@ def start_steps(
     elif forecast.slave_id:
         service = gated(service, forecast, destructive)
     return (
-        *(steps.install(site) if mode is Mode.PLAN else ()),  # a plan includes a package that is not installed yet
+        *(steps.install(site, order) if upgrade or mode is Mode.PLAN else ()),
         *reset,
         *steps.slave_settings(site, host, docker=forecast.docker),
         *steps.drift(site, SLAVE),

@@ -35,8 +35,10 @@ from runbook.services.mesos.configuration import slave_settings as slave_setting
 from runbook.services.mesos.flags import MASTER, PROTECTING, SLAVE, flag_source
 from runbook.services.mesos.guards import MasterGuard, Observer, SlaveGuard, before_stop_of_master
 from runbook.services.mesos.reset import StopSlave
+from runbook.services.versions.order import UpgradeOrder
+from runbook.services.versions.steps import MesosPackage
 from runbook.site import HostParameters, Site
-from runbook.steps import Absent, File, Package, Service
+from runbook.steps import Absent, File, Service
 from runbook.steps.units import PackagedUnit, SafePaths
 
 ROLES = {MASTER: "mesos_master", SLAVE: "mesos_slave"}
@@ -50,10 +52,15 @@ QUORUM = "change-quorum"
 # both programs
 
 
-def install(site: Site) -> tuple[Step, ...]:
-    """Return the steps that block the start of both services and install the package (2.1)."""
-    package = site.mesos.package
-    return BlockUnitStart(MASTER, package), BlockUnitStart(SLAVE, package), Package(package, site.mesos.version)
+def install(site: Site, order: UpgradeOrder | None = None) -> tuple[Step, ...]:
+    """Return the steps that block the start of both services and install the package (2.1).
+
+    Replacing another version is an upgrade, in the place that `order` gives it (default: that of the host's roles).
+    """
+    name, order = site.mesos.package, order or UpgradeOrder(site, "mesos_master")
+    needs_cgroup_v1 = order.role == "mesos_slave" and not site.mesos.slave.allow_cgroup_v2
+    package = MesosPackage(name, site.mesos.version, order=order, needs_cgroup_v1=needs_cgroup_v1)
+    return BlockUnitStart(MASTER, name), BlockUnitStart(SLAVE, name), package
 
 
 def drift(site: Site, program: str) -> tuple[Step, ...]:
@@ -261,7 +268,8 @@ def master_service(
         return files_among((quorum(site), *identity(site, host), *master_settings(site)))
 
     step = daemon(site, MASTER, files(site.having("mesos_master")[0]), partial(MasterService, quorum=site.quorum))
-    return replace(step, gate=gate, consequence=consequence, guard=MasterGuard(site, files, hosts, leaderless))
+    guard = UpgradeOrder(site, "mesos_master", hosts, MasterGuard(site, files, hosts, leaderless))
+    return replace(step, gate=gate, consequence=consequence, guard=guard)
 
 
 # 3.2 and 3.3: a slave
@@ -279,4 +287,5 @@ def slave_service(
     files = slave_settings(site, host, docker=True)
     # Its containerizers depend on whether Docker is installed.
     required = [step for step in files_among(files) if step.path != f"/etc/{SLAVE}/containerizers"]
-    return replace(daemon(site, SLAVE, files), guard=SlaveGuard(site, required, hosts, observe))
+    guard = UpgradeOrder(site, "mesos_slave", hosts, SlaveGuard(site, required, hosts, observe))
+    return replace(daemon(site, SLAVE, files), guard=guard)

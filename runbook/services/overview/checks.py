@@ -18,12 +18,17 @@ from runbook.errors import (
     LoginShellFailed,
     StepFailed,
 )
-from runbook.findings import Finding
+from runbook.findings import Finding, Severity
 from runbook.remote.probes import ahead, listeners, loopback_names
 from runbook.remote.step import state_path
 from runbook.secrets import mask
 from runbook.services.docker.steps import needed_images
 from runbook.services.overview.host_report import DOCKER_POLICIES, DOCKER_ROOT, TOOLS, HostReport, required_space
+from runbook.services.versions.inventory import HostVersions, Inventory
+from runbook.services.versions.order import pending
+from runbook.services.versions.review import review
+from runbook.services.versions.routes import Hop
+from runbook.services.versions.table import Component
 from runbook.services.zookeeper.report import moved
 from runbook.site import ROLES, HostParameters, Role, Site
 from runbook.steps.containers import Published, published, way_out
@@ -37,6 +42,8 @@ Check = Callable[[Site, HostReport], Finding]
 def evaluate(site: Site, reports: Sequence[HostReport]) -> dict[str, tuple[Finding, ...]]:
     """Return the findings by name of the check: for each check, one finding per host, in the order of `reports`."""
     skews = [report.skew for report in reports if report.output.ok]
+    cluster = Inventory.read(site, {report.host.name: report.output for report in reports})
+    hops = pending(cluster)
     checks: dict[str, Check] = {
         "clock": lambda site, report: _clock(report, skews),
         "system": _system,
@@ -45,6 +52,7 @@ def evaluate(site: Site, reports: Sequence[HostReport]) -> dict[str, tuple[Findi
         "systemd": _systemd,
         "tools": _tools,
         "docker": _docker,
+        "versions": lambda site, report: _versions(site, report, cluster.hosts[report.host.name], hops),
         "address": _address,
         "ports": _ports,
         "reach": _reach,
@@ -195,6 +203,20 @@ def _zookeeper(site: Site, report: HostReport) -> Finding | None:
         return report.problem("zookeeper-env.sh", evidence, "; ".join(hints))
     evidence = f"{'; '.join(evidences)}: 1.2 and 1.3 would not find its logs"
     return report.warning("zookeeper-env.sh", evidence, "; ".join(hints))
+
+
+# versions
+
+
+def _versions(site: Site, report: HostReport, versions: HostVersions, hops: Mapping[Component, Hop]) -> Finding:
+    """Join the problems of a host's versions to one finding; without problems, join the warnings."""
+    findings = list(review(site, report.host, report.output.stdout, versions, hops))
+    findings = [finding for finding in findings if finding.severity is Severity.PROBLEM] or findings
+    if not findings:
+        return report.ok("supported")
+    texts = zip(*((finding.cause, finding.evidence, finding.hint) for finding in findings), strict=True)
+    cause, evidence, hint = ("; ".join(dict.fromkeys(parts)) for parts in texts)
+    return Finding(report.host.name, cause, evidence, hint, findings[0].severity)
 
 
 # Docker

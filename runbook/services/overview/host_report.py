@@ -14,6 +14,7 @@ from runbook.remote.probes import LISTENERS, OWN_NAMES, skew, timed, values
 from runbook.remote.routes import open_connection, through_ssh
 from runbook.remote.shell import Facts, facts, quote
 from runbook.remote.step import state_path
+from runbook.services.versions import review
 from runbook.services.zookeeper.report import ENVIRONMENT
 from runbook.site import ROLES, HostParameters, Site
 from runbook.steps.containers import PUBLISHED
@@ -157,6 +158,7 @@ def question(site: Site, host: HostParameters) -> str:
     if "docker" in host.roles:
         packages = " ".join(map(quote, dict.fromkeys((site.docker.package, *DOCKER_PACKAGES, *DOCKER_POLICIES))))
         text += _DOCKER_QUESTION.format(packages=packages, root=DOCKER_ROOT)
+    text += review.question(site, host)
     if any(ROLES[role].created_in for role in host.roles):
         text += f"if command -v docker >/dev/null 2>&1; then\n{PUBLISHED}fi\n"
     return timed(f"{text}{OWN_NAMES}own_names {quote(host.address)}\n{LISTENERS}")

@@ -1,0 +1,186 @@
+"""The preconditions that keep the order of an upgrade: masters, slaves, Marathon, and one hop at a time.
+
+They read the whole cluster, whichever hosts and chapters a run selects. Source: Mesos, docs/upgrades.md.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+
+import pandas as pd
+
+from runbook.remote.checks import CheckOutcome, Precondition, check
+from runbook.remote.hosts import Hosts
+from runbook.remote.step import Change
+from runbook.services.common.versions import version_numbers
+from runbook.services.versions.inventory import EARLIER, PACKAGED, UNREADABLE, Inventory, package_of
+from runbook.services.versions.routes import Hop, is_older, line, route
+from runbook.services.versions.table import Component, Refusal, conflict, unsupported
+from runbook.site import Role, Site
+from runbook.steps.services import Guard, starts
+
+_BEFORE: dict[Role, tuple[Role, ...]] = {"mesos_slave": ("mesos_master",), "marathon": ("mesos_master", "mesos_slave")}
+"""The roles that must have finished the upgrade of Mesos before a role takes its turn."""
+_SECTIONS: dict[Role, str] = {"mesos_master": "chapter 2", "mesos_slave": "chapter 3"}
+
+
+def pending(inventory: Inventory) -> dict[Component, Hop]:
+    """Return the hop from the oldest version in effect to that of the parameters, for each component that has one."""
+    hops = {}
+    for component in dict.fromkeys(PACKAGED.values()):
+        _, desired = package_of(inventory.site, component)
+        current = {version for _, version in _versions(inventory, component) if version not in (desired, UNREADABLE)}
+        if desired is not None and current:
+            hops[component] = Hop(component, min(sorted(current), key=version_numbers), desired)
+    return hops
+
+
+def _versions(inventory: Inventory, component: Component) -> Iterator[tuple[str, str]]:
+    """Yield each host with each known version of a component that is installed or runs there."""
+    for host, role, versions in inventory.of(component):
+        for version in dict.fromkeys((versions.installed.get(component, ""), versions.in_effect(role))):
+            if version and version != EARLIER:
+                yield host.name, version
+
+
+def hop_refusals(inventory: Inventory, component: Component, target: str) -> Iterator[tuple[str, Refusal]]:
+    """Yield each host that keeps the cluster from going to the version `target` in one hop, with the reason."""
+    for name, version in _versions(inventory, component):
+        if version == UNREADABLE:
+            yield name, Refusal(f"rpm cannot read the version of {component}", "repair rpm there: rpm --rebuilddb")
+        elif refusal := Hop(component, version, target).refusal:
+            yield name, refusal
+    for host, role, versions in inventory.of(component):
+        installed = versions.installed.get(component, "")
+        if versions.running.get(role) == EARLIER and line(installed) != line(target):
+            cause = f"the upgrade to {component} {installed} is unfinished: the daemon still runs {EARLIER}"
+            yield host.name, Refusal(cause, f"apply the chapters with version {installed} first")
+
+
+def _waiting(inventory: Inventory, role: Role, mesos: str) -> Iterator[tuple[str, Refusal]]:
+    """Yield the hosts that must run the version `mesos` before a daemon of `role` takes its turn."""
+    for host, earlier, versions in inventory.of(Component.MESOS):
+        version = versions.in_effect(earlier)
+        if earlier in _BEFORE.get(role, ()) and version and (not version_numbers(version) or is_older(version, mesos)):
+            cause = f"its {earlier} has {version}, and must run Mesos {mesos} first"
+            yield host.name, Refusal(cause, f"apply {_SECTIONS[earlier]} to all its hosts first")
+
+
+def _too_old_for_marathon(inventory: Inventory, marathon: str) -> Iterator[tuple[str, Refusal]]:
+    for host, role, versions in inventory.of(Component.MESOS):
+        if refusal := conflict(Component.MARATHON, marathon, {Component.MESOS: versions.in_effect(role)}):
+            yield host.name, refusal
+
+
+def _outcome(refusals: Iterator[tuple[str, Refusal]], otherwise: str) -> CheckOutcome:
+    for host, refusal in refusals:
+        return CheckOutcome(False, f"{host}: {refusal.cause}", hint=refusal.hint, final=True)
+    return CheckOutcome(True, otherwise)
+
+
+@dataclass(frozen=True)
+class UpgradeOrder:
+    """The place of a role in the order of an upgrade, and a guard for its daemon.
+
+    `hosts`: open connections to any hosts of the site. `then`: the guard with the other preconditions of the daemon.
+    """
+
+    site: Site
+    role: Role
+    hosts: Hosts | None = None
+    then: Guard | None = None
+
+    def before_package(self, host: str) -> Precondition:
+        """Return what must hold before the package on `host` is replaced."""
+        return Precondition(f"it is the turn of {host} in the upgrade", self._may_replace)
+
+    def __call__(self, host: str, change: Change) -> Sequence[Precondition]:
+        """Return what must hold before `change` of the daemon on `host`. A start activates the installed package."""
+        fits = Precondition(f"the version on {host} fits the cluster", partial(self._may_start, host))
+        return [*([fits] if starts(change) else []), *(self.then(host, change) if self.then else [])]
+
+    @property
+    def _component(self) -> Component:
+        return PACKAGED[self.role]
+
+    @property
+    def _desired(self) -> str:
+        return package_of(self.site, self._component)[1] or ""
+
+    def _ask(self, *roles: Role, also: str = "") -> Inventory:
+        members = tuple(host for host in self.site.hosts if host.name == also or set(roles) & set(host.roles))
+        if self.hosts is None:
+            with Hosts.of(self.site) as hosts:
+                return Inventory.ask(replace(hosts, members=members))
+        # An operation may connect to another description of the site, with fewer hosts.
+        known = {host.name for host in self.hosts.site.hosts}
+        members = tuple(host for host in members if host.name in known)
+        return Inventory.ask(replace(self.hosts, site=self.site, members=members))
+
+    def _may_replace(self) -> CheckOutcome:
+        inventory = self._ask("mesos_master", "mesos_slave", self.role)
+        return _outcome(self._refusals(inventory, self._desired, upgrades=True), "no host must go first")
+
+    def _may_start(self, host: str) -> CheckOutcome:
+        # The slaves of a large cluster are all asked only for a start that changes the version of a master or Marathon.
+        peers: Role = "mesos_master" if self.role == "mesos_slave" else self.role
+        inventory = self._ask("mesos_master", peers, also=host)
+        if host not in inventory.hosts:
+            return CheckOutcome(False, f"could not read its versions: {inventory.silent.get(host)}", evaluated=False)
+        own = inventory.hosts[host]
+        upgrades = self.role in own.outdated
+        if self.role != "mesos_slave" and (upgrades or (self.role == "mesos_master" and self.role not in own.running)):
+            inventory = self._ask("mesos_master", "mesos_slave", self.role)
+        target = own.installed.get(self._component)
+        if target is None:
+            return CheckOutcome(True, "the package is not installed yet")
+        if target != self._desired and not upgrades and self.role in own.running:
+            return CheckOutcome(True, f"it keeps {target}")
+        return _outcome(self._refusals(inventory, target, upgrades), f"{self._component} {target}")
+
+    def _refusals(self, inventory: Inventory, target: str, upgrades: bool) -> Iterator[tuple[str, Refusal]]:
+        """Yield what keeps a daemon from running `target`. Silent hosts count only if that `upgrades` the daemon."""
+        for name, reason in inventory.silent.items() if upgrades else ():
+            hint = "start the host; if it is lost for good, remove it first (change_members)"
+            yield name, Refusal(f"its versions cannot be read: {reason}", hint)
+        for name, refusal in hop_refusals(inventory, self._component, target):
+            # In the middle of an upgrade, a host that has not had its turn may start beside those that have.
+            if target == self._desired or inventory.hosts[name].installed.get(self._component) != self._desired:
+                yield name, refusal
+        if self.role == "marathon":
+            yield from _too_old_for_marathon(inventory, target)
+            yield from _waiting(inventory, self.role, self.site.mesos.version) if upgrades else ()
+        else:
+            yield from _waiting(inventory, self.role, target)
+
+
+def review_route(hosts: Hosts, role: Role) -> Inventory:
+    """Check the route to the versions of the parameters, if the package of a selected host with `role` differs.
+
+    `hosts`: all hosts of the site. Returns the versions of the selected hosts with the role. Raises CheckFailed in
+    apply mode if the hop is refused.
+    """
+    component, site = PACKAGED[role], hosts.site
+    _, desired = package_of(site, component)
+    selected = Inventory.ask(hosts.having(role).selected())
+    if desired is None or all(versions.installed.get(component) == desired for versions in selected.hosts.values()):
+        return selected
+    inventory = Inventory.ask(hosts)
+    if component in (hops := pending(inventory)):
+        legs = list(route(hops))
+        outcome = _outcome(hop_refusals(inventory, component, desired), f"route: {'; '.join(legs)}")
+        if refusal := unsupported(component, desired):
+            outcome = CheckOutcome(False, refusal.cause, hint=refusal.hint, final=True)
+        outcome = replace(outcome, table=pd.DataFrame({"route": legs}))
+        check(f"{component} can go to {desired} in one hop", lambda: outcome, mode=hosts.mode, deadline=0)
+    return selected
+
+
+def upgrades_daemons(inventory: Inventory, role: Role) -> bool:
+    """Return whether a host of `inventory` has another package than the parameters, while daemons of `role` run."""
+    component = PACKAGED[role]
+    _, desired = package_of(inventory.site, component)
+    differs = any(version != desired for version in inventory.installed(component).values())
+    return differs and any(role in versions.running for versions in inventory.hosts.values())

@@ -1,0 +1,137 @@
+"""What is wrong with the versions of a host: those that are pinned, installed, or about to be installed."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+
+from runbook.findings import Finding, Severity
+from runbook.remote.shell import facts, quote
+from runbook.services.common.versions import version_numbers
+from runbook.services.versions import inventory
+from runbook.services.versions.inventory import PACKAGED, UNREADABLE, HostVersions, Inventory, package_of
+from runbook.services.versions.order import hop_refusals, pending
+from runbook.services.versions.routes import Hop, is_older, lost_storage, route
+from runbook.services.versions.table import CGROUP_V2, Component, Refusal, conflict, of_image, unsupported
+from runbook.site import HostParameters, Site
+
+_ZOOKEEPER = """\
+for j in {home}/zookeeper-[0-9]*.jar {home}/lib/zookeeper-[0-9]*.jar; do
+  [ ! -e "$j" ] || echo "zookeeper_version=${{j##*/zookeeper-}}"
+done
+"""
+
+
+def question(site: Site, host: HostParameters) -> str:
+    """Return the sh text whose output `review` reads. It changes nothing but yum's cache."""
+    text = inventory.question(site)
+    if "zookeeper" in host.roles:
+        text += _ZOOKEEPER.format(home=quote(site.zookeeper.home))
+    if "docker" in host.roles:
+        text += inventory.STORAGE_DRIVER if site.docker.version else inventory.newest_probe(site.docker.package)
+    return text
+
+
+def met_by_docker(site: Site, host: HostParameters) -> dict[Component, str]:
+    """Return the version of Mesos that starts tasks with the Docker of a host; nothing if none does."""
+    starts_tasks = "mesos_slave" in host.roles and "docker" in site.mesos.slave.containerizers.split(",")
+    return {Component.MESOS: site.mesos.version} if starts_tasks else {}
+
+
+def unknown_newest(package: str, state: str) -> Refusal:
+    """Return the refusal of a package whose newest version is not in the output of `newest_probe`."""
+    output = " ".join(facts(state).get("offered", "").split()) or "no output"
+    cause = f"could not determine the newest version of {package}: yum list: {output}"
+    return Refusal(cause, "configure a yum repository that has it, or set docker.version")
+
+
+def review(
+    site: Site, host: HostParameters, output: str, versions: HostVersions, cluster: Mapping[Component, Hop]
+) -> Iterator[Finding]:
+    """Yield the problems and warnings about the versions of a host.
+
+    `output` is that of `question`, and `versions` is read from it. `cluster`: the hops that are `pending` on any host.
+    """
+    own = Inventory(site, {host.name: versions})
+    hops, refusals = pending(own), [*_refusals(site, host, output, own)]
+    way = f"route: {'; '.join(route(cluster))}" if hops else ""
+    for component, refusal in dict.fromkeys(refusals):
+        evidence = f"{refusal.cause}; {way}" if component in hops else refusal.cause
+        yield Finding(host.name, component, evidence, refusal.hint, Severity.PROBLEM)
+    if hops and not refusals:
+        hint = "review the plan, and approve its gates"
+        yield Finding(host.name, f"upgrade of {', '.join(hops)}", way, hint, Severity.WARNING)
+    yield from _unexpected_zookeeper(site, host, output)
+    for component, version in _of_images(site, host):
+        if component is Component.MARIADB and (untried := unsupported(component, version)):
+            yield Finding(host.name, component, f"MariaDB {version} was never tried", untried.hint, Severity.WARNING)
+
+
+def _refusals(site: Site, host: HostParameters, output: str, own: Inventory) -> Iterator[tuple[Component, Refusal]]:
+    versions = own.hosts[host.name]
+    for component in dict.fromkeys(PACKAGED[role] for role in host.roles if role in PACKAGED):
+        package, pinned = package_of(site, component)
+        installed = versions.installed.get(component, "")
+        target = pinned or installed or inventory.newest(package, output)
+        if not target:
+            yield from [(component, unknown_newest(package, output))] if "offered" in facts(output) else []
+            continue
+        refusals = [refusal for _, refusal in hop_refusals(own, component, target)]
+        if target != UNREADABLE:
+            refusals += filter(None, [_unfit(site, host, component, target)])
+        if component is Component.DOCKER and installed:
+            hop = Hop(component, installed, target)
+            refusals += filter(None, [lost_storage(hop, facts(output).get("driver", ""))])
+        yield from ((component, refusal) for refusal in refusals)
+    if _lacks_cgroups(site, host, versions):
+        yield Component.MESOS, CGROUP_V2
+    others = [pair for pair in _of_images(site, host) if pair[0] is not Component.MARIADB]
+    if "zookeeper" in host.roles:
+        others += [(Component.ZOOKEEPER, version) for version in (site.zookeeper.version, _jar(output)) if version]
+    for component, version in others:
+        if refusal := unsupported(component, version):
+            yield component, refusal
+
+
+def _unfit(site: Site, host: HostParameters, component: Component, version: str) -> Refusal | None:
+    others = met_by_docker(site, host) if component is Component.DOCKER else {Component.MESOS: site.mesos.version}
+    return unsupported(component, version) or conflict(component, version, others)
+
+
+def _lacks_cgroups(site: Site, host: HostParameters, versions: HostVersions) -> bool:
+    needs_v1 = "mesos_slave" in host.roles and not site.mesos.slave.allow_cgroup_v2
+    return needs_v1 and versions.cgroup_v2
+
+
+def _of_images(site: Site, host: HostParameters) -> list[tuple[Component, str]]:
+    """Return the versions that the names of the images of a host's registry and MySQL reveal."""
+    keys = [site.registry.image] if "registry" in host.roles else []
+    keys += [site.mysql.image] if "mesos_slave" in host.roles else []
+    return [known for key in keys if key in site.images and (known := of_image(site.images[key].tag))]
+
+
+def _jar(output: str) -> str:
+    return re.sub(r"\.jar$", "", facts(output).get("zookeeper_version", ""))
+
+
+def _unexpected_zookeeper(site: Site, host: HostParameters, output: str) -> Iterator[Finding]:
+    expected, installed = site.zookeeper.version, _jar(output)
+    if "zookeeper" not in host.roles or not expected or not version_numbers(expected):
+        return
+    if not installed or is_older(installed, expected) or is_older(expected, installed):
+        evidence = f"{site.zookeeper.home} has {installed or 'no zookeeper-VERSION.jar'}, expected {expected}"
+        yield Finding(host.name, Component.ZOOKEEPER, evidence, "correct zookeeper.version", Severity.WARNING)
+
+
+def installed_findings(cluster: Inventory) -> Iterator[Finding]:
+    """Yield the problems of what is installed on a running cluster, and the daemons that await their restart."""
+    site = cluster.site
+    for host in (host for host in site.hosts if host.name in cluster.hosts):
+        versions = cluster.hosts[host.name]
+        for component in dict.fromkeys(PACKAGED[role] for role in host.roles if role in PACKAGED):
+            if (version := versions.installed.get(component)) and (refusal := _unfit(site, host, component, version)):
+                yield Finding(host.name, f"the version of {component} is unfit", refusal.cause, refusal.hint)
+        if roles := [role for role in host.roles if role in versions.outdated]:
+            evidence = f"{', '.join(roles)} started before its package or library was replaced"
+            hint = "apply chapters 2 to 4, which restart it"
+            yield Finding(host.name, "an upgrade is unfinished", evidence, hint, Severity.WARNING)

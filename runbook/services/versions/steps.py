@@ -1,0 +1,81 @@
+"""The packages of Mesos and Marathon. A change of their version is an upgrade: judged, gated, and in order."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
+
+from runbook.remote.checks import Precondition
+from runbook.remote.shell import facts, quote
+from runbook.remote.step import Change
+from runbook.services.versions.inventory import CGROUP
+from runbook.services.versions.order import UpgradeOrder
+from runbook.services.versions.routes import UPGRADE, Hop, refuse, require_hop
+from runbook.services.versions.table import CGROUP_V2, Component, conflict
+from runbook.steps import Package, Rpm
+
+_RESTART = Change("restart", actions=("restart",))
+
+
+def gated(change: Change, hop: Hop, effect: str) -> Change:
+    """Return the change of a package behind the gate `upgrade`. `effect`: what it does to the daemons."""
+    return replace(change, gate=UPGRADE, consequence="; ".join([f"{hop}: {effect}", *hop.notes]))
+
+
+def _before_upgrade(order: UpgradeOrder, host: str, change: Change) -> Sequence[Precondition]:
+    """A package is replaced only if the restart that follows is possible, so that the two stay together."""
+    if change.gate != UPGRADE:
+        return ()
+    return order.before_package(host), *(order.then(host, _RESTART) if order.then else ())
+
+
+@dataclass(frozen=True)
+class MesosPackage(Package):
+    """The package of Mesos. `needs_cgroup_v1`: refuse a first installation on a host with cgroup v2."""
+
+    order: UpgradeOrder = field(kw_only=True, compare=False, repr=False)
+    needs_cgroup_v1: bool = field(default=False, kw_only=True)
+
+    def probe(self) -> str:
+        return super().probe() + CGROUP
+
+    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+        if (change := super().plan(state, pending)) is None:
+            return None
+        present = facts(state)
+        hop = Hop(Component.MESOS, present["installed"], self.version or "")
+        require_hop(hop.component, hop.current, hop.desired)
+        if hop.current:
+            return gated(change, hop, "masters, then slaves, then Marathon restart with it, one at a time")
+        refuse(CGROUP_V2 if self.needs_cgroup_v1 and present.get("cgroup") == "2" else None)
+        return change
+
+    def preconditions(self, host: str, change: Change) -> Sequence[Precondition]:
+        is_master = any(master.name == host for master in self.order.site.having("mesos_master"))
+        return _before_upgrade(self.order if is_master else replace(self.order, role="mesos_slave"), host, change)
+
+
+@dataclass(frozen=True)
+class MarathonPackage(Rpm):
+    """The package of Marathon. The file must contain the version of the parameters, which is the one that is judged."""
+
+    order: UpgradeOrder = field(kw_only=True, compare=False, repr=False)
+
+    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+        if (change := super().plan(state, pending)) is None:
+            return None
+        hop = Hop(Component.MARATHON, facts(state)["installed"], self.version)
+        require_hop(hop.component, hop.current, hop.desired)
+        refuse(conflict(hop.component, hop.desired, {Component.MESOS: self.order.site.mesos.version}))
+        return gated(change, hop, "the instances restart one at a time, the leader last") if hop.current else change
+
+    def preconditions(self, host: str, change: Change) -> Sequence[Precondition]:
+        return _before_upgrade(self.order, host, change)
+
+    def script(self, change: Change) -> str:
+        message = quote(f"{self.file.name} does not contain marathon.version {self.version}, but")
+        return (
+            f"v=$(rpm -qp --qf '%{{VERSION}}-%{{RELEASE}}' {quote(self._remote)} 2>/dev/null)\n"
+            f'[ "$v" = {quote(self.version)} ] || {{ echo {message} "${{v:-no package}}" >&2; exit 1; }}\n'
+            f"{super().script(change)}"
+        )

@@ -1,0 +1,183 @@
+"""The supported versions, and the combinations that must not meet. docs/reference/versions.md prints this table."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass
+from enum import StrEnum
+
+from runbook.services.common.versions import version_numbers
+
+
+class Component(StrEnum):
+    """A program whose version matters."""
+
+    ZOOKEEPER = "ZooKeeper"
+    MESOS = "Mesos"
+    MARATHON = "Marathon"
+    DOCKER = "Docker"
+    REGISTRY = "registry"
+    MYSQL = "MySQL"
+    MARIADB = "MariaDB"
+
+
+class Proof(StrEnum):
+    """What the support of a version rests on."""
+
+    RUN = "ran for real"
+    RECORDED = "recordings"
+    READ = "source read"
+
+
+@dataclass(frozen=True)
+class Refusal:
+    """Why a version, a combination or a change of version is refused, and what to do instead."""
+
+    cause: str
+    hint: str
+
+
+@dataclass(frozen=True)
+class VersionRange:
+    """The versions from `first` to `last`. `last` includes all versions that begin with it; () stands for no limit."""
+
+    first: tuple[int, ...] = ()
+    last: tuple[int, ...] = ()
+
+    def __contains__(self, version: str) -> bool:
+        numbers = version_numbers(version)
+        return bool(numbers) and self.first <= numbers and numbers[: len(self.last)] <= self.last
+
+    def __str__(self) -> str:
+        first, last = dotted(self.first), dotted(self.last)
+        if first and last:
+            return first if first == last else f"{first} to {last}"
+        return f"{first} or later" if first else f"{last} or earlier"
+
+
+def dotted(numbers: tuple[int, ...]) -> str:
+    """Return the text of a version: `1.4` for (1, 4)."""
+    return ".".join(map(str, numbers))
+
+
+@dataclass(frozen=True)
+class Support:
+    """Versions of a component that are supported. `basis` describes what exactly was run or read."""
+
+    component: Component
+    span: VersionRange
+    proof: Proof
+    basis: str
+
+
+SUPPORTED = (
+    Support(Component.ZOOKEEPER, VersionRange((3, 4), (3, 4)), Proof.RECORDED, "answers of 3.4.6"),
+    Support(Component.ZOOKEEPER, VersionRange((3, 5), (3, 7)), Proof.READ, ""),
+    Support(Component.ZOOKEEPER, VersionRange((3, 8), (3, 8)), Proof.RUN, "3.8.0 in the lab"),
+    Support(Component.ZOOKEEPER, VersionRange((3, 9), (3, 9)), Proof.READ, ""),
+    Support(
+        Component.MESOS,
+        VersionRange((0, 28), (0, 28)),
+        Proof.RUN,
+        "0.28.0, built from its tag, in single runs; the tests use its recordings and a double",
+    ),
+    Support(Component.MESOS, VersionRange((1, 0), (1, 11)), Proof.READ, "Mesosphere's and Apache's packages"),
+    Support(Component.MARATHON, VersionRange((1, 1), (1, 1)), Proof.READ, "the tests use a double"),
+    Support(Component.MARATHON, VersionRange((1, 3), (1, 11)), Proof.READ, ""),
+    Support(
+        Component.DOCKER, VersionRange((1, 11), (19,)), Proof.READ, "scripts are checked against the options of 1.11.1"
+    ),
+    Support(Component.DOCKER, VersionRange((20,), (20,)), Proof.RUN, "20.10.24 in the lab"),
+    Support(Component.DOCKER, VersionRange((23,), (29,)), Proof.READ, ""),
+    Support(Component.REGISTRY, VersionRange((2, 3), (2, 7)), Proof.READ, "2.3 has no garbage collection"),
+    Support(Component.REGISTRY, VersionRange((2, 8), (2, 8)), Proof.RUN, "2.8.2 in the lab"),
+    Support(Component.REGISTRY, VersionRange((3,), (3,)), Proof.READ, ""),
+    Support(Component.MYSQL, VersionRange((5, 7), (5, 7)), Proof.READ, "the official image"),
+    Support(Component.MYSQL, VersionRange((8,), (9,)), Proof.READ, "the official image of 8.4"),
+    Support(Component.MARIADB, VersionRange((10, 11), (10, 11)), Proof.RUN, "in the lab, in place of MySQL"),
+)
+
+
+@dataclass(frozen=True)
+class Conflict:
+    """Versions of two components that must not meet."""
+
+    component: Component
+    span: VersionRange
+    other: Component
+    other_span: VersionRange
+    cause: str
+    hint: str
+    source: str
+
+
+def _needs_mesos(marathon: VersionRange, newest_refused: tuple[int, ...], needed: str) -> Conflict:
+    return Conflict(
+        Component.MARATHON,
+        marathon,
+        Component.MESOS,
+        VersionRange(last=newest_refused),
+        cause=f"it needs Mesos {needed} or later",
+        hint="upgrade Mesos first, or choose an earlier marathon.version",
+        source="Marathon, changelog.md and LibMesos.scala",
+    )
+
+
+CONFLICTS = (
+    Conflict(
+        Component.DOCKER,
+        VersionRange((26,)),
+        Component.MESOS,
+        VersionRange(last=(1, 11)),
+        cause="a slave with the containerizer docker starts no Docker task, because images lack ContainerConfig",
+        hint="set docker.version to 25 or earlier",
+        source="Mesos, src/docker/docker.cpp; Docker, docs/deprecated.md",
+    ),
+    _needs_mesos(VersionRange((1, 3), (1, 3)), (0, 28), "1.0"),
+    _needs_mesos(VersionRange((1, 4), (1, 6)), (1, 0), "1.1"),
+    _needs_mesos(VersionRange((1, 7)), (1, 4), "1.5"),
+)
+
+CGROUP_V2 = Refusal(
+    "the host has only cgroup v2, on which no slave of Apache Mesos starts",
+    "boot it with systemd.unified_cgroup_hierarchy=0; if your slave runs on v2, set mesos.slave.allow_cgroup_v2",
+)
+"""Source: Mesos 0.28.0 and 1.11.0, src/linux/systemd.cpp and src/docker/docker.cpp."""
+
+_CLUSTERD = re.compile(r"1\.11\.0-0\.\d+\.\d+")
+
+
+def unsupported(component: Component, version: str) -> Refusal | None:
+    """Return why a version is not supported, or None if it is. A text without a version is refused."""
+    spans = [support.span for support in SUPPORTED if support.component is component]
+    hint = f"use {component} {', '.join(map(str, spans))} (docs/reference/versions.md)"
+    if not version_numbers(version):
+        return Refusal(f"{version!r} is not a version of {component}", hint)
+    if component is Component.MESOS and _CLUSTERD.match(version):
+        return Refusal(f"{version} is a release of Clusterd, a fork of Mesos that is not supported", hint)
+    if not any(version in span for span in spans):
+        return Refusal(f"{component} {version} is not supported", hint)
+    return None
+
+
+def conflict(component: Component, version: str, others: Mapping[Component, str]) -> Refusal | None:
+    """Return why a version must not meet the versions of `others`, or None if it may."""
+    for rule in CONFLICTS:
+        other = others.get(rule.other, "")
+        if rule.component is component and version in rule.span and other in rule.other_span:
+            return Refusal(f"{component} {version} does not work with {rule.other} {other}: {rule.cause}", rule.hint)
+    return None
+
+
+_REPOSITORIES = {"mysql": Component.MYSQL, "mariadb": Component.MARIADB, "registry": Component.REGISTRY}
+
+
+def of_image(tag: str) -> tuple[Component, str] | None:
+    """Return the component and the version in the name of an image such as `mysql:5.7.13`.
+
+    Return None unless the repository has the name of an official image, and the tag begins with a minor version.
+    """
+    name, _, label = tag.rpartition("/")[2].partition(":")
+    version = re.match(r"\d+(\.\d+){1,2}", label)
+    return (_REPOSITORIES[name], version[0]) if version and name in _REPOSITORIES else None
