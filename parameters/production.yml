@@ -7,9 +7,12 @@ name: production # part of the names of record directories
 
 # How hosts are reached. `ssh:` of a host overrides single fields.
 ssh:
+  config: null # ~/.ssh/config: take the fields that are left out here from OpenSSH's configuration, with ProxyJump and certificates
+  alias: null # only in `ssh:` of a host: its name in that configuration; null: its address
   user: root # as in the document; for another user, set `become: sudo`
   port: 22
   key: ~/.ssh/id_ed25519 # default: the keys of the SSH agent and ~/.ssh. Relative paths begin in the directory of this file
+  passphrase: null # a reference to the passphrase of key files, for instance env:RUNBOOK_KEY; not needed for keys in the SSH agent
   known_hosts: ~/.ssh/known_hosts # a host whose key is not listed is refused
   become: none # none | sudo
   become_password: null # a reference to the password for sudo, for instance env:RUNBOOK_SUDO; null: sudo asks for none

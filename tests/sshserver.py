@@ -23,8 +23,10 @@ from typing import IO, Any, ClassVar, Self
 import paramiko
 from cryptography.hazmat.primitives import hashes
 from paramiko.auth_handler import AuthHandler
+from paramiko.pkey import PublicBlob
 
 _MARK = re.compile(rb"^runbook-[0-9a-f]+ (?:begin|end) ", re.MULTILINE)
+_RSA_CERTIFICATE = "ssh-rsa-cert-v01@openssh.com"
 
 
 @dataclass
@@ -80,6 +82,20 @@ class _Sha1RsaKey(paramiko.RSAKey):
     HASHES = {**paramiko.RSAKey.HASHES, "ssh-rsa": hashes.SHA1}  # noqa: RUF012 (declared so by paramiko)
 
 
+class CertifiedKey(paramiko.Ed25519Key):
+    """A host key that is presented as the certificate beside its file. paramiko's server has no host certificates."""
+
+    def __init__(self, path: Path) -> None:
+        super().__init__(filename=str(path))
+        self.blob = PublicBlob.from_file(f"{path}-cert.pub").key_blob
+
+    def asbytes(self) -> bytes:
+        return self.blob
+
+    def offer(self, transport: Any) -> None:
+        transport.server_key_dict["ssh-ed25519-cert-v01@openssh.com"] = self
+
+
 class _Transport66(paramiko.Transport):
     """sshd of OpenSSH 6.6.1, the version in CentOS 7.0 to 7.3.
 
@@ -88,7 +104,7 @@ class _Transport66(paramiko.Transport):
     """
 
     _tables: Any = paramiko.Transport
-    _key_info: ClassVar = {**_tables._key_info, "ssh-rsa": _Sha1RsaKey}
+    _key_info: ClassVar = {**_tables._key_info, "ssh-rsa": _Sha1RsaKey, _RSA_CERTIFICATE: _Sha1RsaKey}
     _preferred_keys = ("ecdsa-sha2-nistp256", "ssh-ed25519", "ssh-rsa")
     _preferred_pubkeys = ("ssh-rsa", "rsa-sha2-512", "rsa-sha2-256", "ecdsa-sha2-nistp256", "ssh-ed25519")
     _preferred_kex = (
@@ -118,9 +134,11 @@ class SshServer:
     """One SSH host. `client` is the key that may log in, `keys` are the host keys.
 
     `openssh_6_6` selects the sshd of CentOS 7.0 to 7.3; `disabled` is passed to paramiko as `disabled_algorithms`.
+    With `needs_certificate`, the client's key must come with a certificate, whose content is not checked.
     """
 
     openssh_6_6 = False
+    needs_certificate = False
     disabled: Mapping[str, Sequence[str]] = MappingProxyType({})
 
     def __init__(
@@ -137,9 +155,11 @@ class SshServer:
         self.address = address
         self.load = load or Load()
         self.faults = Faults()
+        self.certified: CertifiedKey | None = None
         self.connections = 0
         self.commands: list[str] = []
         self.offered: list[paramiko.PKey] = []
+        self.users: list[str] = []
         self.refused_destinations: set[tuple[str, int]] = set()
         self.forwarded: list[tuple[str, int]] = []
         self.uploaded = 0
@@ -215,8 +235,12 @@ class SshServer:
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             options: Any = {"disabled_algorithms": dict(self.disabled)}
             transport = _Transport66(sock, **options) if self.openssh_6_6 else paramiko.Transport(sock, **options)
+            if self.openssh_6_6:
+                transport.local_version = "SSH-2.0-OpenSSH_6.6.1"
             for key in self.keys:
                 transport.add_server_key(_Sha1RsaKey(key=key.key) if isinstance(key, paramiko.RSAKey) else key)
+            if self.certified is not None:
+                self.certified.offer(transport)
             transport.set_subsystem_handler("sftp", _SftpServer, _Sftp)
             self.transports.append(transport)
             self.start(self._serve, transport)
@@ -392,7 +416,9 @@ class _Interface(paramiko.ServerInterface):
         if self.server.faults.end_logins:
             self.transport.sock.close()
         self.server.offered.append(key)
-        known = key == self.server.client and not self.server.faults.refuse_key
+        self.server.users.append(username)
+        certified = key.public_blob is not None or not self.server.needs_certificate
+        known = key == self.server.client and certified and not self.server.faults.refuse_key
         return paramiko.AUTH_SUCCESSFUL if known else paramiko.AUTH_FAILED
 
     def check_channel_request(self, kind: str, chanid: int) -> int:

@@ -6,11 +6,14 @@ from pathlib import Path
 
 import click
 
-from runbook.cli.common import FILE, print_table
+from click.core import ParameterSource
+
+from runbook.cli.common import ssh_config_option, FILE, print_table
 
 
 @click.command()
 @click.argument("hosts", metavar="HOST...", nargs=-1, required=True)
+@ssh_config_option
 @click.option("--user", default="root", show_default=True, help="User for SSH; any user but root needs sudo.")
 @click.option("--port", type=click.IntRange(1, 65535), default=22, show_default=True, help="Port of the SSH servers.")
 @click.option("--key", type=FILE, help="Private key.  [default: the keys of the SSH agent and ~/.ssh]")
@@ -37,10 +40,11 @@ def adopt(
     become_password: str | None,
     ca: Path | None,
     output: Path,
+    ssh_config: Path | None,
 ) -> None:
     """Write the parameter file of an existing cluster.
 
-    HOST is the address of any host of the cluster; the others are found through ZooKeeper, Mesos and Marathon. They are
+    HOST is the address or alias of any host; the others are found through ZooKeeper, Mesos and Marathon. They are
     read over SSH, and nothing on them is changed. The table lists what the parameters cannot express, mistakes of the
     source document in the cluster, and the secrets and files that a rollout needs. Exit status 3 means that `verify`
     will find differences, 1 that a host did not answer.
@@ -51,7 +55,11 @@ def adopt(
 
     if output.exists():
         raise RunbookError(f"{output}: the file exists", "choose another --output")
-    adoption = read(hosts, Access(user, port, key, known_hosts, become_password, ca=ca and ca.absolute()), output)
+    access, addresses = Access(user, port, key, known_hosts, become_password, ca=ca and ca.absolute()), list(hosts)
+    if ssh_config is not None:
+        left_out = {name for name in ("user", "port") if ctx.get_parameter_source(name) is ParameterSource.DEFAULT}
+        access, addresses = access.configured(ssh_config, hosts, left_out)
+    adoption = read(addresses, access, output)
     try:
         output.write_text(adoption.text, encoding="utf-8")
     except OSError as error:

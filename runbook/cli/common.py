@@ -16,6 +16,15 @@ Decorator = Callable[[Callable[..., None]], Callable[..., None]]
 WIDE = 10_000
 """Output width for a pipe or file: wide enough that no table is truncated, so that other programs see whole names."""
 
+ssh_config_option = click.option(
+    "--ssh-config",
+    metavar="FILE",
+    default="~/.ssh/config",
+    show_default=True,
+    callback=lambda _context, _option, text: None if text == "none" else Path(text),
+    help="OpenSSH's configuration, or `none`. A host may be named by its alias there.",
+)
+
 
 def print_table(table: Any) -> None:
     """Print a table, fitted to the terminal if there is one."""

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import click
 
-from runbook.cli.common import DIRECTORY, mode_option, site_argument
+from runbook.cli.common import ssh_config_option, DIRECTORY, mode_option, site_argument
 
 KNOWN_HOSTS = "~/.ssh/known_hosts"
 
@@ -54,18 +54,20 @@ def open(site: Path, mode: str, port: int | None, no_browser: bool, outputs: Pat
 @click.option(
     "--host", "hosts", metavar="[NAME=]ADDRESS", multiple=True, help="A host of the cluster; repeat it for each host."
 )
-@click.option("--user", help="User for SSH.  [default: root]")
+@click.option("--user", help="User for SSH.  [default: as in --ssh-config, or root]")
+@ssh_config_option
 @click.option("--known-hosts", metavar="FILE", help="File with the hosts' keys.  [default: ~/.ssh/known_hosts]")
 @click.option(
     "--upgrade", is_flag=True, help="Only install the notebooks of this version; copies that you changed are kept."
 )
 def init(
-    directory: Path, name: str | None, hosts: tuple[str, ...], user: str | None, known_hosts: str | None, upgrade: bool
+    directory: Path, name: str | None, hosts: tuple[str, ...], user: str | None, known_hosts: str | None, upgrade: bool, ssh_config: Path | None
 ) -> None:
     """Create a working directory: notebooks, parameters and a place for records.
 
     In a terminal, prompts for the hosts and their login if --host is missing.
     """
+    from runbook.site.ssh_config import read_config
     from runbook.workspace import layout
 
     if upgrade:
@@ -80,8 +82,10 @@ def init(
     name = name or re.sub(r"[^a-z0-9]+", "-", directory.absolute().name.lower()).strip("-") or "mine"
     if not hosts:
         hosts = tuple(click.prompt("Addresses of the hosts, separated by blanks").split())
-        user = user or click.prompt("User for SSH", default="root")
+        if not (user or (ssh_config and read_config(ssh_config).user_of(hosts))):
+            user = click.prompt("User for SSH", default="root")
         known_hosts = known_hosts or click.prompt("File with the hosts' keys", default=KNOWN_HOSTS)
-    path = layout.create(directory, name, hosts, user or "root", known_hosts or KNOWN_HOSTS)
+        known_hosts = None if known_hosts == KNOWN_HOSTS else known_hosts  # UserKnownHostsFile may name another
+    path = layout.create(directory, name, hosts, user, known_hosts, ssh_config)
     click.echo(f"{directory}: created, with the parameters of {name} in {path.relative_to(directory)}")
     click.echo(f"next: cd {shlex.quote(str(directory))} && runbook check {path.relative_to(directory)}")

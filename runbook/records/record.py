@@ -72,6 +72,7 @@ def begin(
         **origin(),
         **redact_data(dict(inputs or {})),
         "parameters": site.masked(),
+        **site.recorded_routes(),
     }
     try:
         with journal_of(directory) as file:

@@ -61,6 +61,7 @@ def derive(history: History, text: bytes, hashes: Mapping[str, str], previous: o
         "chapters": [_chapter(chapter, history.format, resumed) for chapter in history.chapters],
         "notes": history.notes,
         "parameters": opened["parameters"],
+        **{name: opened[name] for name in ("routes",) if name in opened},
         "format": history.format,
         "journal": {"lines": len(lines), "last": sha256(lines[-1])},
         "files": dict(sorted(hashes.items())),

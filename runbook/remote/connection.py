@@ -1,23 +1,24 @@
-"""Open SSH connections, directly or through a gateway, with a named error for everything that can go wrong.
+"""Open SSH connections, directly or through gateways and proxies, with a named error for every failure.
 
-Only the parameters of the site determine how a host is reached. ~/.ssh/config is not read, so that runs of different
-operators do not differ.
+Only the `Login` determines how a host is reached. fabric reads no configuration: see `runbook/site/ssh_config.py`.
 """
 
 from __future__ import annotations
 
 import threading
 import time
-from functools import cache
+from functools import cache, partial
 from typing import Any
 
 import fabric
 import paramiko
 
 from runbook.errors import AuthenticationRefused, HostKeyChanged, HostKeyUnknown, HostUnreachable
+from runbook.remote.identities import Authentication, SecondFactor
 from runbook.remote.known_hosts import HostKeyPolicy, KnownKeys, known_keys
 from runbook.remote.login import Login
-from runbook.remote.transport import RSA, Transport, new_transport, private_key
+from runbook.remote.proxy import ProxySocket
+from runbook.remote.transport import CERTIFICATE, RSA, Transport, new_transport
 
 FALSE_START = 5.0
 """Seconds for which a failed connection to a gateway is not retried: other hosts behind it get the same error."""
@@ -29,6 +30,7 @@ KEEPALIVE = 15
 """Seconds between two keepalive messages."""
 
 _opening = threading.BoundedSemaphore(OPENING)
+_proxies = threading.BoundedSemaphore(HANDSHAKES)  # a ProxyCommand usually logs in to a gateway
 
 _HOST_KEY_TYPES = ("ssh-ed25519", *(f"ecdsa-sha2-nistp{bits}" for bits in (256, 384, 521)), *RSA, "ssh-dss")
 
@@ -47,43 +49,59 @@ class _Connection(fabric.Connection):  # type: ignore[misc]  # fabric has no typ
     """
 
     inline_ssh_env = False
+    carrier: Gateway | ProxySocket | None = None
+    """The gateway or proxy that serves only this connection, and ends with it."""
+
+    def close(self) -> None:
+        super().close()
+        self.client.close()  # fabric leaves the thread of a transport that never opened
+        if self.carrier is not None:
+            self.carrier.close()
 
 
 def connect(login: Login, timeout: float, gateway: fabric.Connection | None = None) -> fabric.Connection:
-    """Open a connection to the host of `login` within `timeout` seconds, through the connection `gateway` if given.
+    """Open a connection to the host of `login` within `timeout` seconds.
 
-    Raises HostUnreachable or one of its subclasses.
+    `gateway` is an open connection to `login.gateway`. Without it, the connection opens the jump hosts of the login for
+    itself, and closes them when it is closed. Raises HostUnreachable or one of its subclasses.
     """
     known = known_keys(login)
+    authentication = Authentication(login, timeout)
     options: dict[str, Any] = {
-        "transport_factory": new_transport,
+        "transport_factory": partial(new_transport, certified=bool(known.signers)),
         "timeout": timeout,
         "banner_timeout": timeout,
         "auth_timeout": timeout,
         "channel_timeout": timeout,
         "disabled_algorithms": {"keys": _unknown_types(known)},
+        "auth_strategy": authentication,
     }
-    if login.key is not None:
-        options |= {"pkey": private_key(login.key), "look_for_keys": False, "allow_agent": False}
     connection = _Connection(
-        login.address,
-        user=login.user,
-        port=login.port,
-        config=_config(),
-        gateway=gateway if gateway is not None else False,
-        connect_kwargs=options,
+        login.address, user=login.user, port=login.port, config=_config(), gateway=False, connect_kwargs=options
     )
     connection.client.set_missing_host_key_policy(HostKeyPolicy(login, known))
+    opened = False
     try:
-        with _opening:
+        if gateway is None and login.gateway is not None:
+            connection.carrier = own = Gateway(login.gateway)
+            gateway = own.connection(timeout)
+        connection.gateway = gateway or False
+        with _proxies if login.proxy else _opening:
+            if login.proxy is not None:
+                connection.carrier = connection.connect_kwargs["sock"] = ProxySocket(login.proxy)
             connection.open()
         connection.transport.set_keepalive(KEEPALIVE)
         connection.transport.rest()
+        opened = True
     except (OSError, EOFError, paramiko.SSHException) as error:
-        raise _not_open(login, known, connection.client.get_transport(), error) from error
+        failure = _not_open(login, known, connection.client.get_transport(), error)
+        connection.close()
+        complaint = connection.carrier.complaint if isinstance(connection.carrier, ProxySocket) else ""
+        details = authentication.skipped + (f"; the ProxyCommand printed: {complaint}" if complaint else "")
+        raise type(failure)(failure.message + details, failure.hint) from error
     finally:
-        if not connection.is_connected:
-            connection.client.close()  # ends the thread of the transport
+        if not opened:
+            connection.close()
     return connection
 
 
@@ -141,10 +159,10 @@ def _not_open(login: Login, known: KnownKeys, transport: Transport | None, error
 def _refusal(login: Login, transport: Transport, error: Exception) -> tuple[str, str]:
     """Return the cause of a refused login (empty if unknown) and the hint."""
     key = getattr(transport.auth_handler, "private_key", None)
-    if isinstance(error, paramiko.PasswordRequiredException):
+    if isinstance(error, SecondFactor):
         return (
-            "the user's default key is protected by a passphrase",
-            "load it into ssh-agent (`ssh-add`), or set ssh.key to a key without passphrase",
+            f"its sshd accepted the key, and also requires {' or '.join(error.methods)}",
+            "allow `AuthenticationMethods publickey` for this user in the host's sshd_config",
         )
     if isinstance(error, paramiko.BadAuthenticationType):
         return (
@@ -174,15 +192,11 @@ def _unsupported_key(transport: Transport, key: paramiko.PKey) -> tuple[str, str
     """Return cause and hint if the server supports no signature that the key can make, otherwise None."""
     kind, ed25519 = key.get_name(), "use an Ed25519 key: `ssh-keygen -t ed25519`, add its .pub to authorized_keys"
     offered = {name for name in transport.preferred_pubkeys if name in (RSA if kind in RSA else (kind,))}
+    if kind.endswith(CERTIFICATE):
+        return None
     if transport.signatures and not offered & set(transport.signatures):
         names = ", ".join(transport.signatures)
         return f"its sshd supports no {kind} key (it supports {names})", f"{ed25519}, and set ssh.key to it"
-    if kind in RSA and not transport.signatures and "ssh-rsa" not in offered:
-        return (
-            f"its sshd ({transport.remote_version}) supports an RSA key only with SHA-1 signatures (ssh-rsa), which "
-            f"paramiko {paramiko.__version__} makes only for ssh.key and agents",
-            f"set ssh.key to the RSA key, or {ed25519}",
-        )
     return None
 
 
@@ -219,6 +233,8 @@ class Gateway:
                 return self._connection
             if self._refusal is not None and time.monotonic() - self._refused < FALSE_START:
                 raise type(self._refusal)(self._refusal.message, self._refusal.hint)
+            if self._connection is not None:
+                self._connection.close()  # with the jump hosts before it
             try:
                 self._connection = connect(self._login, timeout)
             except HostUnreachable as error:

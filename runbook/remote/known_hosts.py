@@ -9,9 +9,10 @@ Sources: sshd(8), "SSH_KNOWN_HOSTS FILE FORMAT"; hostfile.c and match.c of OpenS
 
 from __future__ import annotations
 
+import os
 import re
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -20,6 +21,7 @@ from paramiko.hostkeys import HostKeyEntry, InvalidHostKey
 
 from runbook.errors import HostKeyChanged, HostKeyRevoked, HostKeyUnknown
 from runbook.paths import cached_until_modified, read_regular
+from runbook.remote.host_certificates import HostCertificate
 from runbook.remote.login import Login
 from runbook.signing import allowed_signers
 
@@ -66,10 +68,11 @@ class KnownKeys:
     """The entries of a known_hosts file for one host.
 
     keys: trusted keys. One that is also in `revoked` is refused.
-    authorities: the line numbers of @cert-authority entries, which are not supported.
+    authorities: the line numbers of @cert-authority entries.
     damaged: the number of each unreadable line, with the reason.
     other_port: True if the keys are listed for the address without the port. A different key then counts as unknown,
         not as changed.
+    signers: the keys of those authorities.
     """
 
     keys: list[paramiko.PKey] = field(default_factory=list)
@@ -77,6 +80,7 @@ class KnownKeys:
     authorities: list[int] = field(default_factory=list)
     damaged: list[str] = field(default_factory=list)
     other_port: bool = False
+    signers: list[paramiko.PKey] = field(default_factory=list)
 
     @property
     def types(self) -> set[str]:
@@ -103,33 +107,43 @@ class KnownHosts:
         For a port other than 22, its keys are listed under `[address]:port`. If there are none, those of the address
         alone count (check_host_key in OpenSSH's sshconnect.c).
         """
-        bare = self._known(address.lower())
-        if port == paramiko.config.SSH_PORT:
-            return bare
-        known = self._known(f"[{address.lower()}]:{port}")
-        if known.keys:
-            return known
-        return KnownKeys(
-            bare.keys,
-            bare.revoked + known.revoked,
-            list(dict.fromkeys(bare.authorities + known.authorities)),
-            list(dict.fromkeys(bare.damaged + known.damaged)),
-            other_port=True,
-        )
+        return _known([self], address, port)
 
-    def _known(self, name: str) -> KnownKeys:
-        known = KnownKeys()
-        for line in [*self._named.get(name, ()), *(line for line in self._others if line.matches(name))]:
-            if line.marker == _CERT_AUTHORITY:
-                known.authorities.append(line.number)
-                continue
-            try:
-                key = line.key()
-            except ValueError as error:
-                known.damaged.append(str(error))
-            else:
-                (known.revoked if line.marker else known.keys).extend([key] if key else [])
+    def lines(self, name: str) -> list[_Line]:
+        """Return the lines that apply to a name in lower case."""
+        return [*self._named.get(name, ()), *(line for line in self._others if line.matches(name))]
+
+
+def _known(files: Sequence[KnownHosts], address: str, port: int) -> KnownKeys:
+    bare = _listed(files, address.lower())
+    if port == paramiko.config.SSH_PORT:
+        return bare
+    known = _listed(files, f"[{address.lower()}]:{port}")
+    if known.keys:
         return known
+    return KnownKeys(
+        bare.keys,
+        bare.revoked + known.revoked,
+        list(dict.fromkeys(bare.authorities + known.authorities)),
+        list(dict.fromkeys(bare.damaged + known.damaged)),
+        other_port=True,
+        signers=known.signers or bare.signers,
+    )
+
+
+def _listed(files: Sequence[KnownHosts], name: str) -> KnownKeys:
+    known = KnownKeys()
+    by_marker = {"": known.keys, _REVOKED: known.revoked, _CERT_AUTHORITY: known.signers}
+    for line in (line for file in files for line in file.lines(name)):
+        if line.marker == _CERT_AUTHORITY:
+            known.authorities.append(line.number)
+        try:
+            key = line.key()
+        except ValueError as error:
+            known.damaged.append(str(error))
+        else:
+            by_marker[line.marker].extend([key] if key else [])
+    return known
 
 
 def _lines(text: str) -> Iterator[_Line]:
@@ -152,13 +166,18 @@ def _read(path: Path) -> KnownHosts:
 
 
 def known_keys(login: Login) -> KnownKeys:
-    """Return the known_hosts entries for the host of `login`. Raises HostKeyUnknown if the file cannot be read."""
-    try:
-        return _read(login.known_hosts).known(login.address, login.port)
-    except OSError as error:
-        raise HostKeyUnknown(
-            f"the known_hosts file {login.known_hosts} cannot be read: {error.strerror}", _other_file(login)
-        ) from error
+    """Return the known_hosts entries for the host of `login`. Raises HostKeyUnknown if a file cannot be read."""
+    present = [path for path in login.known_hosts_files if os.path.isfile(path)]
+    files = []
+    for path in present if login.known_hosts_files else [login.known_hosts]:
+        try:
+            files.append(_read(path))
+        except OSError as error:
+            message = f"the known_hosts file {path} cannot be read: {error.strerror}"
+            raise HostKeyUnknown(message, _other_file(login)) from error
+    if login.host_key_alias:  # listed without a port
+        return _known(files, login.host_key_alias, paramiko.config.SSH_PORT)
+    return _known(files, login.address, login.port)
 
 
 def _other_file(login: Login) -> str:
@@ -171,7 +190,7 @@ def fingerprint(key: paramiko.PKey) -> str:
 
 
 class HostKeyPolicy(paramiko.MissingHostKeyPolicy):
-    """A paramiko policy that accepts the known keys of a host and refuses all others.
+    """A paramiko policy that accepts the known keys and valid certificates of a host, and refuses all others.
 
     paramiko itself is given no known keys, because it would compare only one of each type. So it calls this policy for
     every host key.
@@ -189,7 +208,8 @@ class HostKeyPolicy(paramiko.MissingHostKeyPolicy):
                 "do not connect: others have this key. Give the host a new one (remove the old file in /etc/ssh, "
                 f"`ssh-keygen -A`, restart sshd), then add its public key to {login.known_hosts}",
             )
-        if any(presented == trusted.asbytes() for trusted in known.keys):
+        defect = self._certificate_defect(key)
+        if defect is None or any(presented == trusted.asbytes() for trusted in known.keys):
             return
         if known.keys and not known.other_port:
             raise HostKeyChanged(
@@ -203,10 +223,28 @@ class HostKeyPolicy(paramiko.MissingHostKeyPolicy):
                 f"the known_hosts file {login.known_hosts} is damaged: {'; '.join(known.damaged)}", _other_file(login)
             )
         lines = ", ".join(map(str, known.authorities))
-        authorities = f"; host certificates (@cert-authority, line {lines}) are not supported" if lines else ""
+        authorities = f"; {defect} (@cert-authority, line {lines})" if lines else ""
         raise HostKeyUnknown(
             f"{login.host_key_name} presents a host key that is not in {login.known_hosts}: {fingerprint(key)}"
             f"{authorities}",
             "compare the fingerprint with the host's own (ssh-keygen -lf /etc/ssh/ssh_host_*_key.pub on its console), "
             f"then add the key to {login.known_hosts} (`{login.keyscan}` prints the line)",
         )
+
+    def _certificate_defect(self, key: paramiko.PKey) -> str | None:
+        """Return why no certificate vouches for a key, or None if one does. Raises HostKeyRevoked."""
+        login, known = self._login, self._known
+        if key.public_blob is None:
+            return "it presents no certificate"
+        try:
+            certificate = HostCertificate(key.public_blob.key_type, key.public_blob.key_blob)
+        except ValueError as error:
+            return f"its certificate is malformed: {error}"
+        if any(certificate.authority == revoked.asbytes() for revoked in known.revoked):
+            raise HostKeyRevoked(
+                f"{login} presents a certificate of an authority that {login.known_hosts} marks as @revoked",
+                "do not connect: others can sign with this authority. Give the host a certificate of another one",
+            )
+        name = (login.host_key_alias or login.address).lower()
+        defect = certificate.defect(name, [signer.asbytes() for signer in known.signers])
+        return defect and f"its certificate {defect}"

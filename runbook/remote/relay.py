@@ -14,7 +14,7 @@ import io
 import time
 from collections.abc import Sequence
 from contextlib import ExitStack, closing
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import paramiko
 
@@ -144,9 +144,13 @@ def _copy(upload: Upload, sender: SshSession, receiver: SshSession, patience: fl
     emit(event="progress", host=receiver.name, step=f"fetch {upload.local.name} from {sender.name}", done=0, total=1)
     key = paramiko.ECDSAKey.generate()
     try:
+        source = _within_cluster(sender, patience)
         known = known_keys(sender.login)
         trusted = [host_key for host_key in known.keys if host_key not in known.revoked]
-        fetch = fetching(upload.sha256, artifact_size(upload), sender.login, trusted, key, max(1, int(patience)))
+        if known.signers:
+            sender.connect(time.monotonic() + patience)
+            trusted.append(sender.host_key)
+        fetch = fetching(upload.sha256, artifact_size(upload), source, trusted, key, max(1, int(patience)))
         _run(sender, granting(upload, key), patience)
         path, note = _run(receiver, fetch, patience), f"relayed by {sender.name}"
     except (HostUnreachable, StepFailed) as error:
@@ -154,6 +158,15 @@ def _copy(upload: Upload, sender: SshSession, receiver: SshSession, patience: fl
     finally:
         warning = _revoke(sender)
     return Delivery(path, note + warning)
+
+
+def _within_cluster(sender: SshSession, patience: float) -> Login:
+    """Return the login by which other hosts reach the sender: this machine may use a forwarded address and port."""
+    login = sender.login
+    if login.advertised is None:
+        return login
+    port = _run(sender, 'echo "${SSH_CONNECTION##* }"', patience)
+    return replace(login, address=login.advertised, port=int(port) if port.isdecimal() else login.port)
 
 
 def _revoke(sender: SshSession) -> str:

@@ -139,6 +139,11 @@ class SshSession:
         transport: paramiko.Transport = self._connection.transport
         return transport
 
+    @property
+    def host_key(self) -> paramiko.PKey:
+        """The key with which the host proved its identity. The connection must be open."""
+        return self._transport.get_remote_server_key()
+
     def close(self) -> None:
         """Close the connection, if it is open."""
         with self._turn:

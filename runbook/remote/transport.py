@@ -2,20 +2,25 @@
 
 from __future__ import annotations
 
+import io
 import logging
+import re
 import socket
 import threading
 from contextlib import suppress
+from functools import lru_cache
 from pathlib import Path
 from typing import Any, ClassVar
 
 import paramiko
-from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.exceptions import InvalidTag, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
+from paramiko.auth_handler import AuthHandler
 
 from runbook.errors import AuthenticationRefused
 from runbook.paths import cached_until_modified, read_regular
+from runbook.secrets import Secret
 
 logging.getLogger("paramiko").addHandler(logging.NullHandler())  # the named errors contain what it would log
 
@@ -28,6 +33,11 @@ IDLE = 5.0
 RSA = ("rsa-sha2-512", "rsa-sha2-256", "ssh-rsa")
 """The signature algorithms of RSA keys."""
 
+CERTIFICATE = "-cert-v01@openssh.com"
+"""The suffix that makes the name of a key type or algorithm that of its certificates."""
+
+_unlocking = threading.Lock()
+
 
 class RsaKey(paramiko.RSAKey):
     """An RSA key that also signs and verifies with SHA-1, which paramiko 5 dropped.
@@ -35,21 +45,52 @@ class RsaKey(paramiko.RSAKey):
     OpenSSH before 7.2 (CentOS 7.0 to 7.3 have 6.6.1) supports no other signature of an RSA key.
     """
 
-    HASHES = {**paramiko.RSAKey.HASHES, "ssh-rsa": hashes.SHA1}  # type: ignore[misc]  # noqa: RUF012 (as in paramiko)
+    HASHES = paramiko.RSAKey.HASHES | dict.fromkeys(("ssh-rsa", f"ssh-rsa{CERTIFICATE}"), hashes.SHA1)  # type: ignore[misc]
 
 
-def private_key(path: Path) -> paramiko.PKey:
-    """Return the private key in a file. Raises AuthenticationRefused if it cannot be used."""
+def private_key(path: Path, passphrase: Secret | None = None) -> paramiko.PKey:
+    """Return the private key in a file, with the certificate in PATH-cert.pub if there is one.
+
+    `passphrase` is used only if the key has one. Raises AuthenticationRefused if the key cannot be used.
+    """
     try:
-        return _private_key(path)
+        try:
+            return _private_key(path)
+        except TypeError:
+            if passphrase is None:
+                raise
+        with _unlocking:  # slow by design: one thread does it for all hosts
+            key = _unlocked(read_regular(path, LONGEST_KEY), passphrase.reveal())
     except OSError as error:
         raise AuthenticationRefused(f"the key {path} cannot be read: {error.strerror}", "correct ssh.key") from error
     except TypeError as error:  # raised by cryptography
         raise AuthenticationRefused(
-            f"the key {path} is protected by a passphrase", "load it into ssh-agent and leave out ssh.key"
+            f"the key {path} is protected by a passphrase",
+            f"load it into ssh-agent (`ssh-add {path}`), or set ssh.passphrase",
         ) from error
     except (ValueError, AssertionError, paramiko.SSHException, UnsupportedAlgorithm) as error:
         raise AuthenticationRefused(f"{path} is not a usable private key: {error}", "correct ssh.key") from error
+    if key is None:
+        raise AuthenticationRefused(f"ssh.passphrase does not open the key {path}", "correct the passphrase")
+    return key
+
+
+@lru_cache(maxsize=64)
+def _unlocked(content: bytes, passphrase: str) -> paramiko.PKey | None:
+    """Return the key in the content of an encrypted file, or None if the passphrase is wrong."""
+    load = serialization.load_ssh_private_key if b"BEGIN OPENSSH" in content else serialization.load_pem_private_key
+    try:
+        loaded = load(content, passphrase.encode())
+    except (ValueError, InvalidTag):
+        return None
+    if isinstance(loaded, ec.EllipticCurvePrivateKey):
+        return paramiko.ECDSAKey(vals=(loaded, loaded.public_key()))
+    if isinstance(loaded, rsa.RSAPrivateKey):
+        return RsaKey(key=loaded)
+    plain = loaded.private_bytes(
+        serialization.Encoding.PEM, serialization.PrivateFormat.OpenSSH, serialization.NoEncryption()
+    )
+    return paramiko.Ed25519Key(file_obj=io.StringIO(plain.decode()))
 
 
 @cached_until_modified
@@ -65,7 +106,11 @@ def _private_key(path: Path) -> paramiko.PKey:
         if isinstance(loaded, rsa.RSAPrivateKey):
             return RsaKey(key=loaded)
         raise
-    return RsaKey(key=key.key) if isinstance(key, paramiko.RSAKey) else key
+    if not isinstance(key, paramiko.RSAKey):
+        return key
+    with_sha1 = RsaKey(key=key.key)
+    with_sha1.public_blob = key.public_blob
+    return with_sha1
 
 
 class _Tunnel:
@@ -86,6 +131,13 @@ class _Tunnel:
             self._channel.close()
 
 
+class _OldCertificates(AuthHandler):
+    """Offers an RSA certificate to OpenSSH before 7.8, which has only one name for it (SSH_BUG_SIGTYPE in compat.c)."""
+
+    def _finalize_pubkey_algorithm(self, key_type: str) -> str:
+        return key_type
+
+
 _PARAMIKO: Any = paramiko.Transport  # its types lack the tables
 
 
@@ -98,12 +150,15 @@ class Transport(paramiko.Transport):
     """
 
     # paramiko 4 includes ssh-rsa, paramiko 5 does not. For host keys it stays the last choice.
-    _key_info: ClassVar = {**_PARAMIKO._key_info, "ssh-rsa": RsaKey}
+    _key_info: ClassVar = {**_PARAMIKO._key_info, "ssh-rsa": RsaKey, f"ssh-rsa{CERTIFICATE}": RsaKey}
     _preferred_keys = (*dict.fromkeys((*_PARAMIKO._preferred_keys, "ssh-rsa")),)
     _preferred_pubkeys = (*dict.fromkeys((*_PARAMIKO._preferred_pubkeys, "ssh-rsa")),)
 
     farewell = ""
     """The reason that the server gave for a disconnect."""
+
+    certified = False
+    """Whether an authority is known for the host, so that it is asked for a certificate before a plain key."""
 
     def __init__(self, sock: Any, **options: Any) -> None:
         super().__init__(sock, **options)
@@ -138,6 +193,21 @@ class Transport(paramiko.Transport):
         super()._parse_channel_open_failure(message)  # type: ignore[misc]  # missing in its types
 
     @property
+    def preferred_keys(self) -> tuple[str, ...]:
+        """The algorithms of host keys, in order of preference."""
+        certificates = tuple(name + CERTIFICATE for name in self._preferred_keys) if self.certified else ()
+        return (*certificates, *super().preferred_keys)
+
+    def auth_publickey(self, username: str, key: paramiko.PKey, event: threading.Event | None = None) -> list[str]:
+        """Log in with a key or a certificate. Return the methods that the server requires in addition."""
+        kind = key.public_blob.key_type if key.public_blob else key.get_name()
+        if kind != f"ssh-rsa{CERTIFICATE}" or not re.search(r"OpenSSH_([56]\.|7\.[0-7])", self.remote_version):
+            return super().auth_publickey(username, key, event)
+        self.auth_handler, answered = _OldCertificates(self), event or threading.Event()
+        self.auth_handler.auth_publickey(username, key, answered)
+        return [] if event else self.auth_handler.wait_for_response(answered)
+
+    @property
     def preferred_pubkeys(self) -> tuple[str, ...]:
         """The signature algorithms for logins, in order of preference.
 
@@ -145,9 +215,6 @@ class Transport(paramiko.Transport):
         since 7.2, which also introduced rsa-sha2 (RFC 8332, 3.3).
         """
         algorithms = tuple(super().preferred_pubkeys)
-        key = getattr(self.auth_handler, "private_key", None)
-        if isinstance(key, paramiko.RSAKey) and "ssh-rsa" not in key.HASHES:
-            return tuple(name for name in algorithms if name != "ssh-rsa")
         if not self.signatures:
             return tuple(name for name in algorithms if not name.startswith("rsa-sha2-"))
         return algorithms
@@ -190,14 +257,15 @@ class Transport(paramiko.Transport):
         return named
 
 
-def new_transport(sock: Any, **options: Any) -> Transport:
+def new_transport(sock: Any, certified: bool = False, **options: Any) -> Transport:
     """Return a transport over a socket or a channel; the `transport_factory` of paramiko's clients."""
     if isinstance(sock, paramiko.Channel):
         sock = _Tunnel(sock)
     # paramiko leaves Nagle's algorithm on, which costs 40 ms for each of the small packets of a handshake.
-    if isinstance(sock, socket.socket):
+    if isinstance(sock, socket.socket) and sock.family != socket.AF_UNIX:
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     transport = Transport(sock, **options)
+    transport.certified = certified
     # AES-GCM first: for the other ciphers paramiko compares the checksum of each packet byte by byte in Python.
     security = transport.get_security_options()
     security.ciphers = sorted(security.ciphers, key=lambda name: "-gcm@" not in name)

@@ -73,7 +73,7 @@ class Resumption:
         changed = parameters != self.history.opened["parameters"]
         entry = {"attempt": self.attempt, "accepted": list(self.accepted), "afresh": bool(self.notes)}
         entry["overtaken"] = list(self.overtaken)
-        return {**entry, **({"parameters": parameters} if changed else {})}
+        return {**entry, **site.recorded_routes(), **({"parameters": parameters} if changed else {})}
 
     @property
     def notes(self) -> list[str]:

@@ -83,6 +83,16 @@ def _https(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
 # hosts and roles
 
 
+@rule("ssh", "hosts.ssh")
+def aliases_have_a_configuration(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
+    if site.ssh.alias is not None:
+        yield "ssh.alias", "an alias names one host, not all", "move it to `ssh:` of that host"
+    for location, host in _hosts(site, file):
+        config = host.ssh.config if "config" in host.ssh.model_fields_set else site.ssh.config
+        if host.ssh.alias is not None and config is None:
+            yield (*location, "ssh", "alias"), "no file defines this alias", "set `ssh.config: ~/.ssh/config`"
+
+
 @rule("hosts.roles")
 def roles_have_what_they_need(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
     for role, facts in ROLES.items():

@@ -12,13 +12,24 @@ from collections import Counter
 from pathlib import Path
 from typing import Annotated, Any, Literal, get_args, get_origin
 
-from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field, JsonValue, model_validator
+from pydantic import (
+    AfterValidator,
+    BaseModel,
+    BeforeValidator,
+    ConfigDict,
+    Field,
+    JsonValue,
+    PrivateAttr,
+    model_validator,
+)
 
 from runbook.secrets import SecretReference
 from runbook.site.ports import PortRanges
 from runbook.site.roles import ROLES, Role
+from runbook.site.ssh_route import Route
 from runbook.site.values import (
     Address,
+    Alias,
     AppId,
     Attribute,
     AttributeName,
@@ -133,9 +144,13 @@ class GatewayParameters(Parameters):
 class SshParameters(Parameters):
     """How hosts are reached. `ssh:` of the site applies to every host; `ssh:` of a host overrides single fields."""
 
+    # OpenSSH's configuration, usually ~/.ssh/config, which supplies the fields that are not set here; null: none
+    config: LocalPath | None = None
+    alias: Alias | None = None  # only for one host: its name in `config`; null: its address
     user: User = "root"  # login name; the document works as root throughout
     port: Port = 22  # of the SSH server
     key: LocalPath | None = None  # private key; null: the keys of the SSH agent and ~/.ssh
+    passphrase: SecretReference | None = None  # opens key files; null: they have none, or the SSH agent holds them
     # the trusted host keys. A host whose key is not listed is refused.
     known_hosts: LocalPath = Field(default_factory=lambda: Path.home() / ".ssh" / "known_hosts")
     become: Literal["none", "sudo"] = "none"  # sudo: run commands as root by sudo, for a `user` other than root
@@ -169,8 +184,21 @@ class HostParameters(Parameters):
     observer: Switch = False  # a ZooKeeper member without a vote: it serves clients and does not count for the majority
     slave: HostSlaveParameters = HostSlaveParameters()
 
+    _route: Route | None = PrivateAttr(default=None)
+
     def __hash__(self) -> int:
         return hash(self.name)
+
+    @property
+    def route(self) -> Route | None:
+        """How the host is reached according to `ssh.config`; None without that parameter."""
+        return self._route
+
+    def routed(self, route: Route) -> HostParameters:
+        """Return a copy that has a route, and its user and port in `ssh`."""
+        host = self.model_copy(update={"ssh": self.ssh.model_copy(update={"user": route.user, "port": route.port})})
+        host._route = route
+        return host
 
 
 # chapters 1 to 3: ZooKeeper and Mesos

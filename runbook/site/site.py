@@ -25,6 +25,7 @@ from runbook.site.schema import (
     ImageParameters,
     SiteParameters,
 )
+from runbook.site.ssh_resolution import routes
 from runbook.site.yaml_source import Location, ParameterFile, parse, read_text
 
 Upload = TypeVar("Upload", ImageParameters, ArtifactParameters)
@@ -126,6 +127,8 @@ class Site(SiteParameters):
             )
             for host in self.hosts
         )
+        resolved = routes(hosts, file)
+        hosts = tuple(host.routed(resolved[host.name]) if host.name in resolved else host for host in hosts)
         site = self.model_copy(update={"hosts": hosts, "apps": declared.definitions})
         site._file, site._apps = file, declared
         return site
@@ -252,6 +255,11 @@ class Site(SiteParameters):
         data["apps"] = {key: masked_app(app) for key, app in data["apps"].items()}
         masked: dict[str, Any] = secrets.redact_data(data)
         return masked
+
+    def recorded_routes(self) -> dict[str, Any]:
+        """Return the journal field `routes`, with what `ssh.config` resolved to for each host; empty without it."""
+        resolved = {host.name: host.route.recorded() for host in self.hosts if host.route}
+        return {"routes": secrets.redact_data(resolved)} if resolved else {}
 
     def to_json(self) -> str:
         """Return `masked()` as JSON text with sorted keys."""

@@ -196,6 +196,8 @@ User = Annotated[
 ]
 """A login name. A colon would end it in passwd(5), htpasswd and HTTP basic authentication."""
 
+Alias = Annotated[str, _matching(r"\w[\w.+-]{0,254}", "an alias of ssh_config", "write the name in its Host line")]
+
 HostPath = Annotated[str, AfterValidator(_host_path)]
 """An absolute, normalized POSIX path on a host."""
 

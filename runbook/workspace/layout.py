@@ -10,15 +10,17 @@ import ipaddress
 import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 from importlib.metadata import version
 from pathlib import Path
 from typing import Any
 
 import jinja2
 
-from runbook.errors import COMMAND_LINE, ParameterError, Problem, RunbookError
+from runbook.errors import COMMAND_LINE, ParameterError, RunbookError
 from runbook.hashing import sha256
 from runbook.site import Role, Site
+from runbook.site.ssh_config import SshConfig, portable, read_config
 
 FILES = Path(__file__).parent / "files"
 """The files to install. In the repository they are symbolic links to its own notebooks and parameters."""
@@ -30,20 +32,21 @@ MEMBERS = 3
 """The number of hosts with ZooKeeper, a master and Marathon, as in the document. Further hosts are only slaves."""
 
 
-def create(directory: Path, name: str, hosts: Sequence[str], user: str, known_hosts: str) -> Path:
+def create(directory: Path, name: str, hosts: Sequence[str], user: str | None, known_hosts: str | None, config: Path | None = None) -> Path:
     """Set up a working directory, and write a parameter file for the cluster `name`. Return the path of that file.
 
-    `hosts` are addresses, or `NAME=ADDRESS`. Raises, before anything is written, ParameterError for refused values, and
-    RunbookError if the directory is already initialized.
+    `hosts` are addresses, or `NAME=ADDRESS`. With `config`, a configuration of OpenSSH, an address may be an alias, and
+    None leaves `user` and `known_hosts` to it. Raises, before anything is written, ParameterError for refused values,
+    and RunbookError if the directory is already initialized.
     """
     if (directory / MANIFEST).exists():
         raise RunbookError(f"{directory}: already initialized", f"run: runbook init --upgrade {directory}")
     path = directory / "parameters" / f"{name}.yml"
-    text = parameters(name, hosts, user, known_hosts)
+    text = parameters(name, hosts, user, known_hosts, config)
     try:
         Site.parse(text, path)
     except ParameterError as error:
-        refused = [Problem(COMMAND_LINE, 0, item.field, item.message, item.hint) for item in error.problems]
+        refused = [replace(item, file=COMMAND_LINE, line=0) if item.file == path else item for item in error.problems]
         raise ParameterError(refused) from error
     if path.exists() or (FILES / "parameters" / path.name).exists():
         raise RunbookError(f"{path}: the name is taken", "choose another --name")
@@ -81,29 +84,34 @@ def upgrade(directory: Path) -> list[str]:
     return notes
 
 
-def parameters(name: str, hosts: Sequence[str], user: str, known_hosts: str) -> str:
-    """Return the text of a commented parameter file."""
+def parameters(name: str, hosts: Sequence[str], user: str | None, known_hosts: str | None, config: Path | None = None) -> str:
+    """Return the text of a commented parameter file. The arguments are those of `create`."""
+    openssh = read_config(config) if config else None
+    configured = openssh.user_of(text.rpartition("=")[2] for text in hosts) if openssh else None
     environment = jinja2.Environment(undefined=jinja2.StrictUndefined, keep_trailing_newline=True, autoescape=False)
     environment.filters["yaml"] = _scalar
     template = environment.from_string((Path(__file__).parent / "site.yml.j2").read_text(encoding="utf-8"))
     return template.render(
         name=name,
-        user=user,
+        config=config and portable(config),
+        user=user or (None if configured else "root"),
+        sudo=(user or configured or "root") != "root",
         known_hosts=known_hosts,
-        hosts=list(_hosts(hosts)),
+        hosts=list(_hosts(hosts, openssh)),
         single=len(hosts) < MEMBERS,
         uploads=_uploads((FILES / "parameters" / "example.yml").read_text(encoding="utf-8")),
     )
 
 
-def _hosts(given: Sequence[str]) -> Iterator[dict[str, Any]]:
+def _hosts(given: Sequence[str], openssh: SshConfig | None) -> Iterator[dict[str, Any]]:
     members = MEMBERS if len(given) >= MEMBERS else 1
     for position, text in enumerate(given, 1):
-        name, _, address = text.rpartition("=")
+        name, _, typed = text.rpartition("=")
+        address, alias = openssh.locate(typed) if openssh else (typed, None)
         roles: list[Role] = ["zookeeper", "mesos_master", "marathon"] if position <= members else []
         roles += ["mesos_slave", "docker"]
         roles += ["registry", "registry_web"] if position == 1 else []
-        yield {"name": name or _name(address, position), "address": address, "roles": roles}
+        yield {"name": name or _name(typed, position), "address": address, "alias": alias, "roles": roles}
 
 
 def _name(address: str, position: int) -> str:

@@ -152,7 +152,7 @@ def test_a_revocation_with_a_tab_and_a_blank_counts(fleet: Fleet, session: SshSe
 
 def test_a_certificate_authority_is_named_if_no_key_is_known(fleet: Fleet, session: SshSession) -> None:
     fleet.known_hosts.write_text(f"@cert-authority * {entry(host_key())}\n")
-    with pytest.raises(HostKeyUnknown, match=r"host certificates \(@cert-authority, line 1\) are not supported"):
+    with pytest.raises(HostKeyUnknown, match=r"it presents no certificate \(@cert-authority, line 1\)"):
         ask(session, ":")
 
 

@@ -182,20 +182,12 @@ def test_a_login_without_any_key_is_named(fleet: Fleet, agent: Path) -> None:
     assert "ssh-add" in str(refused.value.hint)
 
 
-def test_a_default_rsa_key_that_paramiko_5_cannot_use_is_named(
-    fleet: Fleet, server: SshServer, keys: Path, agent: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """paramiko reads ~/.ssh/id_rsa as a class of its own, which since version 5 makes no SHA-1 signature."""
+def test_a_default_rsa_key_logs_in_to_an_old_sshd(fleet: Fleet, server: SshServer, keys: Path, agent: Path) -> None:
     (agent / ".ssh").mkdir()
     (agent / ".ssh" / "id_rsa").write_bytes((keys / "rsa-PEM").read_bytes())
-    sha2 = {name: algorithm for name, algorithm in paramiko.RSAKey.HASHES.items() if not name.startswith("ssh-rsa")}
-    monkeypatch.setattr(paramiko.RSAKey, "HASHES", sha2)
     server.client, server.openssh_6_6 = rsa_key(), True
-    message = r"supports an RSA key only with SHA-1 signatures \(ssh-rsa\)"
-    with fleet.session(key=None) as session, pytest.raises(AuthenticationRefused, match=message) as refused:
-        ask(session, ":")
-    assert "set ssh.key to the RSA key" in str(refused.value.hint)
-    assert "ssh-keygen -t ed25519" in str(refused.value.hint)
+    with fleet.session(key=None) as session:
+        assert ask(session, "echo in").out == "in\n"
 
 
 def test_keys_that_cannot_be_used_are_named(fleet: Fleet, keys: Path, tmp_path: Path) -> None:

@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from functools import cached_property
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from runbook.errors import RunbookError, SecretError
@@ -22,6 +23,7 @@ from runbook.services.marathon.checks import members_of
 from runbook.services.mesos.client import MesosMaster
 from runbook.services.mesos.election import address_of, read_election
 from runbook.services.zookeeper.config import ServerLine
+from runbook.site.ssh_config import SshConfig, portable, read_config
 from runbook.site import ROLES, Role, Site
 
 ALL = tuple(role for role in ROLES if role != "registry_web")
@@ -43,11 +45,38 @@ class Access:
     become_password: str | None = None
     ca: Path | None = field(default=None, kw_only=True)
     """The CA of Marathon and Mesos, if they speak HTTPS."""
+    config: Path | None = None
+    """OpenSSH's configuration, which supplies the fields in `inherited`. Set both with `configured`."""
+    inherited: frozenset[str] = frozenset()
+    aliases: Mapping[str, str] = field(default_factory=dict)
+    """The aliases by which the user named hosts, by address."""
+
+    def configured(self, config: Path, names: Sequence[str], left_out: Collection[str]) -> tuple[Access, list[str]]:
+        """Return this access with a configuration of OpenSSH, and the addresses of hosts that may be named by alias.
+
+        `left_out`: which of `user` and `port` the configuration may supply. Raises ParameterError.
+        """
+        openssh = read_config(config)
+        located = dict(map(openssh.locate, names))
+        user = openssh.user_of(names) if "user" in left_out else None
+        inherited = frozenset(name for name in left_out if name != "user" or user)
+        aliases = {address: alias for address, alias in located.items() if alias}
+        return replace(self, user=user or self.user, config=config, inherited=inherited, aliases=aliases), list(located)
+
+    def of_host(self, address: str) -> dict[str, dict[str, str]]:
+        """Return the section `ssh` of the host that is reached at an address; empty if it has no alias."""
+        alias = self.aliases.get(address) or (self._openssh.locate(address)[1] if self._openssh else None)
+        return {"ssh": {"alias": alias}} if alias else {}
+
+    @cached_property
+    def _openssh(self) -> SshConfig | None:
+        return read_config(self.config) if self.config else None
 
     @property
     def parameters(self) -> dict[str, str | int]:
         """The section `ssh` of the parameters."""
         values: dict[str, str | int | None] = {
+            "config": portable(self.config) if self.config else None,
             "user": self.user,
             "port": self.port,
             "key": _absolute(self.key),
@@ -55,7 +84,7 @@ class Access:
             "become": "none" if self.user == "root" else "sudo",
             "become_password": self.become_password,
         }
-        return {name: value for name, value in values.items() if value is not None}
+        return {name: value for name, value in values.items() if value is not None and name not in self.inherited}
 
     def site(self, addresses: Sequence[str], **sections: object) -> Site:
         """Return a preliminary site with hosts at these addresses, which have all roles.
@@ -64,6 +93,7 @@ class Access:
         """
         hosts = [
             {"name": name, "address": address, "roles": [role for role in ALL if role != "registry" or not position]}
+            | self.of_host(address)
             for position, (name, address) in enumerate(zip(unique_names(addresses), addresses, strict=True))
         ]
         even = {"zookeeper": {"allow_even": True}, "mesos": {"master": {"allow_even": True}}}

@@ -1,0 +1,413 @@
+"""Read a configuration file of OpenSSH's client, and find the options that apply to a host.
+
+paramiko's SSHConfig has no Include, evaluates Match differently, and names no line in its errors. `ssh -G` would cost a
+process for each host in each kernel.
+
+Sources: ssh_config(5); readconf.c, ssh.c and argv_split in misc.c of OpenSSH 9.2. The tests compare with `ssh -G`.
+"""
+
+from __future__ import annotations
+
+import getpass
+import glob
+import hashlib
+import os
+import re
+import socket
+import stat
+import subprocess
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from runbook.errors import COMMAND_LINE, ParameterError, Problem
+from runbook.paths import read_regular
+from runbook.signing.allowed_signers import matches
+from runbook.site.errors import did_you_mean
+from runbook.site.ssh_keywords import CHOICES, IGNORED, LISTS, SINGLE, USED
+
+PERSONAL = Path("~/.ssh/config")
+SYSTEM = Path("/etc/ssh/ssh_config")
+"""Read after ~/.ssh/config, and not after another file: like `ssh` without and with `-F`."""
+LARGEST = 16 << 20
+"""Maximum size of a file in bytes."""
+DEEPEST = 16
+"""Maximum nesting of Include (READCONF_MAX_DEPTH)."""
+EXEC_TIMEOUT = 30.0
+"""Seconds that the command of a `Match exec` may take."""
+
+_CRITERIA = ("all", "canonical", "final", "exec", "host", "originalhost", "user", "localuser", "tagged")
+_WORD = re.compile(r"""(?:\\["'\\ ]|"(?:\\["'\\]|[^"])*+"|'(?:\\["'\\]|[^'])*+'|[^ \t"'])++""")
+_QUOTED = re.compile(r"""\\(["'\\ ])|"((?:\\["'\\]|[^"])*+)"|'((?:\\["'\\]|[^'])*+)'""")
+
+
+@dataclass(frozen=True)
+class Directive:
+    """One line of a configuration file.
+
+    text: everything after the keyword, as written.
+    included: for Include, the directives of each file that it names.
+    """
+
+    file: Path
+    line: int
+    keyword: str
+    text: str
+    words: tuple[str, ...] = ()
+    included: tuple[tuple[Directive, ...], ...] = ()
+
+    @property
+    def name(self) -> str:
+        """The keyword in lower case."""
+        return self.keyword.lower()
+
+    def error(self, message: str, hint: str) -> ParameterError:
+        """Return the error for a mistake in this line."""
+        return ParameterError([Problem(self.file, self.line, self.keyword, message, hint)])
+
+    def expand(self, text: str, tokens: Mapping[str, str]) -> str:
+        """Return `text` with each `%x` replaced by `tokens[x]`. Raises ParameterError for another token."""
+
+        def value(token: re.Match[str]) -> str:
+            if token[1] != "%" and token[1] not in tokens:
+                known = " ".join(f"%{name}" for name in tokens)
+                raise self.error(f"unknown token {token[0]}", f"write %% for a percent sign; known here: {known}")
+            return tokens.get(token[1], "%")
+
+        return re.sub("%(.?)", value, text)
+
+
+@dataclass
+class Options:
+    """The options that apply to the host `alias`, by keyword in lower case. The first value of each counts."""
+
+    alias: str
+    given_user: str | None = None
+    given_port: int | None = None
+    directives: dict[str, list[Directive]] = field(default_factory=dict)
+    final_name: str | None = None
+
+    def first(self, name: str) -> Directive | None:
+        """Return the line that sets an option, if there is one."""
+        return next(iter(self.directives.get(name, ())), None)
+
+    def word(self, name: str, default: str = "") -> str:
+        """Return the value of an option with one argument."""
+        return directive.words[0] if (directive := self.first(name)) else default
+
+    def enabled(self, name: str) -> bool:
+        """Return whether a switch is on; the default is off."""
+        return self.word(name, "no").lower() not in ("no", "false")
+
+    @property
+    def hostname(self) -> str:
+        """The name or address to connect to."""
+        if self.final_name is not None:
+            return self.final_name
+        directive = self.first("hostname")
+        return directive.expand(directive.words[0], {"h": self.alias}) if directive else self.alias
+
+    @property
+    def user(self) -> str:
+        """The login name; by default that of the local user."""
+        return self.given_user or self.word("user") or getpass.getuser()
+
+    @property
+    def port(self) -> int:
+        """The port of the SSH server."""
+        return self.given_port or port_number(self.word("port", "22"))
+
+    @property
+    def proxy(self) -> Directive | None:
+        """The ProxyJump or ProxyCommand that applies: whichever came first, unless it is `none`."""
+        directive = self.first("proxy")
+        return directive if directive and [word.lower() for word in directive.words] != ["none"] else None
+
+    @property
+    def tokens(self) -> dict[str, str]:
+        """The values of the tokens in ssh_config(5), TOKENS."""
+        local, port = socket.gethostname(), str(self.port)
+        connection = f"{local}{self.hostname}{port}{self.user}".encode()
+        return {
+            "C": hashlib.sha1(connection, usedforsecurity=False).hexdigest(),
+            "d": str(Path.home()),
+            "h": self.hostname,
+            "i": str(os.getuid()),
+            "k": self.word("hostkeyalias", self.alias),
+            "L": local.partition(".")[0],
+            "l": local,
+            "n": self.alias,
+            "p": port,
+            "r": self.user,
+            "u": getpass.getuser(),
+        }
+
+
+class SshConfig:
+    """A configuration file with all files that it includes.
+
+    Raises ParameterError with file and line for a mistake in any line, and OSError if `path` cannot be read.
+    ~/.ssh/config may be missing, as for `ssh`.
+    """
+
+    def __init__(self, path: Path) -> None:
+        base = PERSONAL.expanduser().parent
+        if path == PERSONAL.expanduser():
+            files = [(file, file.parent) for file in (path, SYSTEM) if os.path.lexists(file)]
+        else:
+            files = [(path, base)]
+        self._files = [_read(file, directory, 0) for file, directory in files]
+        self._directives = [directive for file in self._files for directive in _flattened(file)]
+        _refuse_unknown(self._directives)
+        self._has_final = any(
+            criterion == "final"
+            for directive in self._directives
+            if directive.name == "match"
+            for _, criterion, _ in _criteria(directive)
+        )
+        self._statuses: dict[str, bool] = {}
+
+    def locate(self, name: str) -> tuple[str, str | None]:
+        """Return address and alias of a host that a person named by either. The alias is None if none is needed."""
+        if not re.fullmatch(r"[\d.]+", name):
+            options = self.options(name)
+            if options.hostname != name.lower() and not options.hostname.startswith(("127.", "localhost")):
+                return options.hostname, name
+        block: Sequence[str] = ()
+        aliases = []
+        for directive in self._directives:
+            if directive.name in ("host", "match"):
+                block = directive.words if directive.name == "host" else ()
+                if name in block:
+                    return name, None
+            elif directive.name == "hostname" and directive.words[0].lower() == name.lower():
+                aliases += [word for word in block if not set(word) & set("*?!")][:1]
+        return name, aliases[0] if len(aliases) == 1 else None  # several are different ports or users
+
+    def user_of(self, names: Iterable[str]) -> str | None:
+        """Return the User that is configured for the first of these hosts that has one."""
+        users = (self.options(self.locate(name)[1] or name).word("user") for name in names)
+        return next(filter(None, users), None)
+
+    def options(self, alias: str, user: str | None = None, port: int | None = None) -> Options:
+        """Return the options of `ssh -l USER -p PORT ALIAS`. Runs the commands of `Match exec`.
+
+        Raises ParameterError for a wrong token, or a command that does not end.
+        """
+        options = Options(alias, user, port)
+        for file in self._files:
+            self._apply(file, options)
+        options.final_name = _canonical(options)
+        if self._has_final or options.enabled("canonicalizehostname"):
+            for file in self._files:
+                self._apply(file, options)
+        return options
+
+    def _apply(self, directives: Sequence[Directive], options: Options) -> None:
+        active = True
+        for directive in directives:
+            name = directive.name
+            if name == "host":
+                active = _host_matches(directive.words, options.final_name or options.alias)
+            elif name == "match":
+                criteria = _criteria(directive)
+                active = all(self._holds(directive, *test, options) != negated for negated, *test in criteria)
+            elif active and name == "include":
+                for file in directive.included:
+                    self._apply(file, options)
+            elif active and name in USED:
+                key = "proxy" if name in ("proxyjump", "proxycommand") else name
+                options.directives.setdefault(key, []).append(directive)
+
+    def _holds(self, directive: Directive, criterion: str, argument: str, options: Options) -> bool:
+        match criterion:
+            case "all":
+                return True
+            case "canonical" | "final":
+                return options.final_name is not None
+            case "exec":
+                return self._succeeds(directive, directive.expand(argument, options.tokens))
+            case "host":
+                return matches(argument.lower(), options.hostname.lower())
+            case "originalhost":
+                return matches(argument.lower(), options.alias.lower())
+        subjects = {"user": options.user, "localuser": getpass.getuser(), "tagged": options.word("tag")}
+        return matches(argument, subjects[criterion])
+
+    def _succeeds(self, directive: Directive, command: str) -> bool:
+        if command not in self._statuses:
+            quiet = subprocess.DEVNULL
+            try:
+                ended = subprocess.run(
+                    [shell(), "-c", command], stdin=quiet, stdout=quiet, stderr=quiet, timeout=EXEC_TIMEOUT, check=False
+                )
+            except subprocess.TimeoutExpired:
+                message = f"the command did not end within {EXEC_TIMEOUT:g} s"
+                raise directive.error(message, "run it by hand: it must not wait for input") from None
+            except OSError as error:
+                raise directive.error(f"{shell()} cannot be run: {error.strerror}", "correct $SHELL") from error
+            self._statuses[command] = ended.returncode == 0
+        return self._statuses[command]
+
+
+def read_config(path: Path) -> SshConfig:
+    """Return the configuration that the option --ssh-config names. Raises ParameterError."""
+    try:
+        return SshConfig(Path(os.path.abspath(os.path.expanduser(path))))
+    except OSError as error:
+        message = f"{path} cannot be read: {error.strerror}"
+        raise ParameterError([Problem(COMMAND_LINE, 0, "--ssh-config", message, "correct the path")]) from error
+
+
+def portable(path: Path) -> str:
+    """Return a path for a parameter file that several people use: absolute, or below `~`."""
+    absolute = Path(os.path.abspath(os.path.expanduser(path)))
+    return f"~/{absolute.relative_to(Path.home())}" if absolute.is_relative_to(Path.home() / ".ssh") else str(absolute)
+
+
+def shell() -> str:
+    """Return the shell in which OpenSSH runs the commands of a configuration."""
+    return os.environ.get("SHELL") or "/bin/sh"
+
+
+def port_number(text: str) -> int:
+    """Return the port with this number or service name, or 0 if there is none."""
+    if re.fullmatch(r"\+?[0-9]{1,9}", text):
+        return int(text) if int(text) <= 65535 else 0
+    try:
+        return socket.getservbyname(text, "tcp")
+    except (OSError, ValueError):
+        return 0
+
+
+def _host_matches(patterns: Sequence[str], name: str) -> bool:
+    return matches(",".join(pattern for pattern in patterns if "," not in pattern), name)
+
+
+def _canonical(options: Options) -> str:
+    """Return the host name in lower case, with the first of CanonicalDomains in which it exists."""
+    name, directive = options.hostname.lower(), options.first("canonicalizehostname")
+    if directive is None or not options.enabled(directive.name) or re.fullmatch(r"[\d.]+|.*:.*", name):
+        return name
+    if options.proxy and directive.words[0].lower() != "always":
+        return name
+    if name.endswith("."):
+        return name.removesuffix(".")
+    if name.count(".") > int(options.word("canonicalizemaxdots", "1")):
+        return name
+    domains = options.first("canonicaldomains")
+    for domain in domains.words if domains else ():
+        try:
+            socket.getaddrinfo(f"{name}.{domain}.", None)
+        except (OSError, UnicodeError):
+            continue
+        return f"{name}.{domain.lower()}"
+    if options.word("canonicalizefallbacklocal").lower() in ("no", "false"):
+        raise directive.error(f"{name} is in none of the CanonicalDomains", "correct the name, or the domains")
+    return name
+
+
+# syntax
+
+
+def _read(path: Path, base: Path, depth: int) -> tuple[Directive, ...]:
+    """Return the directives of a file. `base` is the directory of relative names in Include."""
+    text = read_regular(path, LARGEST).decode("utf-8-sig", errors="surrogateescape")
+    status = path.stat()
+    if status.st_uid not in (0, os.getuid()) or status.st_mode & stat.S_IWOTH:
+        message = "another user can write this file, which can run commands"
+        raise ParameterError([Problem(path, 0, "", message, f"own it, and run: chmod 600 {path}")])
+    directives = []
+    for number, line in enumerate(text.split("\n"), 1):
+        parts = re.fullmatch(r"([^ \t=]*)[ \t]*=?[ \t]*(.*)", line.strip(" \t\r\f"), re.DOTALL)
+        if parts is None or not parts[0] or parts[0].startswith("#"):
+            continue
+        bare = Directive(path, number, parts[1], parts[2])
+        words = _words(bare)
+        included = tuple(_included(bare, words, base, depth)) if bare.name == "include" else ()
+        directives.append(Directive(path, number, bare.keyword, bare.text, words, included))
+        _validate(directives[-1])
+    return tuple(directives)
+
+
+def _words(directive: Directive) -> tuple[str, ...]:
+    """Return the arguments without their quotes, up to a comment."""
+
+    def unquoted(part: re.Match[str]) -> str:
+        return part[1] or re.sub(r"""\\(["'\\])""", r"\1", part[2] or part[3] or "")
+
+    if "\0" in directive.text:
+        raise directive.error("the line contains a null byte", "save the file as UTF-8")
+    words, rest = [], directive.text
+    while rest and not rest.startswith("#"):
+        word = _WORD.match(rest)
+        if word is None or rest[word.end() :].startswith(("'", '"')):
+            raise directive.error("a quote is not closed", "close it, or write \\ before it")
+        words.append(_QUOTED.sub(unquoted, word[0]))
+        rest = rest[word.end() :].lstrip(" \t")
+    return tuple(words)
+
+
+def _included(directive: Directive, patterns: Sequence[str], base: Path, depth: int) -> Iterator[tuple[Directive, ...]]:
+    for pattern in patterns:
+        for name in sorted(glob.glob(os.path.join(glob.escape(str(base)), os.path.expanduser(pattern)))):
+            if depth >= DEEPEST:
+                raise directive.error(f"nested more than {DEEPEST} times", "remove the Include that forms a loop")
+            if os.path.isdir(name) or not os.path.exists(name):
+                continue
+            try:
+                yield _read(Path(name), base, depth + 1)
+            except OSError as error:
+                raise directive.error(f"{name} cannot be read: {error.strerror}", "correct the file") from error
+
+
+def _flattened(directives: Sequence[Directive]) -> Iterator[Directive]:
+    for directive in directives:
+        yield directive
+        for file in directive.included:
+            yield from _flattened(file)
+
+
+def _validate(directive: Directive) -> None:
+    name, words = directive.name, directive.words
+    if name not in USED:
+        return
+    if not words or not all(words):
+        raise directive.error("no value", "add one, or remove the line")
+    if len(words) > 1 and (name in SINGLE or name in LISTS or name in CHOICES):
+        raise directive.error(f"expected one value, got {len(words)}", "put a value with blanks in quotes")
+    if name in CHOICES and words[0].lower() not in CHOICES[name]:
+        raise directive.error(f"unknown value {words[0]!r}", f"known: {', '.join(CHOICES[name])}")
+    if name == "port" and not port_number(words[0]):
+        raise directive.error(f"{words[0]!r} is not a port", "write a number from 1 to 65535")
+    if name == "canonicalizemaxdots" and not re.fullmatch("[0-9]{1,9}", words[0]):
+        raise directive.error(f"{words[0]!r} is not a number", "write decimal digits")
+    if name == "match":
+        _criteria(directive)
+
+
+def _criteria(directive: Directive) -> list[tuple[bool, str, str]]:
+    """Return the criteria of a Match line: whether each is negated, its name, and its argument."""
+    criteria, words = [], iter(directive.words)
+    for word in words:
+        name, _, argument = word.removeprefix("!").partition("=")
+        if (name := name.lower()) not in _CRITERIA:
+            raise directive.error(f"the criterion {name!r} is not supported", f"known: {', '.join(_CRITERIA)}")
+        if name not in ("all", "canonical", "final") and not (argument := argument or next(words, "")):
+            raise directive.error(f"{name} has no argument", "add one after it")
+        criteria.append((word.startswith("!"), name, argument))
+    names = [name for _, name, _ in criteria]
+    if "all" in names and (names[-1] != "all" or len(names) > 2):
+        raise directive.error("all cannot be combined with other criteria", "remove all")
+    return criteria
+
+
+def _refuse_unknown(directives: Sequence[Directive]) -> None:
+    """Refuse a keyword that OpenSSH does not have: a mistyped ProxyJump would send the connection elsewhere."""
+    tolerated = ""
+    for directive in directives:
+        if directive.name == "ignoreunknown":
+            tolerated += f",{directive.words[0].lower()}"
+        elif directive.name not in USED and directive.name not in IGNORED and not matches(tolerated, directive.name):
+            hint = did_you_mean(directive.name, [*USED, *IGNORED]) or "remove the line, or list it under IgnoreUnknown"
+            raise directive.error("unknown option", hint)
