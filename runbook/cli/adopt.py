@@ -5,10 +5,9 @@ from __future__ import annotations
 from pathlib import Path
 
 import click
-
 from click.core import ParameterSource
 
-from runbook.cli.common import ssh_config_option, FILE, print_table
+from runbook.cli.common import FILE, print_table, ssh_config_option
 
 
 @click.command()

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import click
 
-from runbook.cli.common import ssh_config_option, DIRECTORY, mode_option, site_argument
+from runbook.cli.common import DIRECTORY, mode_option, site_argument, ssh_config_option
 
 KNOWN_HOSTS = "~/.ssh/known_hosts"
 
@@ -61,7 +61,13 @@ def open(site: Path, mode: str, port: int | None, no_browser: bool, outputs: Pat
     "--upgrade", is_flag=True, help="Only install the notebooks of this version; copies that you changed are kept."
 )
 def init(
-    directory: Path, name: str | None, hosts: tuple[str, ...], user: str | None, known_hosts: str | None, upgrade: bool, ssh_config: Path | None
+    directory: Path,
+    name: str | None,
+    hosts: tuple[str, ...],
+    user: str | None,
+    known_hosts: str | None,
+    upgrade: bool,
+    ssh_config: Path | None,
 ) -> None:
     """Create a working directory: notebooks, parameters and a place for records.
 

@@ -239,7 +239,7 @@ class Gateway:
                 self._connection = connect(self._login, timeout)
             except HostUnreachable as error:
                 self._refused = time.monotonic()
-                self._refusal = type(error)(f"gateway {error.message}", error.hint)
+                self._refusal = type(error)(f"gateway {error.message.removeprefix('gateway ')}", error.hint)
                 raise self._refusal from error
             return self._connection
 

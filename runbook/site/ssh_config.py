@@ -119,9 +119,19 @@ class Options:
 
     @property
     def proxy(self) -> Directive | None:
-        """The ProxyJump or ProxyCommand that applies: whichever came first, unless it is `none`."""
-        directive = self.first("proxy")
-        return directive if directive and [word.lower() for word in directive.words] != ["none"] else None
+        """The ProxyJump or ProxyCommand that applies: whichever came first.
+
+        `ProxyCommand none` switches both off, and `ProxyJump none` only ProxyJump.
+        """
+        jumps = True
+        for directive in self.directives.get("proxy", ()):
+            none = [word.lower() for word in directive.words] == ["none"]
+            if directive.name == "proxycommand":
+                return None if none else directive
+            if jumps and not none:
+                return directive
+            jumps = False
+        return None
 
     @property
     def tokens(self) -> dict[str, str]:
@@ -133,7 +143,7 @@ class Options:
             "d": str(Path.home()),
             "h": self.hostname,
             "i": str(os.getuid()),
-            "k": self.word("hostkeyalias", self.alias),
+            "k": self.word("hostkeyalias").lower() or self.alias,
             "L": local.partition(".")[0],
             "l": local,
             "n": self.alias,

@@ -32,7 +32,14 @@ MEMBERS = 3
 """The number of hosts with ZooKeeper, a master and Marathon, as in the document. Further hosts are only slaves."""
 
 
-def create(directory: Path, name: str, hosts: Sequence[str], user: str | None, known_hosts: str | None, config: Path | None = None) -> Path:
+def create(
+    directory: Path,
+    name: str,
+    hosts: Sequence[str],
+    user: str | None,
+    known_hosts: str | None,
+    config: Path | None = None,
+) -> Path:
     """Set up a working directory, and write a parameter file for the cluster `name`. Return the path of that file.
 
     `hosts` are addresses, or `NAME=ADDRESS`. With `config`, a configuration of OpenSSH, an address may be an alias, and
@@ -84,7 +91,9 @@ def upgrade(directory: Path) -> list[str]:
     return notes
 
 
-def parameters(name: str, hosts: Sequence[str], user: str | None, known_hosts: str | None, config: Path | None = None) -> str:
+def parameters(
+    name: str, hosts: Sequence[str], user: str | None, known_hosts: str | None, config: Path | None = None
+) -> str:
     """Return the text of a commented parameter file. The arguments are those of `create`."""
     openssh = read_config(config) if config else None
     configured = openssh.user_of(text.rpartition("=")[2] for text in hosts) if openssh else None

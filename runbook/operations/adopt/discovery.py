@@ -8,9 +8,9 @@ from __future__ import annotations
 
 import json
 import re
-from functools import cached_property
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import cached_property
 from pathlib import Path
 
 from runbook.errors import RunbookError, SecretError
@@ -23,8 +23,8 @@ from runbook.services.marathon.checks import members_of
 from runbook.services.mesos.client import MesosMaster
 from runbook.services.mesos.election import address_of, read_election
 from runbook.services.zookeeper.config import ServerLine
-from runbook.site.ssh_config import SshConfig, portable, read_config
 from runbook.site import ROLES, Role, Site
+from runbook.site.ssh_config import SshConfig, portable, read_config
 
 ALL = tuple(role for role in ROLES if role != "registry_web")
 DEFAULT_PATH = "/marathon"
