@@ -49,7 +49,7 @@ def parameters(discovery: Discovery, access: Access, name: str, running: Sequenc
     _docker_for_slaves(draft)
     _ports(draft)
     draft.data = without_defaults(draft.data)
-    if access.config is not None:  # the configuration would replace a default that is left out
+    if access.config is not None and draft.hosts:  # the configuration would replace a default that is left out
         draft.data["ssh"] = access.parameters
         for entry, host in zip(draft.data["hosts"], draft.hosts, strict=True):
             entry |= access.of_host(host.survey.login if host.survey else host.address)
