@@ -37,6 +37,7 @@ COMMANDS: Mapping[str, str] = {
     "open": "workspace",
     "record": "record",
     "rollout": "rollout",
+    "status": "status",
 }
 """The module of this package that has the command. It is imported when the command is run, or listed in the help."""
 

@@ -1,0 +1,140 @@
+"""`runbook status`: the verdict on each part, and the command."""
+
+from __future__ import annotations
+
+import json
+import socket
+from collections.abc import Iterator
+from contextlib import ExitStack
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any
+
+import pytest
+from click.testing import CliRunner
+from loopback import Loopback, Request, answer
+from mesos_site import site
+
+from runbook.cli import main
+from runbook.errors import EndpointUnreachable
+from runbook.findings import Severity
+from runbook.operations.status import apps_status, marathon_status, masters_status, slaves_status, zookeeper_status
+from runbook.services.marathon.client import InstanceView
+from runbook.services.mesos.election import MasterView
+from runbook.services.zookeeper.checks import Ensemble, EnsembleMember
+from runbook.services.zookeeper.client import parse_srvr
+
+OK, WARNING, PROBLEM = Severity.OK, Severity.WARNING, Severity.PROBLEM
+SRVR = """\
+Zookeeper version: 3.4.6-1569965, built on 02/20/2014 09:09 GMT
+Latency min/avg/max: 0/0/0
+Received: 1
+Sent: 0
+Connections: 1
+Outstanding: 0
+Zxid: 0x1
+Mode: {}
+Node count: 9
+"""
+
+
+@pytest.mark.parametrize(
+    ("modes", "state", "summary"),
+    [
+        ("follower leader follower", OK, "node2 leads; 3 of 3 voters, quorum 2"),
+        ("follower leader -", WARNING, "node2 leads; 2 of 3 voters, quorum 2; node3: no answer"),
+        ("standalone leader follower", WARNING, "node1: standalone"),
+        ("- - -", PROBLEM, "no leader; 0 of 3 voters"),
+        ("leader leader follower", PROBLEM, "node1 and node2 lead"),
+        ("standalone", OK, "node1 leads; 1 of 1 voter"),
+    ],
+)
+def test_zookeeper(modes: str, state: Severity, summary: str) -> None:
+    members = (
+        EnsembleMember(f"node{number}", None if mode == "-" else parse_srvr(SRVR.format(mode)), runs=mode != "-")
+        for number, mode in enumerate(modes.split(), start=1)
+    )
+    part = zookeeper_status(Ensemble(tuple(members)))
+    assert (part.state, summary in part.summary) == (state, True), part
+
+
+def master(state: str) -> MasterView | EndpointUnreachable:
+    if state == "-":
+        return EndpointUnreachable("refused")
+    elected = datetime(2016, 5, 12, tzinfo=UTC) if state in ("leader", "recovering") else None
+    return MasterView("a:1", "0.28.0", "a:1", elected, 2, state == "leader", None)
+
+
+@pytest.mark.parametrize(
+    ("states", "state"),
+    [
+        ("leader standby standby", OK),
+        ("leader standby -", WARNING),
+        ("leader - -", PROBLEM),  # it still leads, but can no longer write its registry
+        ("recovering standby standby", PROBLEM),
+    ],
+)
+def test_masters(states: str, state: Severity) -> None:
+    views = {f"node{number}": master(word) for number, word in enumerate(states.split(), start=1)}
+    assert masters_status(views, quorum=2).state is state
+
+
+def test_marathon() -> None:
+    leader, standby = InstanceView("a", "a:1", leader="a:1"), InstanceView("b", "b:1", leader="a:1")
+    silent = InstanceView("a", "a:1", problem="refused")
+    assert marathon_status([leader, standby]).summary == "a leads; 2 of 2 instances"
+    assert marathon_status([silent, standby]).state is WARNING
+    assert marathon_status([silent]).state is PROBLEM
+
+
+def test_a_slave_that_registered_again_counts_once() -> None:
+    def slave(number: int, active: bool) -> dict[str, Any]:
+        return {"hostname": f"h{number}", "pid": f"slave(1)@198.51.100.1{number}:5051", "active": active}
+
+    part = slaves_status(site(), {"slaves": [slave(1, True), slave(1, False), slave(2, False)]})
+    assert (part.state, part.members) == (WARNING, {"node1": "active", "node2": "inactive", "node3": "not registered"})
+
+
+@pytest.mark.parametrize(
+    ("app", "word", "state"),
+    [
+        ({}, "running", OK),
+        ({"instances": 0, "tasksRunning": 0}, "suspended", OK),
+        ({"tasksRunning": 1}, "1 of 2 tasks", WARNING),
+        ({"tasksUnhealthy": 1}, "unhealthy", WARNING),
+        ({"tasksRunning": 0, "deployments": [{"id": "d"}]}, "deploying", WARNING),
+        ({"tasksRunning": 0}, "down", PROBLEM),
+    ],
+)
+def test_apps(app: dict[str, Any], word: str, state: Severity) -> None:
+    part = apps_status([{"id": "/shop", "instances": 2, "tasksRunning": 2} | app])
+    assert (part.members, part.state) == ({"/shop": word}, state)
+
+
+def test_the_command_reports_what_does_not_answer_and_leaves_no_record(working_directory: Path) -> None:
+    def reply(request: Request) -> Iterator[bytes]:
+        apps = [{"id": "/shop", "instances": 1, "tasksRunning": 1}]
+        yield answer(200, {"version": "1.1.1", "leader": marathon.address, "apps": apps})
+
+    with ExitStack() as stack:
+        marathon = stack.enter_context(Loopback(reply))
+        closed = [stack.enter_context(socket.socket()) for _ in range(2)]
+        for item in closed:
+            item.bind(("127.0.0.1", 0))  # reserved, and refusing connections
+        zookeeper, master = (item.getsockname()[1] for item in closed)
+        parameters = {
+            "name": "test",
+            "hosts": [{"name": "node1", "address": "127.0.0.1", "roles": ["zookeeper", "mesos_master", "marathon"]}],
+            "zookeeper": {"allow_even": True, "client_port": zookeeper},
+            "mesos": {"master": {"allow_even": True, "port": master}},
+            "marathon": {"http_port": marathon.port},
+            "open_ports": "1024-65535",
+        }
+        Path("site.yml").write_text(json.dumps(parameters))
+        text, data = (CliRunner().invoke(main, ["status", "site.yml", *more]) for more in ([], ["--json"]))
+    assert (text.exit_code, data.exit_code) == (1, 1)
+    assert text.output.splitlines()[-1] == "test: problem"
+    assert "1 app, 1 of 1 task" in text.output
+    states = {part["part"]: part["state"] for part in json.loads(data.output)["parts"]}
+    assert states == {"ZooKeeper": "problem", "masters": "problem", "Marathon": "ok", "apps": "ok"}
+    assert not list((working_directory / "outputs").iterdir())
