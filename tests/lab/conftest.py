@@ -30,7 +30,7 @@ ORDER = (
 )
 """Modules that recreate nodes come before and after those that share the cluster."""
 
-TIMEOUT = 3600
+TIMEOUT = 1500
 """Seconds for one test with its fixtures: the first test that needs the cluster waits for four rollouts."""
 
 ROLLOUTS = {"plan": "plan", "first": "apply", "second": "apply", "verify": "verify"}
