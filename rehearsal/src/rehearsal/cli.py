@@ -55,13 +55,19 @@ def lab() -> None:
     type=click.Path(exists=True, dir_okay=False, path_type=Path),
     help="Bash binary, for instance a 4.2, to install as /bin/sh on the nodes.  [default: RUNBOOK_LAB_SHELL]",
 )
-def up(nodes: int, packages: Path | None, profile: str | None, bash: Path | None) -> None:
+@click.option(
+    "--releases",
+    type=click.Choice(["document", "later"]),
+    help="Packages in the repository: Mesos 0.28.0 and Marathon 1.1.1, or Apache's RPM of Mesos 1.11.0 and Marathon "
+    "1.8.222. Choose before the first rollout.  [default: RUNBOOK_LAB_RELEASES, else document]",
+)
+def up(nodes: int, packages: Path | None, profile: str | None, bash: Path | None, releases: str | None) -> None:
     """Start or repair the lab. Nodes that are in order are left alone."""
     from rehearsal import cluster
 
     console = Console()
     began = time.monotonic()
-    with _progress(console) as progress, cluster.up(nodes, packages, progress, profile, bash) as running:
+    with _progress(console) as progress, cluster.up(nodes, packages, progress, profile, bash, releases) as running:
         console.print(_table(cluster.status(running), running.engine.address))
         seconds = time.monotonic() - began
         console.print(f"The parameters are in {running.site_file} ({seconds:.0f} s).", soft_wrap=True)

@@ -127,6 +127,7 @@ def up(
     progress: Progress = lambda stage: None,
     profile: str | None = None,
     shell: Path | None = None,
+    releases: str | None = None,
 ) -> Lab:
     """Start a lab with `count` nodes and write its parameter file. Nodes beyond `count` are removed.
 
@@ -134,6 +135,7 @@ def up(
     `progress`: called with a description of each stage when it begins
     `profile`: the system that nodes imitate over SSH, `centos7` or `debian` [RUNBOOK_LAB_PROFILE, else centos7]
     `shell`: a bash binary to install as /bin/sh on the nodes [RUNBOOK_LAB_SHELL]
+    `releases`: those of Mesos and Marathon in the repository, `document` or `later` [RUNBOOK_LAB_RELEASES]
 
     An argument that is not given is read from the environment variable in brackets. Existing nodes with another profile
     or shell are recreated. Raises LabError.
@@ -143,6 +145,7 @@ def up(
     directory, target = LabDirectory.default(), site_file()
     packages = packages or _path_in("RUNBOOK_LAB_PACKAGES")
     shell = shell or _path_in("RUNBOOK_LAB_SHELL")
+    releases = releases or os.environ.get("RUNBOOK_LAB_RELEASES") or rpms.RELEASES[0]
     chosen = Profile(
         profile or os.environ.get("RUNBOOK_LAB_PROFILE") or profiles.DEFAULT, shell.absolute() if shell else None
     )
@@ -153,7 +156,7 @@ def up(
         image.prepare(engine, directory, progress)  # first, because all builds start from the same base
         with in_background(partial(images.ensure, engine, directory), progress) as archives:
             tag = image.ensure(engine, directory, progress)
-            repository = rpms.ensure(engine, tag, directory, packages, progress)
+            repository = rpms.ensure(engine, tag, directory, packages, progress, releases)
         if network.is_taken(engine, directory):
             _remove_nodes(engine, directory)
         subnetwork, subnet = network.ensure(engine, directory)

@@ -8,5 +8,6 @@ kazoo.
 - `common`: HTTP server, connection to ZooKeeper and resources, used by `mesos` and `marathon`
 - `mesos`: mesos-master and mesos-slave 0.28.0
 - `marathon`: Marathon 1.1.1
+- `common.releases`: how both differ when they imitate Mesos 1.11.0 and Marathon 1.8.222
 - `registry_web`: hyper/docker-registry-web, one file
 """

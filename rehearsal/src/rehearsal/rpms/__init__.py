@@ -5,6 +5,7 @@ container of the node image, and rebuilt only when their content or the image ch
 
 - Every `*.spec` in the directory is built. Scriptlets are plain sh, and %{_unitdir} is systemd's unit directory.
 - If `Source1: mesos.tar` names no file in the directory, that source is an archive of the double `mesos`.
+- A spec in the subdirectory `later` replaces the one of its name in a lab with the later releases.
 - A file `debs` lists Debian packages, one per line, which are unpacked into %{_sourcedir}/debs. This way, an RPM can
   install Debian's binaries in the places that they have on CentOS.
 """
@@ -35,6 +36,9 @@ MOUNT = "/opt/lab-repo"
 
 NOT_IN_REPOSITORY = ("marathon",)
 """Packages that yum does not find, because the document installs them from a file (4.1)."""
+
+RELEASES = ("document", "later")
+"""The releases that the doubles imitate: Mesos 0.28.0 and Marathon 1.1.1, or 1.11.0 and 1.8.222."""
 
 LABEL = "runbook.lab.builder"
 
@@ -69,7 +73,7 @@ class PackageRecipe:
         for name in re.findall(r"^Source\d*:\s*(\S+)", spec.read_text(encoding="utf-8"), re.MULTILINE):
             file, double = spec.parent / name, DOUBLES / name.removesuffix(".tar")
             if file.is_file():
-                sources[name] = file.read_bytes()
+                sources[file.name] = file.read_bytes()
             elif name.endswith(".tar") and double.is_dir():
                 sources[name] = pack({f"{double.name}/{path}": entry for path, entry in tree(double).items()})
             else:
@@ -88,20 +92,30 @@ class PackageRecipe:
         return f"{self.name}-{digest(inputs)}"
 
 
-def recipes() -> tuple[PackageRecipe, ...]:
-    """Return all recipes of the lab."""
-    return tuple(PackageRecipe.read(spec) for spec in sorted(RECIPES.glob("*/*.spec")))
+def recipes(releases: str = RELEASES[0]) -> tuple[PackageRecipe, ...]:
+    """Return all recipes of a lab with these releases. Raises LabError if they are not in `RELEASES`."""
+    if releases not in RELEASES:
+        raise LabError(f"there are no releases {releases!r}", f"use {' or '.join(RELEASES)}")
+    specs = {
+        spec.name: spec for pattern in ("*", f"*/{releases}") for spec in sorted(RECIPES.glob(f"{pattern}/*.spec"))
+    }
+    return tuple(map(PackageRecipe.read, specs.values()))
 
 
 def ensure(
-    engine: Engine, image: str, directory: LabDirectory, replacements: Path | None, progress: Progress
+    engine: Engine,
+    image: str,
+    directory: LabDirectory,
+    replacements: Path | None,
+    progress: Progress,
+    releases: str = RELEASES[0],
 ) -> tuple[Package, ...]:
     """Update the lab's repository and return its packages. Running nodes see the change within a second.
 
     `image` is the tag of the node image. RPMs in the directory `replacements` are added, and replace the lab's packages
     of the same names. Raises LabError.
     """
-    current = {recipe.key(image): recipe for recipe in recipes()}
+    current = {recipe.key(image): recipe for recipe in recipes(releases)}
     given = _find_rpms(replacements)
     name = digest([key.encode() for key in (*current, *NOT_IN_REPOSITORY)] + [path.read_bytes() for path in given])
     target = directory.packages / "sets" / name

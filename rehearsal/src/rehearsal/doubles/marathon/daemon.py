@@ -9,7 +9,8 @@ import types
 
 from kazoo.exceptions import KazooException
 
-from ..common.http import Request, Server
+from ..common.http import Request, Response, Server
+from ..common.releases import LATER
 from . import flags as flag_tables
 from . import zk
 from .api import Api
@@ -81,13 +82,15 @@ class Daemon:
                     self._election.restart()
                     return message(500, f"The store failed: {error!r}")
             if leader not in (None, self.address):
+                if LATER and request.path == "/v2/events":
+                    return Response(302, headers={"Location": f"http://{leader}{request.target}"})
                 timeouts = (
                     self.flags.seconds("leader_proxy_connection_timeout"),
                     self.flags.seconds("leader_proxy_read_timeout"),
                 )
                 return forward(str(leader), self.address, request, *timeouts)
             self._over.wait(PAUSE)
-        return jetty_error(503, request.path, "Could not determine the current leader")
+        return jetty_error(502 if LATER else 503, request.path, "Could not determine the current leader")
 
 
 def _end_with_thread(failure: threading.ExceptHookArgs) -> None:

@@ -11,7 +11,9 @@ import sys
 from collections.abc import Mapping, Sequence
 from typing import NoReturn
 
-VERSION = "1.1.1"
+from ..common.releases import MARATHON
+
+VERSION = MARATHON
 
 VALUES: dict[str, str | None] = {
     "decline_offer_duration": "120000",

@@ -1,18 +1,21 @@
 """Marathon's znodes: the election of a leader, and the state.
 
 - `/marathon/leader/member_NNNNNNNNNN`: the instances, each an ephemeral `hostname:http_port`. The lowest number leads.
+  In the later release: `/marathon/leader-curator/_c_UUID-latch-NNNNNNNNNN`
 - `/marathon/state/`: `framework:id`, `group:root`, `app:ID:VERSION`, `task:ID`, `taskFailure:ID` and `deployment:ID`
 """
 
 import json
 import re
 import threading
+import uuid
 from collections.abc import Callable
 
 from kazoo.client import KazooClient, KazooState
 from kazoo.exceptions import KazooException, NodeExistsError, NoNodeError
 
 from ..common.http import Json
+from ..common.releases import LATER
 from ..common.zookeeper import PATIENCE, ZooKeeperUrl
 
 
@@ -39,7 +42,8 @@ class Election(threading.Thread):
         super().__init__(name="election", daemon=True)
         self.leader: str | None = None
         self._zookeeper = zookeeper
-        self._directory = f"{path}/leader"
+        self._directory = f"{path}/leader-curator" if LATER else f"{path}/leader"
+        self._prefix = f"_c_{uuid.uuid4()}-latch-" if LATER else "member_"
         self._address = address
         self._changed = changed
         self._leads = False
@@ -83,7 +87,7 @@ class Election(threading.Thread):
         names = self._members()
         if self._member not in names:
             created = self._zookeeper.create(
-                f"{self._directory}/member_", self._address.encode(), ephemeral=True, sequence=True
+                f"{self._directory}/{self._prefix}", self._address.encode(), ephemeral=True, sequence=True
             )
             self._member = created.rpartition("/")[2]
             names = self._members()
@@ -97,7 +101,7 @@ class Election(threading.Thread):
 
     def _members(self) -> list[str]:
         names = self._zookeeper.get_children(self._directory, watch=lambda event: self._wake.set())
-        return sorted(name for name in names if name.startswith("member_"))
+        return sorted((name for name in names if name.startswith(("member_", "_c_"))), key=lambda name: name[-10:])
 
     def _set_leader(self, leader: str | None, leads: bool) -> None:
         self.leader = leader

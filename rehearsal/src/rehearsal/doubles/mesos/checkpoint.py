@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from ..common.http import Json
+from ..common.releases import LATER
 
 
 def boot_id() -> str:
@@ -79,10 +80,10 @@ class Store:
     def recoverable(self) -> Path | None:
         """Return the metadata directory of the slave to recover.
 
-        None if there is none, or if the host has rebooted since.
+        None if there is none, or if the host has rebooted since (up to Mesos 1.3).
         """
         file = self.meta / "boot_id"
-        if file.exists() and file.read_text(encoding="ascii").strip() != boot_id():
+        if not LATER and file.exists() and file.read_text(encoding="ascii").strip() != boot_id():
             self.latest.unlink(missing_ok=True)
         file.parent.mkdir(parents=True, exist_ok=True)
         file.write_text(boot_id(), encoding="ascii")

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from typing import Any, NoReturn
 
 from ..common.http import Request, Response
+from ..common.releases import MESOS
 from .flags import Flags
 from .glog import Log
 from .http import Routes, ok, text
@@ -15,7 +16,7 @@ BUILD: dict[str, Any] = {  # the date of the release
     "build_time": 1458172800.0,
     "build_user": "rehearsal double",
     "git_branch": "refs/heads/master",
-    "version": "0.28.0",
+    "version": MESOS,
 }
 
 
@@ -56,7 +57,7 @@ def listen(name: str, flags: Flags, log: Log) -> Routes:
         leave(f"Failed to initialize: Failed to bind on {address[0]}:{address[1]}: {error.strerror}")
 
     def front(request: Request) -> Response:
-        page = f"<!DOCTYPE html><title>Mesos</title><p>A rehearsal double of mesos-{name} 0.28.0. "
+        page = f"<!DOCTYPE html><title>Mesos</title><p>A rehearsal double of mesos-{name} {MESOS}. "
         return Response(200, f"{page}See <a href=/state>/state</a>.".encode(), {"Content-Type": "text/html"})
 
     server.route(lambda request: text(200), "/health", f"/{'slave(1)' if name == 'slave' else name}/health")

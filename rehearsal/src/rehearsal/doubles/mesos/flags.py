@@ -11,6 +11,8 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import NoReturn
 
+from ..common.releases import LATER, MESOS
+
 SECONDS = {
     "ns": 1e-9,
     "us": 1e-6,
@@ -137,7 +139,7 @@ SLAVE: dict[str, str | None] = {
     "switch_user": "true",
     "systemd_enable_support": "true",
     "systemd_runtime_directory": "/run/systemd/system",
-    "work_dir": "/tmp/mesos",
+    "work_dir": None if LATER else "/tmp/mesos",
 } | dict.fromkeys(
     [
         "attributes",
@@ -184,9 +186,18 @@ class Flags:
                 given[name] = value if equals else None
         exported = {key[6:].lower(): value for key, value in environ.items() if key.startswith("MESOS_")}
         self.values = {name: default for name, default in known.items() if default is not None}
-        for name, text in {**{k: v for k, v in exported.items() if k in known}, **given}.items():
-            flag, value = self._load(name, text)
+        old_names = {name.replace("slave", "agent"): name for name in known if LATER}
+        self._shown_as = {old: new for new, old in old_names.items()}
+        for name, text in {**{k: v for k, v in exported.items() if k in known or k in old_names}, **given}.items():
+            flag, value = self._load(old_names.get(name, name), text)
             self.values[flag] = value
+            if name == flag:
+                self._shown_as[flag] = flag
+
+    @property
+    def reported(self) -> dict[str, str]:
+        """The values by the names under which the daemon reports them."""
+        return {self._shown_as.get(name, name): value for name, value in self.values.items()}
 
     def _load(self, name: str, value: str | None) -> tuple[str, str]:
         flag, via = name, ""
@@ -253,7 +264,7 @@ def load(program: str, known: Mapping[str, str | None], argv: Sequence[str]) -> 
     except (FlagError, OSError) as error:
         leave_with_usage(program, known, str(error))
     if flags.is_true("version"):
-        print("mesos 0.28.0 (rehearsal double)")
+        print(f"mesos {MESOS} (rehearsal double)")
         sys.exit(0)
     if flags.is_true("help"):
         print(_usage(program, known))

@@ -11,9 +11,11 @@ from collections.abc import Callable, Iterable
 from urllib.parse import parse_qs
 
 from ..common.http import Json, Request, Response
+from ..common.releases import LATER, MESOS
 from ..common.zookeeper import ZooKeeperUrl
 from . import flags as flag_tables
 from . import master_views as views
+from .agent_calls import AgentCalls
 from .daemon import BUILD, Address, leave, listen, open_log, warn_of_loopback
 from .flags import Flags
 from .glog import Log
@@ -48,6 +50,7 @@ class Master:
         self.registrar = Registrar(int(flags.get("quorum") or 1), self._replicas, log)
         self.scheduler = Scheduler(self.cluster, self.id, log, flags.seconds("allocation_interval"))
         self.maintenance = Maintenance(self.registrar, self._store_maintenance, self._shut_machine_down, self._machines)
+        self.agent_calls = AgentCalls(self.cluster, self._store_maintenance)
         self._admitting: set[str] = set()  # pids of slaves
         self.server = listen("master", flags, log)
         self._add_routes()
@@ -63,7 +66,7 @@ class Master:
             "ip": number,
             "pid": self.pid,
             "port": self.address.port,
-            "version": "0.28.0",
+            "version": MESOS,
         }
 
     def run(self) -> None:
@@ -94,8 +97,9 @@ class Master:
             if view.leader == previous.leader:
                 return
             shown = f"{view.leader['pid']} with id {view.leader['id']}" if view.leader else "None"
-            self.log.info("master.cpp:1711", f"The newly elected leader is {shown}")
             leads = view.leader is not None and view.leader["id"] == self.id
+            if not (LATER and leads):
+                self.log.info("master.cpp:1711", f"The newly elected leader is {shown}")
             if self.elected_time is not None and not leads:
                 print("Lost leadership... committing suicide!", file=sys.stderr, flush=True)
                 os._exit(1)
@@ -118,10 +122,12 @@ class Master:
         slaves = self.registrar.registry.get("slaves", {})
         with self.cluster.lock:
             self.cluster.recovered = dict(slaves)
+            self.cluster.deactivated = dict(self.registrar.registry.get("deactivated", {}))
             self.recovered_at = time.monotonic()
+        recovered = "agents from the registry" if LATER else "slaves from the Registry"
         self.log.info(
             "master.cpp:1521",
-            f"Recovered {len(slaves)} slaves from the Registry ({self.registrar.size}B) ; "
+            f"Recovered {len(slaves)} {recovered} ({self.registrar.size}B) ; "
             f"allowing {self.flags['slave_reregister_timeout']} for slaves to re-register",
         )
 
@@ -227,6 +233,7 @@ class Master:
                 slave.stream.close()
             self._attach(slave, stream)
             self._reconcile(slave, reported)
+            self.agent_calls.enforce(slave)
         self.log.info("master.cpp:4521", f"Re-registered slave {slave} with {slave.total}")
         return stream
 
@@ -322,7 +329,8 @@ class Master:
             for task in tasks:
                 self.cluster.forget(task)
             del self.cluster.slaves[slave.id]
-            self.cluster.removed.add(slave.id)
+            if not (LATER and reason == "reason_unhealthy"):
+                self.cluster.removed.add(slave.id)
             self.cluster.counts.update(["slave_removals", f"slave_removals/{reason}"])
             self.log.info("hierarchical.cpp:505", f"Removed slave {slave.id}")
             slave.stream.close()
@@ -349,7 +357,7 @@ class Master:
         for slave in silent:
             self.log.info("master.cpp:242", f"Shutting down slave {slave.id} due to health check timeout")
             why = "health check timed out"
-            self._in_background(self.remove_slave, slave, why, "reason_unhealthy", why)
+            self._in_background(self.remove_slave, slave, why, "reason_unhealthy", None if LATER else why)
         if late:
             self._in_background(self._expel, late)
 
@@ -376,7 +384,7 @@ class Master:
             return []
         late = list(self.cluster.recovered)
         self.cluster.recovered.clear()
-        self.cluster.removed.update(late)
+        self.cluster.removed.update(() if LATER else late)
         for slave_id in late:
             self.log.warning(
                 "master.cpp:1600",
@@ -396,7 +404,7 @@ class Master:
             "state": self._state,
             "slaves": self._show(views.slaves),
             "frameworks": self._show(views.frameworks),
-            "flags": lambda request: ok({"flags": self.flags.values}),
+            "flags": lambda request: ok({"flags": self.flags.reported}),
             "redirect": lambda request: self._redirect(),
             "teardown": self._teardown,
             "maintenance/schedule": self.maintenance.schedule,
@@ -405,6 +413,10 @@ class Master:
             "machine/up": self.maintenance.bring_up,
             "api/v1/scheduler": self._scheduler,
         }
+        if LATER:
+            handlers["api/v1"] = self.agent_calls.serve
+            for name in handlers.keys() - {"flags", "api/v1/scheduler"}:
+                handlers[name] = self._of_leader(handlers[name], redirects=name == "redirect")
         for name, handler in handlers.items():
             self.server.route(handler, f"/{name}", f"/master/{name}")
         self.server.route(self._metrics, "/metrics/snapshot")
@@ -416,6 +428,19 @@ class Master:
         def handle(request: Request) -> Response:
             with self.cluster.lock:
                 return ok(view(self.cluster))
+
+        return handle
+
+    def _of_leader(self, handler: Handler, *, redirects: bool) -> Handler:
+        """Return a handler that a standby answers with a redirect. `redirects`: the handler itself does so."""
+
+        def handle(request: Request) -> Response | EventStream:
+            leader = self.view.leader
+            if leader is None:
+                return text(503, "No leader elected")
+            if self.elected_time is None and not redirects:
+                return Response(307, headers={"Location": f"//{leader['hostname']}:{leader['port']}{request.target}"})
+            return handler(request)
 
         return handle
 
@@ -433,7 +458,7 @@ class Master:
     def _state(self, request: Request) -> Response:
         with self.cluster.lock:
             shown: Json = BUILD | {"hostname": self.address.hostname, "id": self.id, "pid": self.pid}
-            shown |= {"start_time": self.start_time, "flags": self.flags.values}
+            shown |= {"start_time": self.start_time, "flags": self.flags.reported}
             shown |= {name: value for name in ("cluster", "log_dir") if (value := self.flags.get(name)) is not None}
             if self.elected_time is not None:
                 shown["elected_time"] = self.elected_time

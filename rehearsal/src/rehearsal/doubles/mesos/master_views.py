@@ -5,6 +5,7 @@ import os
 import time
 
 from ..common.http import Json
+from ..common.releases import LATER, MESOS
 from ..common.resources import Resources, show_attribute
 from .registrar import Registrar
 from .state import Cluster, Framework, RegisteredSlave
@@ -62,9 +63,13 @@ def _show_slave(cluster: Cluster, slave: RegisteredSlave) -> Json:
         "reserved_resources": {},
         "unreserved_resources": total,
         "attributes": {a["name"]: show_attribute(a) for a in slave.info["attributes"]},
-        "active": slave.connected,
-        "version": "0.28.0",
+        "active": cluster.is_active(slave),
+        "version": MESOS,
     }
+    if LATER:
+        shown |= {"deactivated": slave.id in cluster.deactivated, "capabilities": ["AGENT_DRAINING"]}
+    if drain_state := cluster.drain_state(slave):
+        shown["drain_info"] = {"state": drain_state, "config": {"mark_gone": False}}
     return shown if slave.reregistered_time is None else shown | {"reregistered_time": slave.reregistered_time}
 
 

@@ -187,7 +187,7 @@ class Scheduler:
         offers: dict[str, list[Offer]] = {}
         for slave in self._cluster.slaves.values():
             free = slave.total - slave.used - self._cluster.offered(slave_id=slave.id)
-            if not slave.connected or not any(free.contains(least) for least in ALLOCATABLE):
+            if not self._cluster.is_active(slave) or not any(free.contains(least) for least in ALLOCATABLE):
                 continue
             candidates = [
                 framework

@@ -11,6 +11,7 @@ from collections import deque
 from pathlib import Path
 
 from ..common.http import Json, Request, Response
+from ..common.releases import LATER
 from ..common.resources import ResourceError, Resources, attributes, show_attribute
 from ..common.zookeeper import ZooKeeperUrl
 from . import flags as flag_tables
@@ -428,10 +429,13 @@ def _proto_value(name: str, value: object) -> str:
 
 def main() -> None:
     """Run mesos-slave with the flags in `sys.argv`."""
-    flags = flag_tables.load("mesos-slave", flag_tables.SLAVE, sys.argv[1:])
+    program = "mesos-agent" if LATER else "mesos-slave"
+    flags = flag_tables.load(program, flag_tables.SLAVE, sys.argv[1:])
     if flags.get("master") is None:
-        flag_tables.leave_with_usage("mesos-slave", flag_tables.SLAVE, "Missing required option --master")
-    log = open_log("mesos-slave", flags, (223, 225))
+        flag_tables.leave_with_usage(program, flag_tables.SLAVE, "Missing required option --master")
+    if flags.get("work_dir") is None:
+        flag_tables.leave_with_usage(program, flag_tables.SLAVE, "Flag 'work_dir' is required, but it was not provided")
+    log = open_log(program, flags, (223, 225))
     runtime = flags["systemd_runtime_directory"]
     if flags.is_true("systemd_enable_support") and shutil.which("systemctl") and not Path(runtime).is_dir():
         leave(f"Failed to initialize systemd: Failed to locate systemd runtime directory: {runtime}")

@@ -100,12 +100,23 @@ class Cluster:
     frameworks: dict[str, Framework] = field(default_factory=dict)
     completed: deque[Framework] = field(default_factory=deque)
     offers: dict[str, Offer] = field(default_factory=dict)
+    deactivated: dict[str, bool] = field(default_factory=dict)  # ids of slaves, and whether each is also drained
     counts: Counter[str] = field(default_factory=Counter)  # metrics by name, without `master/`
     numbers: Counter[str] = field(default_factory=Counter)  # assigned ids by kind
 
     def next_number(self, kind: str) -> int:
         self.numbers[kind] += 1
         return self.numbers[kind] - 1
+
+    def is_active(self, slave: RegisteredSlave) -> bool:
+        """Return whether the resources of a slave are offered."""
+        return slave.connected and slave.id not in self.deactivated
+
+    def drain_state(self, slave: RegisteredSlave) -> str | None:
+        """Return DRAINING or DRAINED after DRAIN_AGENT, and None otherwise."""
+        if not self.deactivated.get(slave.id):
+            return None
+        return "DRAINING" if slave.tasks else "DRAINED"
 
     def offered(self, slave_id: str | None = None, framework_id: str | None = None) -> Resources:
         """Return the sum of all offered resources, or only of those on one slave or offered to one framework."""

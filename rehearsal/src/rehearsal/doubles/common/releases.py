@@ -1,0 +1,27 @@
+"""Which releases the doubles imitate: those of the document, or with `REHEARSAL_RELEASES=later` two later ones.
+
+The later releases differ only in what runbook relies on. All other answers keep the form of the document's releases.
+These differences were read in the sources; no recording confirms them.
+
+| Mesos 1.11.0 | source |
+| --- | --- |
+| the slave and its logs are named mesos-agent, and it needs `--work_dir` | `support/packaging`, `src/slave/flags.cpp` |
+| flags say `agent`; one that is given by its old name is reported by that name | stout, `flag.hpp` |
+| a standby redirects requests for the state, or answers 503 without a leader | `src/master/http.cpp` |
+| the elected master does not log its own name, and recovers `agents from the registry` | `src/master/master.cpp` |
+| DEACTIVATE_AGENT, DRAIN_AGENT and REACTIVATE_AGENT; the registry keeps their effect | `src/master/http.cpp` |
+| a slave keeps its id after missed pings, and after a reboot | `src/master/master.cpp`, `src/slave/slave.cpp` |
+
+| Marathon 1.8.222 | source |
+| --- | --- |
+| the election is a latch of Curator below `leader-curator` | `ZookeeperConf.scala` |
+| a standby redirects the event stream, and answers 502 without a leader | `LeaderProxyFilter.scala` |
+| it runs as the user marathon, with the variables in /etc/default/marathon only | `tools/packager` |
+"""
+
+import os
+
+LATER = os.environ.get("REHEARSAL_RELEASES") == "later"
+
+MESOS = "1.11.0" if LATER else "0.28.0"
+MARATHON = "1.8.222" if LATER else "1.1.1"
