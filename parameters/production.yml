@@ -68,6 +68,7 @@ zookeeper:
 mesos:
   package: mesos # (2.1)
   version: 0.28.0-2.0.16.centos701406 # (2.1)
+  packaging: null # mesosphere, or apache, whose slave reads /etc/mesos-agent; null: by the form of the version
   zk_path: /mesos # (1.1)
   cluster: null # the name of the cluster in the master's web UI
   # For a cluster that is already protected. Both secrets are references to `user:password`, such as env:NAME.

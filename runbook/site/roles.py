@@ -22,6 +22,7 @@ class RoleFacts:
     ports: tuple[str, ...] = ()  # the fields with the ports on which it listens
     public_port: str | None = None  # the entry of `ports` used by browsers and API clients outside the cluster
     process: str = ""  # part of the command line of the process that listens there
+    other_processes: tuple[str, ...] = ()  # the names that other packages give this process
     logs_to_syslog: bool = False  # whether its start script sends all output to syslog, under the name in `process`
     # MB of memory that the role itself needs: Java's heap and overhead, or a daemon with room for its state. For a
     # slave, the 1 GB that Mesos leaves to the host (mesos-slave, Slave::recover, default resources).
@@ -71,6 +72,7 @@ ROLES: Mapping[Role, RoleFacts] = {
         needs="mesos_master",
         ports=("mesos.slave.port",),
         process="mesos-slave",
+        other_processes=("mesos-agent",),
         logs_to_syslog=True,
         memory=1024,
         disk={"mesos.slave.work_dir": 2, "syslog.log_dir": 1},

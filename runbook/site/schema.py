@@ -8,6 +8,7 @@ of the documentation (docs/reference.py).
 from __future__ import annotations
 
 import operator
+import re
 from collections import Counter
 from pathlib import Path
 from typing import Annotated, Any, Literal, get_args, get_origin
@@ -286,6 +287,9 @@ class MesosParameters(Parameters):
 
     package: Package = "mesos"  # the package of masters and slaves
     version: Version = "0.28.0-2.0.16.centos701406"  # its version-release
+    # who built the package. The slave of Apache's RPMs reads /etc/mesos-agent, that of Mesosphere's /etc/mesos-slave.
+    # null: `apache` from 1.5 on if the release is a plain number, as in 1.11.0-1.el7
+    packaging: Literal["mesosphere", "apache"] | None = None
     zk_path: ZnodePath = "/mesos"  # the znode of the masters (1.1)
     cluster: Annotated[str, AfterValidator(_cluster)] | None = None  # the name of the cluster in the master's web UI
     # `user:password` in the ZooKeeper URL of the masters, for a cluster that has it there
@@ -295,6 +299,12 @@ class MesosParameters(Parameters):
     ca: LocalPath | None = None  # the CA of their certificates (PEM); null: the public CAs
     master: MesosMasterParameters = MesosMasterParameters()
     slave: MesosSlaveParameters = MesosSlaveParameters()
+
+    @property
+    def slave_program(self) -> str:
+        """The name of the slave's program, logs and files of flags. Its unit is `mesos-slave` in either packaging."""
+        plain = re.fullmatch(r"1\.([5-9]|\d\d)\.\d+-\d+(\.el\d+)?", self.version)
+        return "mesos-agent" if self.packaging == "apache" or (self.packaging is None and plain) else "mesos-slave"
 
 
 class SyslogParameters(Parameters):

@@ -15,9 +15,11 @@ from collections.abc import Iterator
 
 from runbook.remote.step import Change, Step
 from runbook.services.common.daemon import AllowUnitStart, BlockUnitStart
+from runbook.services.common.daemon_drift import StrayDaemons
 from runbook.services.common.flag_directory import FlagDirectory
 from runbook.services.common.flags import ForeignFlags
 from runbook.services.mesos.flags import ListFlag
+from runbook.services.mesos.packaging import SlavePackaging
 from runbook.services.mesos.reset import EndLeftoverTasks, EndSlaveTasks, ResetSlaveMetadata, StopSlave
 from runbook.services.mysql.steps import RetiredSecrets
 from runbook.steps import Absent, Command, CommandService, Directory, EditedFile, File, Package, Service
@@ -30,7 +32,7 @@ from .network import EPOCH, NotModelled
 
 SETTLED = (
     *(AllowUnitStart, BlockUnitStart, ContainerDirectory, FlagDirectory, ForeignFlags, Image, Package, PackagedUnit),
-    *(RetiredSecrets, SafePaths),
+    *(RetiredSecrets, SlavePackaging, StrayDaemons, SafePaths),
 )
 """Steps about things that the model lacks. They never find a difference."""
 

@@ -71,6 +71,7 @@ from runbook.services.mesos.chapter import MesosMasters
 from runbook.services.mesos.checks import REPLICA, master_probe
 from runbook.services.mesos.diagnose import DESTROYED, REGISTRATION
 from runbook.services.mesos.flags import ListFlag, flag_source
+from runbook.services.mesos.packaging import SlavePackaging
 from runbook.services.mesos.reset import EndLeftoverTasks, EndSlaveTasks, ResetSlaveMetadata
 from runbook.services.mesos.slave_info import Incompatibility
 from runbook.services.mysql import checks as mysql_checks
@@ -170,6 +171,7 @@ def steps_of(site: Site) -> Iterator[Step]:
     yield replace(zookeeper.service(site), running=False)
     yield from mesos_steps.install(site)
     yield mesos_steps.quorum(site)
+    yield SlavePackaging(site.mesos)
     yield from mesos_steps.master_settings(site)
     yield mesos_steps.master_service(site, "restart-master", "a master is away")
     for program in (mesos_steps.MASTER, mesos_steps.SLAVE):

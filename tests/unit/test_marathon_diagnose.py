@@ -37,7 +37,7 @@ LINES = {  # in the words of scallop, the shell, the JVM, libprocess, ZooKeeper 
     "KeeperErrorCode = ConnectionLoss for /marathon/leader": "ZooKeeper unreachable",
     "Received error: Framework has been removed": "framework removed",
     "Scheduler driver bound to loopback interface! Cannot communicate with remote master(s).": "bound to the loopback",
-    "java.net.BindException: Address already in use": "port taken by something else",
+    "java.net.BindException: Address already in use": "own port taken",
 }
 
 

@@ -15,6 +15,7 @@ from runbook.operations.adopt.survey import HostSurvey
 from runbook.services.mesos.flags import DEFAULT_WORK_DIR, MASTER, SLAVE
 from runbook.services.mesos.resources import Value, parse_attributes, parse_resources, show
 from runbook.services.mesos.slave_info import DEFAULT_PORT, DEFAULT_PORTS
+from runbook.site.schema import MesosParameters
 
 
 def mesos(draft: Draft) -> Section:
@@ -22,8 +23,14 @@ def mesos(draft: Draft) -> Section:
     masters, slaves = draft.having("mesos_master"), draft.having("mesos_slave")
     versions = {host: survey.packages.get("mesos") for host, survey in (masters | slaves).items()}
     paths = {host: survey.ensemble[1] for host, survey in draft.having().items() if survey.ensemble}
+    version = draft.common("mesos.version", versions)
+    packaging = draft.common("mesos.packaging", {host: survey.packaging for host, survey in (masters | slaves).items()})
+    implied = (
+        "mesosphere" if MesosParameters.model_construct(version=version or "").slave_program == SLAVE else "apache"
+    )
     return {
-        "version": draft.common("mesos.version", versions),
+        "version": version,
+        "packaging": None if packaging == implied else packaging,
         "zk_path": draft.common("mesos.zk_path", paths),
         "cluster": draft.common("mesos.cluster", _flags(masters, MASTER, "cluster", None)),
         "master": _master(draft, masters) if masters else {},

@@ -21,6 +21,7 @@ from runbook.operations.adopt.mesos import mesos
 from runbook.operations.adopt.protection import recognised
 from runbook.operations.adopt.survey import HostSurvey
 from runbook.secrets import located_references
+from runbook.services.common.versions import version_numbers
 from runbook.services.marathon.apps import App
 from runbook.services.marathon.steps import PORT
 from runbook.services.mesos.flags import runs_docker
@@ -97,13 +98,17 @@ def _marathon(draft: Draft) -> Section:
     ports = {host: daemon.flag("http_port") or str(PORT) for host, daemon in daemons.items()}
     libprocess = {host: daemon.variable("LIBPROCESS_PORT") for host, daemon in daemons.items()}
     port = draft.common("marathon.libprocess_port", libprocess)
+    # From 1.5 on, a rollout would otherwise make the tasks run as root.
+    keeps_user = version_numbers(version) >= (1, 5) and any(
+        daemon.flag("mesos_user") != "root" for daemon in daemons.values()
+    )
     draft.data["artifacts"] = {"marathon": _artifact(draft, hosts, version)}
     return {
         "version": version,
         "http_port": int(draft.common("marathon.http_port", ports) or PORT),
         "zk_path": marathon_path(hosts.values()),
         "libprocess_port": int(port) if port else None,
-        "allowed_flags": draft.foreign("marathon"),
+        "allowed_flags": sorted({*draft.foreign("marathon"), *(["mesos_user"] if keeps_user else [])}),
         "allowed_drop_ins": draft.drop_ins("marathon"),
     }
 

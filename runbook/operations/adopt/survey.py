@@ -42,6 +42,7 @@ ip -o -4 addr 2>/dev/null | awk '{{ sub("/.*", "", $4); print "address=" $4 }}'
 for p in {" ".join(PACKAGES)}; do
   v=$(rpm -q --qf '%{{VERSION}}-%{{RELEASE}}' "$p" 2>/dev/null) && echo "package=$p $v"
 done
+systemctl show -p ExecStart {SLAVE} 2>/dev/null | grep -q 'mesos-init-wrapper agent' && echo packaging=apache
 echo "zk=$(head -n 1 /etc/mesos/zk 2>/dev/null)"
 for f in {state_path("artifacts")}/*/*.rpm /tmp/marathon*.rpm /root/marathon*.rpm; do
   [ -f "$f" ] || continue
@@ -100,13 +101,15 @@ class DaemonSurvey:
         return cls(facts(state).get("ActiveState") in ("active", "activating", "reloading"), flags, drop_ins)
 
     def flag(self, name: str) -> str | None:
-        """Return the value of a flag in the daemon's files, or else of its process; None if it is not set."""
+        """Return the value of a flag in the daemon's files, its process, or its variables; None if it is not set."""
         if self.flags is None:
             return None
         if name in self.flags.configured:
             return self.flags.configured[name].value
         word = (self.flags.running or {}).get(name)
-        return None if word is None else word.partition("=")[2]
+        if word is not None:
+            return word.partition("=")[2]
+        return self.variable(f"{self.flags.source.prefix}{name.upper()}")
 
     def variable(self, name: str) -> str | None:
         """Return the value of a variable in the daemon's files; None if it is not set."""
@@ -142,6 +145,11 @@ class HostSurvey:
     def hostname(self) -> str:
         """The output of `uname -n`."""
         return self.facts["hostname"]
+
+    @property
+    def packaging(self) -> str:
+        """Who built the package of Mesos, as in `mesos.packaging`."""
+        return self.facts.get("packaging", "mesosphere")
 
     def daemon(self, name: str) -> DaemonSurvey:
         """Return a daemon by the name of its unit."""
@@ -199,17 +207,34 @@ def survey(hosts: Hosts) -> dict[str, HostSurvey | str]:
     """Return the survey of each host by its address, or the reason why there is none. `hosts.site` is preliminary."""
     surveys: dict[str, HostSurvey | str] = {}
     reports = hosts.run(HOST)
-    steps = daemon_steps(hosts.site)
-    states = {name: hosts.run(step.probe()) for name, step in steps.items()}
+    daemons = _daemons(hosts, {host: HostSurvey(host, output.stdout) for host, output in reports.items() if output.ok})
     containers = hosts.run(CONTAINERS)
     for host in hosts:
         output = reports[host.name]
         if output.ok:
-            daemons = {name: DaemonSurvey.read(step, states[name][host.name].stdout) for name, step in steps.items()}
-            surveys[host.address] = HostSurvey(host.address, output.stdout, daemons, containers[host.name].stdout)
+            surveys[host.address] = HostSurvey(
+                host.address, output.stdout, daemons[host.name], containers[host.name].stdout
+            )
         else:
             surveys[host.address] = str(output.error or output.failure())
     return surveys
+
+
+def _daemons(hosts: Hosts, reports: Mapping[str, HostSurvey]) -> dict[str, dict[str, DaemonSurvey]]:
+    """Return the daemons of each host in `reports`, read from the files that its packages use."""
+    site, daemons = hosts.site, {host: dict[str, DaemonSurvey]() for host in reports}
+    kinds: dict[tuple[str, str], list[str]] = {}
+    for host, report in reports.items():
+        kinds.setdefault((report.packaging, report.packages.get("marathon", site.marathon.version)), []).append(host)
+    for (packaging, version), names in kinds.items():
+        installed = {
+            "mesos": site.mesos.model_copy(update={"packaging": packaging}),
+            "marathon": site.marathon.model_copy(update={"version": version}),
+        }
+        for unit, step in daemon_steps(site.model_copy(update=installed)).items():
+            for host, output in hosts.only(*names).run(step.probe()).items():
+                daemons[host][unit] = DaemonSurvey.read(step, output.stdout)
+    return daemons
 
 
 def daemon_steps(site: Site) -> Mapping[str, PackagedDaemon]:

@@ -99,6 +99,7 @@ show() {
   done
 }
 show "$zookeeper_conf"/* "$zookeeper_data/myid" /etc/mesos/* /etc/mesos-master/* /etc/mesos-slave/* /etc/mesos-slave/*/*
+show /etc/mesos-agent/* /etc/mesos-agent/*/*
 show /etc/default/mesos* /etc/default/marathon /etc/marathon/conf/* /etc/sysconfig/marathon
 show /etc/docker/daemon.json /etc/sysconfig/docker* /etc/rsyslog.conf /etc/rsyslog.d/*
 for unit in mesos-master mesos-slave marathon docker; do systemctl cat "$unit" 2>/dev/null; done

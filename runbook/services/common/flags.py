@@ -60,6 +60,8 @@ class FlagSource:
     """Whether the script turns every variable with the prefix into a flag, with the value as a separate argument."""
     ignored: str = ""
     """Variables with this prefix have no effect."""
+    variables_only: bool = False
+    """Whether the program reads its flags from variables itself, so that its command line has none."""
 
     def reads(self, path: str) -> bool:
         """Return whether the daemon reads flags or variables from a path: a file, or the directory of flags."""
@@ -200,7 +202,11 @@ class Flags:
             ConfiguredFlag(name, f"{name}={contents.get((file, name), '')}", file) for file, name in assigned
         )
         words = values(state, "runs")
-        runs_script = source.script in output.get("script", "") and any(word.startswith("--") for word in words)
+        if source.variables_only:
+            started, words = bool(words and values(state, "environ")), ()
+        else:
+            started = any(word.startswith("--") for word in words)
+        runs_script = started and source.script in output.get("script", "")
         return cls(
             source,
             _configured(source, state, variables),

@@ -17,6 +17,7 @@ class FailureKey(StrEnum):
     NO_DOCKER_CONTAINERIZER = auto()
     EXECUTOR_TOO_LATE = auto()
     PORT_TAKEN = auto()
+    OWN_PORT_TAKEN = auto()
     FIREWALL_CHAINS_GONE = auto()
     DISK_NEARLY_FULL = auto()
     DOCKER_VERSION = auto()

@@ -168,14 +168,15 @@ def as_extended(pattern: str) -> str:
 # diagnosis
 
 
-def explain(hosts: Hosts, program: str, failures: Iterable[KnownFailure]) -> Findings:
+def explain(hosts: Hosts, program: str, failures: Iterable[KnownFailure], *, unit: str | None = None) -> Findings:
     """Return why a program does not run, or not correctly: the known `failures` in each host's recent log lines.
 
-    If no known failure is found and the program does not run, its last log lines are the evidence.
+    If no known failure is found and the program does not run, its last log lines are the evidence. `unit` is the name
+    of its unit, if that is not `program`.
     """
-    failures = tuple(failures)
-    names = {"program": quote(program), "unit": quote(f"{program}.service"), "since": quote(RECENT)}
-    outputs = hosts.run(_JOURNAL.format(**names, suppressed=suppressed([program], RECENT).rstrip()))
+    failures, unit = tuple(failures), unit or program
+    names = {"program": quote(program), "unit": quote(f"{unit}.service"), "since": quote(RECENT)}
+    outputs = hosts.run(_JOURNAL.format(**names, suppressed=suppressed([unit], RECENT).rstrip()))
     findings = (finding for host, output in outputs.items() for finding in _explained(host, output, failures))
     return Findings(program, tuple(findings))
 

@@ -20,7 +20,6 @@ from runbook.services.common.logs import as_extended
 from runbook.services.docker.client import failure
 from runbook.services.docker.steps import UNIT
 from runbook.services.mesos.diagnose import KNOWN as KNOWN_OF_MESOS
-from runbook.services.mesos.flags import SLAVE
 from runbook.site import Site
 from runbook.wording import plural
 
@@ -53,7 +52,7 @@ def question(site: Site) -> str:
     return INSPECT_EACH + _QUESTION.format(
         unit=UNIT,
         patterns=" ".join(f"-e {quote(as_extended(known.pattern.pattern))}" for known in KNOWN),
-        log=quote(f"{site.mesos.master.log_dir}/{SLAVE}.INFO"),
+        log=quote(f"{site.mesos.master.log_dir}/{site.mesos.slave_program}.INFO"),
         work_dir=quote(site.mesos.slave.work_dir),
         ends=quote(_ENDS),
     )

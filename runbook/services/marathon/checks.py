@@ -31,7 +31,7 @@ from runbook.services.common.protection import without_digest
 from runbook.services.common.zookeeper_session import read_children, session_of
 from runbook.services.marathon.apps import app_id
 from runbook.services.marathon.client import InstanceView, Marathon
-from runbook.services.marathon.diagnose import explain_app, slaves_of
+from runbook.services.marathon.diagnose import NEW_FRAMEWORK_ID, explain_app, slaves_of
 from runbook.services.marathon.steps import place_of
 from runbook.services.marathon.tables import Task, is_instance
 from runbook.services.mesos.checks import masters_of
@@ -332,8 +332,7 @@ class MarathonFramework:
             tasks = tasks_table(self.state)
             orphans = tasks.loc[(tasks["framework_id"] == self.id) & tasks["live"], "id"]
             evidence = self.id + (f"; its tasks that still run: {', '.join(orphans)}" if len(orphans) else "")
-            hint = "restart the leading instance, which registers with a new id; end the old tasks"
-            yield Finding("", "Mesos removed the framework", evidence, hint)
+            yield Finding("", "Mesos removed the framework", evidence, NEW_FRAMEWORK_ID)
         elif entry is None:
             yield Finding("", "the framework is not registered in Mesos", self.id, loopback)
         elif not entry["active"]:

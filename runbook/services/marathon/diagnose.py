@@ -34,9 +34,15 @@ from runbook.wording import plural
 # known failures in logs
 
 REGISTRATION: tuple[KnownFailure, ...] = select(
-    KNOWN_OF_MESOS, FailureKey.FRAMEWORK_UNREACHABLE, FailureKey.BOUND_TO_LOOPBACK, FailureKey.PORT_TAKEN
+    KNOWN_OF_MESOS, FailureKey.FRAMEWORK_UNREACHABLE, FailureKey.BOUND_TO_LOOPBACK, FailureKey.OWN_PORT_TAKEN
 )
 """Known failures that keep a framework from registering. They appear in its own log or in the leading master's."""
+
+NEW_FRAMEWORK_ID = (
+    "end the old tasks that still run, and restart the leading instance, which registers with a new id; if it keeps "
+    "the old id, as later versions do, follow 'Framework ID' of Marathon's documentation"
+)
+"""The hint if Mesos has removed the framework."""
 
 KNOWN: tuple[KnownFailure, ...] = (
     KnownFailure(
@@ -50,14 +56,14 @@ KNOWN: tuple[KnownFailure, ...] = (
         "invalid value of a flag",
         re.compile(r"Bad arguments for option '"),
         cause="a flag is given twice (by a file and by a variable MARATHON_*), or its value has the wrong type",
-        hint="correct the file in /etc/marathon/conf, or remove the variable from /etc/default/marathon",
+        hint="correct the variable in /etc/default/marathon, or up to 1.4 the file in /etc/marathon/conf",
         source="scallop; bin/marathon-framework",
     ),
     KnownFailure(
         "no master configured",
         re.compile(r"Required option 'master' not found"),
-        cause="neither /etc/marathon/conf/master nor /etc/mesos/zk contains the address of the masters",
-        hint="run section 4.2: it writes the file",
+        cause="no file or variable that this package of Marathon reads has the address of the masters",
+        hint="check that marathon.version is the installed one, and run section 4.2, which sets the flag",
         source="scallop; bin/marathon-framework",
     ),
     KnownFailure(
@@ -69,7 +75,7 @@ KNOWN: tuple[KnownFailure, ...] = (
     ),
     KnownFailure(
         "Marathon does not find the native library of Mesos",
-        re.compile(r"UnsatisfiedLinkError|[Ff]ailed to load native Mesos library"),
+        re.compile(r"UnsatisfiedLinkError|[Ff]ailed to load native Mesos library|Failed to load libmesos"),
         cause="libmesos.so, which Marathon uses to talk to Mesos, is missing on the host",
         hint="install the package mesos there (chapter 2); its services may stay disabled",
         source="Mesos' Java binding, MesosNativeLibrary.java",
@@ -86,7 +92,7 @@ KNOWN: tuple[KnownFailure, ...] = (
     KnownFailure(
         "ZooKeeper unreachable",
         re.compile(r"[Uu]nable to connect to Zoo[Kk]eeper|KeeperErrorCode = ConnectionLoss|is not of the form zk://"),
-        cause="ZooKeeper does not answer at the addresses in /etc/marathon/conf/zk, or one of them has no port",
+        cause="ZooKeeper does not answer at the addresses in Marathon's flag zk, or one of them has no port",
         hint="run the check of chapter 1; each address needs its :port",
         source="Marathon's Main.scala",
     ),
@@ -94,8 +100,64 @@ KNOWN: tuple[KnownFailure, ...] = (
         "framework removed",
         re.compile(r"Framework has been removed"),
         cause="Mesos removed the framework: by a teardown, or after Marathon was away longer than its failover_timeout",
-        hint="restart the leading instance: it registers with a new id; end the old tasks that still run",
+        hint=NEW_FRAMEWORK_ID,
         source="Marathon's 'Framework ID'; MarathonScheduler.scala",
+    ),
+    KnownFailure(
+        "framework id missing",
+        re.compile(r"Refusing to create a new Framework ID"),
+        cause="Marathon has instances in its state, but the znode with its framework id is gone",
+        hint="store the id that Mesos lists for Marathon with its storage tool ('Framework ID' of its documentation)",
+        source="Marathon 1.8.222, 'Framework ID' of its documentation",
+    ),
+    KnownFailure(
+        "state of a later version",
+        re.compile(r"Migration from .* is not supported as it is newer"),
+        cause="a later version of Marathon has written the state in ZooKeeper",
+        hint="install that version again; an earlier one needs a backup of the state from before the upgrade",
+        source="Marathon 1.8.222, Migration.scala",
+    ),
+    KnownFailure(
+        "state too old",
+        re.compile(r"Migration from versions < .* not supported"),
+        cause="the state in ZooKeeper is too old for this version of Marathon",
+        hint="install the previous version again, and upgrade through the version that the line names",
+        source="Marathon 1.1.1 and 1.8.222, Migration.scala",
+    ),
+    KnownFailure(
+        "migration unfinished",
+        re.compile(r"Migration is already in progress"),
+        cause="a migration of the state is running, or was interrupted and has left it half changed",
+        hint="if no instance migrates, restore the backup of the state; removing the znode alone keeps the damage",
+        source="Marathon 1.8.222, ZkPersistenceStore.scala",
+    ),
+    KnownFailure(
+        "libmesos too old",
+        re.compile(r"libmesos version .* is incompatible with minimum required"),
+        cause="the package mesos on this host is older than this version of Marathon requires",
+        hint="upgrade Mesos first, or set marathon.version to an earlier one",
+        source="Marathon 1.8.222, Main.scala",
+    ),
+    KnownFailure(
+        "leadership lost",
+        re.compile(r"Lost leadership; crashing"),
+        cause="the leader abdicated, or its ZooKeeper session ended, and it exited",
+        hint="wait: systemd restarts it within 60 s; if it recurs, check ZooKeeper and the load of the host",
+        source="Marathon 1.8.222: its election service, and marathon.systemd.service",
+    ),
+    KnownFailure(
+        "out of memory",
+        re.compile(r"java\.lang\.OutOfMemoryError"),
+        cause="Marathon has used up its heap, or the threads of its user",
+        hint="raise -Xmx in JAVA_OPTS of /etc/default/marathon, and add JAVA_OPTS to marathon.allowed_flags",
+        source="the JVM",
+    ),
+    KnownFailure(
+        "ZooKeeper denies access",
+        re.compile(r"KeeperErrorCode = (?:NoAuth|AuthFailed)"),
+        cause="the ACL of Marathon's znodes does not admit the credentials in its flag zk",
+        hint="use the credentials with which the znodes were created; do not remove them: they hold all apps",
+        source="ZooKeeper, KeeperException.java",
     ),
     *REGISTRATION,
 )

@@ -22,6 +22,7 @@ from runbook.remote.shell import Facts
 from runbook.remote.step import Step
 from runbook.services.common.addresses import ip_of
 from runbook.services.common.daemon import ConfiguredDaemon
+from runbook.services.common.daemon_drift import DaemonPaths, StrayDaemons
 from runbook.services.common.flag_directory import FlagDirectory
 from runbook.services.common.flags import FlagSource, ForeignFlags
 from runbook.services.common.protection import AsksForCredentials, UrlVariables, url_file, with_digest
@@ -31,14 +32,16 @@ from runbook.services.versions.steps import MarathonPackage
 from runbook.site import HostParameters, Site
 from runbook.steps import Absent, Directory, File, Lines, Rpm
 from runbook.steps.files import shell_variables
-from runbook.steps.units import PackagedUnit, SafePaths
+from runbook.steps.units import PackagedUnit
 
 PROGRAM = "marathon"
 """The name of the unit, of the program in logs, and of the role."""
 CONF = "/etc/marathon/conf"
 DEFAULTS = "/etc/default/marathon"
 ENVIRONMENT = "/etc/sysconfig/marathon"
-"""The unit's EnvironmentFile, which is optional."""
+"""The unit's EnvironmentFile up to 1.4, which is optional."""
+OPTIONS = "/usr/share/marathon/conf/application.ini"
+"""From 1.5 on, the start script adds the words in this file to the command line (sbt-native-packager)."""
 PORT = 8080
 """Marathon's default port."""
 _VARIABLES_ONLY = (1, 5)
@@ -66,7 +69,7 @@ def settings(site: Site, host: HostParameters) -> tuple[Step, ...]:
     """Return the steps that write the flags of 4.2, and the address at which the masters reach the framework.
 
     Packages from 1.5 on read variables only. They run Marathon as a separate user, which would also run the tasks if
-    `mesos_user` were not set to root.
+    `mesos_user` were not set to root. That flag is left alone if `allowed_flags` has it.
     """
     marathon = site.marathon
     libprocess = {"LIBPROCESS_IP": ip_of(host), "LIBPROCESS_PORT": str(marathon.libprocess_port or "")}
@@ -75,7 +78,9 @@ def settings(site: Site, host: HostParameters) -> tuple[Step, ...]:
         "zk": with_digest(site.marathon_zk, marathon.zk_digest),
     }
     if not reads_directory(site):
-        flags = urls | {"hostname": host.address, "http_port": str(marathon.http_port), "mesos_user": "root"}
+        flags = urls | {"hostname": host.address, "http_port": str(marathon.http_port)}
+        if {"mesos_user", "MARATHON_MESOS_USER"}.isdisjoint(marathon.allowed_flags):
+            flags["mesos_user"] = "root"
         variables = {f"MARATHON_{name.upper()}": shlex.quote(value) for name, value in flags.items()}
         digests = tuple((f"MARATHON_{name.upper()}", parameter) for name, parameter in _DIGESTS.items())
         return (UrlVariables(DEFAULTS, shell_variables(DEFAULTS, variables | libprocess).lines, digests),)
@@ -112,24 +117,28 @@ def flag_source(site: Site) -> FlagSource:
     return FlagSource(
         unit=PROGRAM,
         directory=CONF if directory else "",
-        defaults=(ENVIRONMENT, DEFAULTS),
+        defaults=(ENVIRONMENT, DEFAULTS) if directory else (DEFAULTS,),
         prefix="MARATHON_",
         script="/marathon",
         own=_WRITTEN,
         own_variables=frozenset(f"{DEFAULTS}:{name}" for name in own),
         separate=directory,
         ignored="MARATHON_APP",
+        variables_only=not directory,
     )
 
 
 def drift(site: Site) -> tuple[Step, ...]:
-    """Return the steps that report changes made by others to the unit, the flags, and the permissions of the files."""
+    """Return the steps that report changes made by others to the unit, flags, permissions and processes."""
+    paths: tuple[str, ...] = ("/etc/default", DEFAULTS)
+    paths += (CONF.rpartition("/")[0], CONF, ENVIRONMENT) if reads_directory(site) else (OPTIONS,)
     protected = AsksForCredentials(flag_source(site), (*CREDENTIALS, "plugin_conf"), "marathon.credentials")
     return (
         *([protected] if site.marathon.credentials else []),
         PackagedUnit(PROGRAM, site.marathon.package, allowed=site.marathon.allowed_drop_ins),
         ForeignFlags(flag_source(site), frozenset(site.marathon.allowed_flags)),
-        SafePaths(PROGRAM, (CONF.rpartition("/")[0], CONF, DEFAULTS, ENVIRONMENT)),
+        DaemonPaths(PROGRAM, paths, directories=(CONF,) if reads_directory(site) else ()),
+        StrayDaemons(PROGRAM, "java|marathon", "mesosphere[.]marathon[.]Main|/usr/.*/marathon"),
     )
 
 

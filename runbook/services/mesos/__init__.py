@@ -1,7 +1,7 @@
 """The Mesos masters and slaves of a site. Each module covers one subject:
 
 - `chapter`: the chapters that notebooks open; `steps`: the desired state of a host; `flags`: the flags of mesos-master
-  and mesos-slave
+  and mesos-slave; `packaging`: the packages of Mesosphere and of Apache
 - `slaves`: configure and start slaves; `forecast`: the effect of new settings on them; `slave_info`: the settings that
   Mesos refuses for a registered slave; `reset`: registration under a new id
 - `maintenance`: take a slave out of service, and return it

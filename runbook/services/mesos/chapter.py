@@ -25,7 +25,7 @@ from runbook.services.common.sections import check_selected, if_available, selec
 from runbook.services.mesos import forecast, slaves, steps
 from runbook.services.mesos.checks import MasterEnsemble, Registrations, masters_complete, masters_of
 from runbook.services.mesos.diagnose import ELECTION, KNOWN, REGISTRATION
-from runbook.services.mesos.flags import DEFAULT_WORK_DIR, MASTER, SLAVE
+from runbook.services.mesos.flags import DEFAULT_WORK_DIR, MASTER, SLAVE, program_of
 from runbook.services.mesos.guards import MasterGuard
 from runbook.services.mesos.reset import EndLeftoverTasks
 from runbook.services.mesos.resources import readable
@@ -54,6 +54,11 @@ class MesosChapter(Chapter):
     def log_dir(self) -> str:
         """The log directory, which mesos-master and mesos-slave share."""
         return self.site.mesos.master.log_dir
+
+    @property
+    def log_name(self) -> str:
+        """The name under which the program logs: Apache's package runs the slave as mesos-agent."""
+        return program_of(self.site, self.program)
 
     def _install(self, role: Role, upgrade: Callable[[], ApplyResult]) -> ApplyResult:
         """Install the package, or call `upgrade` if it replaces another version while daemons of `role` run."""
@@ -84,7 +89,7 @@ class MesosChapter(Chapter):
         hosts = self.members
         if isinstance(error.result, ApplyResult):
             hosts = hosts.only(*error.result.failed_hosts(f"service {self.program}"))
-        return logs.explain(hosts, self.program, KNOWN)
+        return logs.explain(hosts, self.log_name, KNOWN, unit=self.program)
 
 
 _VERSIONS = """\
@@ -214,7 +219,7 @@ class MesosMasters(MesosChapter):
     @section("2.2.7 lines", "Last lines of each log")
     def last_lines(self, lines: int = 4) -> Table:
         """Return the last lines of each program's log on each master. `lines`: how many."""
-        return logs.last_lines(self.members, self.site.syslog.log_dir, self.site.syslog.programs, lines)
+        return logs.last_lines(self.members, self.site.syslog.log_dir, syslog.programs_of(self.site), lines)
 
     @section("2.2.7 election", "Log lines of the election")
     def election_lines(self) -> CheckResult:
@@ -225,14 +230,17 @@ class MesosMasters(MesosChapter):
         reached = logs.reached_milestones(self.members, self.log_dir, self.program, ELECTION)
         named = {host: log.details.get("names the leader") for host, log in reached.items()}
         problems = []
-        if unaware := [host for host, leader in named.items() if leader is None]:
+        # In later versions of Mesos, the elected master does not name itself.
+        if unaware := [host for host, log in reached.items() if not named[host] and "is elected" not in log.details]:
             problems.append(f"the log of {', '.join(unaware)} names no leader")
         if not any("has the registry" in log.details for log in reached.values()):
             problems.append("no log shows a master that was elected and recovered the registry")
         leaders = dict.fromkeys(filter(None, named.values()))
         frame = logs.draw_milestones(reached, self.program, ELECTION).frame
         hint = "wait for the election; then read mesos-master.WARNING and ERROR"
-        return CheckOutcome(not problems, "; ".join(problems) or f"they name {', '.join(leaders)}", frame, hint)
+        return CheckOutcome(
+            not problems, "; ".join(problems) or f"they name {', '.join(leaders) or 'the only master'}", frame, hint
+        )
 
     @section("2.3", "One master leads")
     def one_leader(self) -> CheckResult:
@@ -323,12 +331,12 @@ class MesosSlaves(MesosChapter):
     @section("3.2 files", "Log files")
     def log_files(self) -> Table:
         """Return the files to which mesos-slave.INFO, WARNING and ERROR link."""
-        return logs.links(self.members, self.log_dir, self.program)
+        return logs.links(self.members, self.log_dir, self.log_name)
 
     @section("3.2 log", "Log lines of the registration")
     def registration_lines(self) -> Table:
         """Return the log lines about the registration that the document shows, from the current log of each slave."""
-        return logs.milestones_table(self.members, self.log_dir, self.program, REGISTRATION)
+        return logs.milestones_table(self.members, self.log_dir, self.log_name, REGISTRATION)
 
     @section("3.3 leftovers", "Executors of earlier slaves")
     def leftovers(self) -> ApplyResult:

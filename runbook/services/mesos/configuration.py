@@ -8,9 +8,9 @@ from runbook.remote.shell import quote
 from runbook.remote.step import Step
 from runbook.services.common.addresses import connection_file
 from runbook.services.common.daemon import AllowUnitStart, ConfiguredDaemon
-from runbook.services.mesos.flags import LISTS, MASTER, SLAVE, ListFlag, flag_source, slave_flags
+from runbook.services.mesos.flags import LISTS, MASTER, SLAVE, ListFlag, flag_source, program_of, slave_flags
 from runbook.site import HostParameters, MesosMasterParameters, MesosSlaveParameters, Site
-from runbook.steps import Absent, File, Lines
+from runbook.steps import Absent, Directory, File, Lines
 from runbook.steps.files import shell_variables
 
 
@@ -33,11 +33,11 @@ def daemon(
     parameters = parameters_of(site, program)
     return kind(
         program,
-        restart_if_newer=(f"/etc/{program}", *paths),
+        restart_if_newer=(f"/etc/{program_of(site, program)}", *paths),
         package=site.mesos.package,
         own_drop_ins=(AllowUnitStart(program).path,),
         allowed_drop_ins=parameters.allowed_drop_ins,
-        flags=flag_source(program),
+        flags=flag_source(program, site),
         allowed=frozenset(parameters.allowed_flags),
     )
 
@@ -49,14 +49,15 @@ def defaults(name: str, **variables: str) -> Lines:
 
 def slave_settings(site: Site, host: HostParameters, *, docker: bool) -> tuple[Step, ...]:
     """Return the steps that write the configuration of a slave: its flags, ZooKeeper, and log directory."""
-    directory = f"/etc/{SLAVE}"
-    files: list[Step] = []
+    program = site.mesos.slave_program
+    directory = f"/etc/{program}"
+    files: list[Step] = [] if program == SLAVE else [Directory(directory)]  # Apache's package does not contain it
     for name, value in slave_flags(site, host, docker=docker).items():
         path = f"{directory}/{name}"
         files.append(ListFlag(path, value) if name in LISTS else File(path, f"{value}\n"))
     return (
         *connection_file(site),
-        defaults(SLAVE, MASTER="`cat /etc/mesos/zk`"),
+        defaults(program, MASTER="`cat /etc/mesos/zk`"),
         defaults("mesos", LOGS=quote(site.mesos.master.log_dir)),
         *files,
     )

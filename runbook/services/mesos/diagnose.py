@@ -27,7 +27,7 @@ KNOWN: tuple[KnownFailure, ...] = (
         "no containerizer for Docker",
         re.compile(r"[Nn]one of the enabled containerizers"),
         cause="the slave runs with --containerizers=mesos, the default, and received a Docker task",
-        hint="write docker,mesos to /etc/mesos-slave/containerizers and restart the slave",
+        hint="set mesos.slave.containerizers to docker,mesos, and apply chapter 5",
         source="Mesos, src/slave/slave.cpp; 'Docker Containerizer' of its documentation",
         key=FailureKey.NO_DOCKER_CONTAINERIZER,
     ),
@@ -50,7 +50,7 @@ KNOWN: tuple[KnownFailure, ...] = (
         "executor registered too late",
         re.compile(r"because it did not register within"),
         cause="pulling the image took longer than --executor_registration_timeout, 1 minute by default",
-        hint="set /etc/mesos-slave/executor_registration_timeout to 5mins or more; load the image beforehand",
+        hint="raise mesos.slave.executor_registration_timeout and apply chapter 3; load the image beforehand",
         source="Mesos, src/slave/slave.cpp; 'Docker Containerizer' of its documentation",
         key=FailureKey.EXECUTOR_TOO_LATE,
     ),
@@ -70,11 +70,19 @@ KNOWN: tuple[KnownFailure, ...] = (
     ),
     KnownFailure(
         "port taken by something else",
-        re.compile(r"port is already allocated|[Aa]ddress already in use"),
-        cause="another process listens on a port that Mesos offers, or on the port of the service itself",
-        hint="compare `ss -ltnp` with the ports of the slave, and remove that port from its resources",
-        source="Docker, libnetwork's portallocator; libprocess, src/process.cpp",
+        re.compile(r"port is already allocated|address already in use"),
+        cause="another process listens on a port that Mesos offers",
+        hint="find the process with `ss -ltnp`; stop it, or remove its port from mesos.slave.ports",
+        source="Docker, libnetwork's portallocator",
         key=FailureKey.PORT_TAKEN,
+    ),
+    KnownFailure(
+        "own port taken",
+        re.compile(r"Address already in use"),
+        cause="another process listens on the port of the daemon itself",
+        hint="find it with `ss -ltnp`, and stop or move it: often a copy started by hand, or ZooKeeper's admin server",
+        source="libprocess, src/process.cpp; java.net.BindException",
+        key=FailureKey.OWN_PORT_TAKEN,
     ),
     KnownFailure(
         "registry cannot be read",
@@ -94,7 +102,7 @@ KNOWN: tuple[KnownFailure, ...] = (
         "answers do not reach the framework",
         re.compile(r"already registered, resending acknowledgement"),
         cause="the master's answers are lost: it cannot reach the address that the framework or slave announced",
-        hint="set LIBPROCESS_IP in /etc/default/marathon, or ip in /etc/mesos-slave, to a reachable address",
+        hint="check that the masters reach the host's address, which chapters 3 and 4 set as ip and LIBPROCESS_IP",
         source="Mesos, src/master/master.cpp",
         at_least=3,
         key=FailureKey.FRAMEWORK_UNREACHABLE,
@@ -103,7 +111,7 @@ KNOWN: tuple[KnownFailure, ...] = (
         "bound to the loopback",
         re.compile(r"(?:Slave|Agent|Master|Scheduler driver) bound to loopback interface"),
         cause="--ip (LIBPROCESS_IP for a framework) is not set, and the name of the host resolves to 127.0.0.1",
-        hint="set ip in /etc/mesos-master or /etc/mesos-slave, or Marathon's LIBPROCESS_IP, to the host's address",
+        hint="apply chapter 2, 3 or 4, which sets ip, or Marathon's LIBPROCESS_IP, to the host's address",
         source=f"{_RECORDED}: slave-incompatible-resources.log",
         key=FailureKey.BOUND_TO_LOOPBACK,
     ),
@@ -125,12 +133,12 @@ KNOWN: tuple[KnownFailure, ...] = (
         "slave hears no master",
         re.compile(r"No pings from master received within"),
         cause="no master leads, or the leader does not reach the slave",
-        hint="run the checks of chapter 2; check that the leader reaches the address of the slave at port 5051",
+        hint="run the checks of chapter 2; check that the leader reaches the slave at mesos.slave.port",
         source=f"{_RECORDED}: KEY-LOG-LINES.log",
     ),
     KnownFailure(
         "leadership lost",
-        re.compile(r"Lost leadership\.\.\. committing suicide"),
+        re.compile(r"(?:Lost leadership|Lost candidacy|Conceded leadership).*committing suicide"),
         cause="the ZooKeeper session of the leader expired (10 s), and it exited to prevent two leaders",
         hint="check the quorum of ZooKeeper and the network to it; systemd restarts the master as a standby",
         source=f"{_RECORDED}: KEY-LOG-LINES.log",
@@ -160,23 +168,121 @@ KNOWN: tuple[KnownFailure, ...] = (
     ),
     KnownFailure(
         "flag given twice",
-        re.compile(r"Duplicate flag '"),
-        cause="a file in /etc/mesos-master or /etc/mesos-slave and a variable in /etc/default set the same flag",
+        re.compile(r"Duplicate flag '|is already loaded via name '"),
+        cause="a flag is set by a file and by a variable in /etc/default, or under its old and its new name",
         hint="remove one of them; for the port of the master keep PORT in /etc/default/mesos-master",
         source="stout, flags.hpp; Mesosphere's mesos-init-wrapper",
     ),
     KnownFailure(
         "unknown flag",
         re.compile(r"Failed to load unknown flag '"),
-        cause="every file in /etc/mesos-master and /etc/mesos-slave becomes a flag, even a backup or *.rpmnew",
+        cause="every file in /etc/mesos-master, -slave or -agent becomes a flag, even a backup or *.rpmnew",
         hint="move that file to another directory",
         source="stout, flags.hpp; Mesosphere's mesos-init-wrapper",
+    ),
+    KnownFailure(
+        "invalid value of a flag",
+        re.compile(r"Failed to load (?:non-boolean |boolean )?flag '|Invalid value '.*' for --"),
+        cause="a flag has a value that Mesos does not accept",
+        hint="correct the file or the variable of the flag that the line names",
+        source="stout, flags.hpp; Mesos 1.11.0, src/master/master.cpp",
+    ),
+    KnownFailure(
+        "required flag missing",
+        re.compile(r"is required, but it was not provided|Missing required option|--work_dir needed|specify --quorum"),
+        cause="the daemon started without a flag that it needs: its files are missing, or are not read",
+        hint="apply chapter 2 or 3; for a slave of Apache's RPM, set mesos.packaging to apache",
+        source="stout, flags.hpp; Mesos 1.11.0, src/master/main.cpp, src/slave/main.cpp",
+    ),
+    KnownFailure(
+        "invalid URL of ZooKeeper",
+        re.compile(r"Failed to create a master (?:detector|contender)|Error parsing ZooKeeper URL"),
+        cause="/etc/mesos/zk does not contain a URL such as zk://host:2181/mesos",
+        hint="apply chapter 2 or 3, which writes the file",
+        source="Mesos 1.11.0, src/master/main.cpp, src/slave/main.cpp",
+    ),
+    KnownFailure(
+        "address not on the host",
+        re.compile(r"Failed to bind.*Cannot assign requested address|Failed to obtain the IP address for"),
+        cause="the daemon's ip is not an address of its host, or the name of the host does not resolve",
+        hint="set the host's address in the parameters to one that `ip addr` shows there, and apply again",
+        source="libprocess 1.11.0, src/process.cpp",
+    ),
+    KnownFailure(
+        "directory cannot be created",
+        re.compile(r"Failed to create (?:agent )?work directory|initialize logging: Failed to create directory"),
+        cause="the daemon cannot create its work_dir or log_dir",
+        hint="check that the file system of the path is mounted and writable for the user of the unit",
+        source="Mesos 1.11.0, src/master/main.cpp, src/slave/slave.cpp, src/logging/logging.cpp",
+    ),
+    KnownFailure(
+        "log replica locked",
+        re.compile(r"Failed to recover the log: .*LOCK"),
+        cause="another process, usually a second master, has the replicated log of this work_dir open",
+        hint="stop the master that was started by hand, which verify names; do not remove LOCK or the log",
+        source="Mesos 1.11.0, src/log/replica.cpp; LevelDB",
+    ),
+    KnownFailure(
+        "log replica damaged",
+        re.compile(r"Failed to recover the log: (?:Corruption|Bad record|Failed to deserialize)"),
+        cause="the replica of the registry's log on this host is damaged",
+        hint="only while a quorum of the other masters runs: move replicated_log out of the work_dir on this host",
+        source="Mesos 1.11.0, src/log/replica.cpp, src/log/leveldb.cpp",
+    ),
+    KnownFailure(
+        "too many slaves missing",
+        re.compile(r"Post-recovery (?:slave|agent) removal limit exceeded"),
+        cause="more slaves stayed away after an election than recovery_slave_removal_limit allows",
+        hint="start the slaves, or repair the network to them; raise the limit only if they are gone for good",
+        source="Mesos 1.11.0, src/master/master.cpp",
+    ),
+    KnownFailure(
+        "authentication refused",
+        re.compile(r"Master (?:\S+ )?refused authentication"),
+        cause="the master does not accept the credential of the slave or framework",
+        hint="compare its principal and secret with the file that the master's flag credentials names",
+        source="Mesos 1.11.0, src/slave/slave.cpp, src/sched/sched.cpp",
+    ),
+    KnownFailure(
+        "invalid resources",
+        re.compile(r"Failed to determine (?:slave|agent) resources"),
+        cause="the slave cannot parse its flag resources",
+        hint="apply chapter 3, which writes the flag from the parameters",
+        source="Mesos 1.11.0, src/slave/slave.cpp",
+    ),
+    KnownFailure(
+        "change not permitted",
+        re.compile(r"Configuration change not permitted under"),
+        cause="the reconfiguration_policy of the slave does not allow its new resources or attributes",
+        hint="restore the earlier values, or run chapter 3, which asks before it resets the slave",
+        source="Mesos 1.11.0, src/slave/compatibility.cpp",
+    ),
+    KnownFailure(
+        "Docker does not answer",
+        re.compile(r"(?:Timed out getting|Failed to get) docker version|Failed to perform recovery: .*docker.* ps "),
+        cause="the slave has the containerizer docker, but Docker is missing, stopped or hangs",
+        hint="start Docker (chapter 5); keep meta/slaves/latest and the containers, although the log suggests removal",
+        source="Mesos 1.11.0, src/docker/docker.cpp, src/slave/slave.cpp",
+    ),
+    KnownFailure(
+        "Docker too old",
+        re.compile(r"Insufficient version '.*' of Docker"),
+        cause="the installed Docker is older than this version of Mesos requires",
+        hint="raise docker.version to the version that the line names, and apply chapter 5",
+        source="Mesos 1.11.0, src/docker/docker.cpp",
+    ),
+    KnownFailure(
+        "too many open files",
+        re.compile(r"Too many open files"),
+        cause="the daemon has reached its limit of open files",
+        hint="raise ULIMIT in /etc/default/mesos, add ULIMIT to allowed_flags, and restart the daemon",
+        source="mesos-init-wrapper; errno(3)",
     ),
     KnownFailure(
         "no systemd",
         re.compile(r"Failed to locate systemd runtime directory"),
         cause="systemd is not process 1 on the host of the slave",
-        hint="create an empty file /etc/mesos-slave/?no-systemd_enable_support",
+        hint="create an empty file ?no-systemd_enable_support beside the slave's flags, and add it to allowed_flags",
         source=f"{_RECORDED}: slave-systemd-support-exit1.log",
     ),
     KnownFailure(
@@ -197,7 +303,7 @@ ELECTION: Milestones = {
     "knows the leader": re.compile(r"A new leading master \(UPID=(\S+)\) is detected"),
     "names the leader": re.compile(r"The newly elected leader is (\S+)"),
     "is elected": re.compile(r"(Elected as the leading master)"),
-    "has the registry": re.compile(r"(Recovered \d+ (?:slaves|agents) from the Registry)"),
+    "has the registry": re.compile(r"(Recovered \d+ (?:slaves|agents) from the [Rr]egistry)"),
 }
 """Messages in the log of a master after its start (document 2.2.7). The last two appear only on the leader."""
 
@@ -217,24 +323,24 @@ def slave_warnings(flags: Mapping[str, str], *, ports: PortRanges, open_ports: P
     """
     timeout = flags.get("executor_registration_timeout", "1mins")
     if not runs_docker(flags.get("containerizers")):
-        yield "it runs no Docker tasks (--containerizers): write docker,mesos to /etc/mesos-slave/containerizers"
+        yield "it runs no Docker tasks (--containerizers): set mesos.slave.containerizers to docker,mesos"
     elif duration(timeout) < timedelta(minutes=5):
         yield (
             f"a Docker task must start within {timeout}, including the pull of its image: set "
-            "/etc/mesos-slave/executor_registration_timeout to 5mins"
+            "mesos.slave.executor_registration_timeout to 5mins"
         )
     work_dir = flags.get("work_dir", DEFAULT_WORK_DIR)
     if work_dir == "/tmp" or work_dir.startswith("/tmp/"):
         yield (
-            f"its work_dir is {work_dir}, which systemd-tmpfiles clears after 10 days: set /etc/mesos-slave/work_dir "
+            f"its work_dir is {work_dir}, which systemd-tmpfiles clears after 10 days: set mesos.slave.work_dir "
             "to /var/lib/mesos (it then registers again)"
         )
     if not ports:
-        yield "it offers no ports: set ports in /etc/mesos-slave/resources"
+        yield "it offers no ports: set mesos.slave.ports"
     if closed := ports - open_ports:
         yield (
             f"it offers ports that the firewall blocks, {closed}: offer only ports within {open_ports} in "
-            "/etc/mesos-slave/resources"
+            "mesos.slave.ports"
         )
 
 

@@ -26,6 +26,7 @@ from runbook.steps.files import put_away
 
 MASTER = "mesos-master"
 SLAVE = "mesos-slave"
+"""The unit of the slave. Its program, logs and files have the name that `program_of` returns."""
 
 DEFAULT_WORK_DIR = "/tmp/mesos"
 """The work_dir of a slave of Mesos 0.28 that runs without `--work_dir`."""
@@ -37,9 +38,19 @@ LISTS = ("attributes", "resources")
 """Flags of a slave that may also be set by a directory: each file in it is one entry, `file name:content`."""
 
 
-def flag_source(program: str) -> FlagSource:
-    """Return the files and variables from which mesos-init-wrapper reads the flags of `program`."""
-    own = f"/etc/default/{program}"
+def program_of(site: Site, unit: str) -> str:
+    """Return the name of the program that a unit runs, which is also that of its logs and of its files in /etc."""
+    return site.mesos.slave_program if unit == SLAVE else unit
+
+
+def flag_source(program: str, site: Site | None = None) -> FlagSource:
+    """Return the files and variables from which mesos-init-wrapper reads the flags of `program`.
+
+    They depend on the packaging of `site`; without one, they are those of Mesosphere's package.
+    """
+    name = program if site is None else program_of(site, program)
+    by_apache = site is not None and site.mesos.slave_program != SLAVE
+    own = f"/etc/default/{name}"
     if program == MASTER:
         variables = {"zk": "ZK", "ip": "IP", "port": "PORT", "cluster": "CLUSTER", "log_dir": "LOGS"}
         flags = {"quorum", "ip", "hostname", "work_dir", "cluster", "port", "zk", "log_dir"}
@@ -51,7 +62,7 @@ def flag_source(program: str) -> FlagSource:
         own_variables = {f"{own}:MASTER"}
     return FlagSource(
         unit=program,
-        directory=f"/etc/{program}",
+        directory=f"/etc/{name}",
         lists=() if program == MASTER else LISTS,
         defaults=("/etc/default/mesos", own),
         variables=variables,
@@ -59,7 +70,7 @@ def flag_source(program: str) -> FlagSource:
         script="mesos-init-wrapper",
         own=frozenset(flags),
         own_variables=frozenset(own_variables | {"/etc/default/mesos:LOGS"}),
-        shipped={"/etc/default/mesos:ULIMIT": "-n 8192"},
+        shipped={"/etc/default/mesos:ULIMIT": "-n 16384" if by_apache else "-n 8192"},
     )
 
 
@@ -78,7 +89,7 @@ def master_flags(site: Site, host: HostParameters) -> dict[str, str]:
 
 
 def slave_flags(site: Site, host: HostParameters, *, docker: bool) -> dict[str, str | None]:
-    """Return the desired content of each file in /etc/mesos-slave, by file name; None if the file must not exist.
+    """Return the desired content of each file of the slave's flags, by file name; None if it must not exist.
 
     The document sets ip, hostname and resources. Other flags are needed too: without `containerizers`, no Docker task
     runs (chapters 5 and 6); without a longer `executor_registration_timeout`, a task fails if pulling its image takes a

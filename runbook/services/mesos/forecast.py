@@ -185,15 +185,17 @@ def _service(site: Site, host: HostParameters) -> Step:
 
 def probe_of(site: Site) -> str:
     """Return the sh text that prints what `forecast_host` reads, the same for every host of a site."""
-    directory = quote(f"/etc/{SLAVE}")
+    program = site.mesos.slave_program
+    directory = quote(f"/etc/{program}")
     # the probe of the service does not depend on the host
     service = _service(site, site.having("mesos_slave")[0]).probe()
     settings = _PROBE.format(
         directory=directory,
         unit=SLAVE,
+        program=program,
         default=DEFAULT_WORK_DIR,
         machine=Machine.probe('"$w"'),
-        log=quote(f"{site.mesos.master.log_dir}/{SLAVE}.INFO"),
+        log=quote(f"{site.mesos.master.log_dir}/{program}.INFO"),
         destroyed=quote(as_extended(DESTROYED.pattern)),
         ended=quote(ENDED_TASKS),
     )
@@ -229,7 +231,7 @@ grep -qsaE {destroyed} {log} && echo destroyed=yes
 printf 'machine='; ( {machine} ) | tr '\\n' ' '; echo
 systemctl is-active -q {unit} || {{
   printf 'refusal='
-  journalctl -q -o cat --no-pager -n 2000 _SYSTEMD_UNIT={unit}.service + SYSLOG_IDENTIFIER={unit} 2>/dev/null |
+  journalctl -q -o cat --no-pager -n 2000 _SYSTEMD_UNIT={unit}.service + SYSLOG_IDENTIFIER={program} 2>/dev/null |
     sed -n '/Incompatible [a-z]* info detected/,$p' | tail -n 400 | base64 | tr -d '\\n'; echo
 }}
 exit 0
@@ -297,7 +299,7 @@ def forecast_host(
 
 
 def _files(output: str) -> tuple[dict[str, str], set[str]]:
-    """Return the flags set in /etc/mesos-slave, and the names of those that are joined from a directory of files."""
+    """Return the flags in the slave's files, and the names of those that are joined from a directory of files."""
     files = {name: decoded(text).strip() for name, text in (line.split(" ", 1) for line in values(output, "flag"))}
     entries: dict[str, list[str]] = {}
     for line in values(output, "entry"):

@@ -22,7 +22,7 @@ Observer = Callable[[Forecast], None]
 INTERRUPT = "interrupt-tasks"
 """The gate for starting or restarting a slave if that may end its tasks."""
 
-_ASK_FOR_RESET = f"touch /etc/{SLAVE}/hostname there, and apply section 3.2, which then asks whether to reset the slave"
+_ASK_FOR_RESET = "touch /etc/{}/hostname there, and apply section 3.2, which then asks whether to reset the slave"
 
 
 def _configured(
@@ -116,16 +116,17 @@ class SlaveGuard:
         """Check that the start costs no task without a gate, as far as a new forecast shows."""
         with connected(self.site, self.hosts) as hosts:
             forecast = forecasts(self.site, hosts.only(host))[host]
+        ask_for_reset = _ASK_FOR_RESET.format(self.site.mesos.slave_program)
         if forecast.problem:
             return CheckOutcome(False, f"could not determine its registration: {forecast.problem}")
         if forecast.slave_id and forecast.differences:
             if latest_path(forecast.work_dir) in pending_paths(change):
                 return CheckOutcome(True, "its registration is removed first")
             text = f"Mesos refuses {'; '.join(map(str, forecast.differences))}"
-            return CheckOutcome(False, text, hint=_ASK_FOR_RESET, final=True)
+            return CheckOutcome(False, text, hint=ask_for_reset, final=True)
         if forecast.abandons_tasks and change.gate != RESET:
             text = f"{latest_path(forecast.work_dir)} is missing: {describe_loss(forecast.tasks, forecast.executors)}"
-            return CheckOutcome(False, text, hint=_ASK_FOR_RESET, final=True)
+            return CheckOutcome(False, text, hint=ask_for_reset, final=True)
         if forecast.interruption() and change.gate not in (INTERRUPT, RESET):
             hint = "apply section 3.2, which asks whether these tasks may end"
             return CheckOutcome(False, forecast.interruption(), hint=hint, final=True)

@@ -22,6 +22,7 @@ from runbook.services.mesos.diagnose import DESTROYED, REGISTRATION, slave_warni
 from runbook.services.mesos.flags import SLAVE, flag_differences, running_slave_flags, runs_docker
 from runbook.services.mesos.forecast import ENDED_TASKS, Forecast, forecasts, slave_states
 from runbook.services.mesos.guards import INTERRUPT
+from runbook.services.mesos.packaging import SlavePackaging
 from runbook.services.mesos.reset import RESET, EndSlaveTasks, ResetSlaveMetadata, describe_loss
 from runbook.services.mesos.resources import parse_attributes
 from runbook.services.mesos.slave_tasks import SlaveTask, ended_tasks
@@ -99,7 +100,8 @@ class _RollingSlaves:
         before, named = self.restarted.get(host.name, (Forecast(host.name), set()))
         if not outcome.holds or not before.live:
             return outcome
-        probe = logs.milestones_probe(self.site.mesos.master.log_dir, SLAVE, {"destroyed": DESTROYED})
+        program = self.site.mesos.slave_program
+        probe = logs.milestones_probe(self.site.mesos.master.log_dir, program, {"destroyed": DESTROYED})
         destroyed = DESTROYED.findall(self.hosts.only(host.name).run_checked(probe)[host.name])
         registrations = Registrations.ask(self.site)
         if registrations.state is None or host.name not in registrations.entries:
@@ -109,7 +111,7 @@ class _RollingSlaves:
         if not ended:
             return replace(outcome, text=f"{outcome.text}; none of its {plural(len(before.live), 'task')} was lost")
         text = f"the restart of its slave ended {plural(len(ended), 'task')}: {'; '.join(map(str, ended))}"
-        hint = "read mesos-slave.INFO there; drain the other slaves before their restarts (drain_slaves)"
+        hint = f"read {program}.INFO there; drain the other slaves before their restarts (drain_slaves)"
         return CheckOutcome(all(task.id in named for task in ended), text, hint=hint, final=True)
 
     def _remember(self, before: Forecast, ended: Sequence[SlaveTask]) -> None:
@@ -169,10 +171,11 @@ def start_steps(
         service = gated(service, forecast, destructive)
     return (
         *(steps.install(site, order) if upgrade or mode is Mode.PLAN else ()),
+        SlavePackaging(site.mesos),
         *reset,
         *steps.slave_settings(site, host, docker=forecast.docker),
         *steps.drift(site, SLAVE),
-        steps.flag_directory(SLAVE),
+        steps.flag_directory(SLAVE, site),
         AllowUnitStart(SLAVE),
         service,
         *steps.without_master(host, site),
@@ -187,11 +190,12 @@ def registration(hosts: Hosts, *, or_deactivated: bool = False) -> CheckOutcome:
     outcome = Registrations.ask(hosts.site).registered([host.name for host in hosts], or_deactivated=or_deactivated)
     if not outcome.holds:
         return outcome
-    reached = logs.reached_milestones(hosts, hosts.site.mesos.master.log_dir, SLAVE, REGISTRATION)
+    mesos = hosts.site.mesos
+    reached = logs.reached_milestones(hosts, mesos.master.log_dir, mesos.slave_program, REGISTRATION)
     unconfirmed = [host for host, log in reached.items() if "is registered" not in log.details]
     if unconfirmed:
         text = f"{outcome.text}; the log of {', '.join(unconfirmed)} does not confirm it"
-        return CheckOutcome(False, text, outcome.table, "read mesos-slave.INFO there")
+        return CheckOutcome(False, text, outcome.table, f"read {mesos.slave_program}.INFO there")
     return CheckOutcome(True, f"{outcome.text}, and their logs confirm it", outcome.table)
 
 

@@ -26,6 +26,7 @@ from runbook.remote.shell import facts, quote
 from runbook.remote.step import Change, Step
 from runbook.services.common.addresses import connection_file, ip_of
 from runbook.services.common.daemon import AllowUnitStart, BlockUnitStart, ConfiguredDaemon
+from runbook.services.common.daemon_drift import DaemonPaths, StrayDaemons
 from runbook.services.common.flag_directory import FlagDirectory
 from runbook.services.common.flags import Flags, ForeignFlags
 from runbook.services.common.protection import AsksForCredentials
@@ -39,7 +40,7 @@ from runbook.services.versions.order import UpgradeOrder
 from runbook.services.versions.steps import MesosPackage
 from runbook.site import HostParameters, Site
 from runbook.steps import Absent, File, Service
-from runbook.steps.units import PackagedUnit, SafePaths
+from runbook.steps.units import PackagedUnit
 
 ROLES = {MASTER: "mesos_master", SLAVE: "mesos_slave"}
 """The role of the hosts that run each program."""
@@ -64,32 +65,35 @@ def install(site: Site, order: UpgradeOrder | None = None) -> tuple[Step, ...]:
 
 
 def drift(site: Site, program: str) -> tuple[Step, ...]:
-    """Return the steps that report changes by an administrator: to the unit, to flags, and to permissions."""
-    parameters = parameters_of(site, program)
+    """Return the steps that report changes by an administrator: to the unit, flags, permissions and processes."""
+    parameters, source = parameters_of(site, program), flag_source(program, site)
+    state = replicated_log(parameters.work_dir) if program == MASTER else f"{parameters.work_dir}/meta"
     paths = (
-        f"/etc/{program}",
+        source.directory,
         "/etc/mesos",
         "/etc/mesos/zk",
-        *("/etc/default", "/etc/default/mesos", f"/etc/default/{program}"),
-        parameters.work_dir,
+        *("/etc/default", *source.defaults),
+        *(parameters.work_dir, state),
         site.mesos.master.log_dir,
     )
     own = (AllowUnitStart(program).path,)
-    protected = AsksForCredentials(flag_source(program), PROTECTING, "mesos.credentials")
+    owners = () if site.mesos.slave_program == SLAVE else ("mesos",)  # Apache's package gives it its directories
+    protected = AsksForCredentials(source, PROTECTING, "mesos.credentials")
     return (
         *([protected] if site.mesos.credentials and program == MASTER else []),
         PackagedUnit(program, site.mesos.package, own=own, allowed=parameters.allowed_drop_ins),
-        ForeignFlags(flag_source(program), frozenset(parameters.allowed_flags)),
-        SafePaths(program, paths),
+        ForeignFlags(source, frozenset(parameters.allowed_flags)),
+        DaemonPaths(program, paths, owners, directories=(source.directory,)),
+        StrayDaemons(program, MASTER if program == MASTER else "mesos-(slave|agent)"),
     )
 
 
-def flag_directory(program: str) -> FlagDirectory:
+def flag_directory(program: str, site: Site | None = None) -> FlagDirectory:
     """Return the step that removes leftovers of rpm from `/etc/PROGRAM`, where each file is a flag.
 
     The step fails if other files there would keep the program from starting.
     """
-    return FlagDirectory(flag_source(program), written=frozenset({"ip"}))
+    return FlagDirectory(flag_source(program, site), written=frozenset({"ip"}))
 
 
 def off(program: str, consequence: str, site: Site | None = None) -> tuple[Step, ...]:
@@ -286,6 +290,6 @@ def slave_service(
     """
     files = slave_settings(site, host, docker=True)
     # Its containerizers depend on whether Docker is installed.
-    required = [step for step in files_among(files) if step.path != f"/etc/{SLAVE}/containerizers"]
+    required = [step for step in files_among(files) if not step.path.endswith("/containerizers")]
     guard = UpgradeOrder(site, "mesos_slave", hosts, SlaveGuard(site, required, hosts, observe))
     return replace(daemon(site, SLAVE, files), guard=guard)

@@ -320,7 +320,8 @@ class Prerequisites:
             return (
                 Severity.WARNING,
                 f"docker_stop_timeout={timeout}: an upgrade kills the server, and InnoDB recovers at its next start",
-                "write 30secs to /etc/mesos-slave/docker_stop_timeout and restart the slave: its tasks continue",
+                f"write 30secs to /etc/{self.site.mesos.slave_program}/docker_stop_timeout, add it to "
+                "mesos.slave.allowed_flags, and restart the slave: its tasks continue",
             )
         return _ok(f"docker_stop_timeout={timeout}")
 

@@ -322,7 +322,8 @@ def _ports(site: Site, report: HostReport) -> Finding:
     for role, field, port in _ports_of(site, report.host):
         name = f"port {port} ({field})"
         owners = [process for process in processes if process.port == port]
-        strangers = [process for process in owners if not process.is_daemon(ROLES[role].process)]
+        names = ROLES[role].process, *ROLES[role].other_processes
+        strangers = [process for process in owners if not any(map(process.is_daemon, names))]
         container = next((container for container in containers if port in container.ports), None)
         for process in strangers:
             conflicts[f"{name} is held by {process}"] = "stop the process, or choose another port in the parameters"

@@ -40,6 +40,12 @@ once a day with `dateext`, so a log can grow for a whole day.
 HEADER = "# Written by the runbook (2.2.7): changes made here are lost.\n"
 
 
+def programs_of(site: Site) -> tuple[str, ...]:
+    """Return the names that get a log file. `mesos-slave` also stands for the name under which the slave logs."""
+    names = site.syslog.programs
+    return tuple(dict.fromkeys((*names, site.mesos.slave_program))) if "mesos-slave" in names else names
+
+
 def steps(site: Site) -> tuple[Step, ...]:
     """Return the steps that write the rules and the rotation, and make rsyslog load the rules.
 
@@ -54,7 +60,7 @@ def steps(site: Site) -> tuple[Step, ...]:
         Directory(site.syslog.log_dir),
         File(site.syslog.config, rules(site)),
         File(rotation_path(site), rotation(site)),
-        RuleOrder(site.syslog.config, site.syslog.programs),
+        RuleOrder(site.syslog.config, programs_of(site)),
         Service("rsyslog", restart_if_newer=(site.syslog.config,)),
     )
 
@@ -68,7 +74,7 @@ if $programname == '{program}' then {{
    stop
 }}
 """
-        for program in site.syslog.programs
+        for program in programs_of(site)
     )
 
 
@@ -84,7 +90,7 @@ def rotation(site: Site) -> str:
     ask systemd for the state of a unit, but not to signal through systemd: `systemctl kill` needs the permission
     `stop`, which fedora-selinux/selinux-policy-contrib e4637c2bb added later.
     """
-    files = " ".join(f'"{site.syslog.log_dir}/{program}.log"' for program in site.syslog.programs)
+    files = " ".join(f'"{site.syslog.log_dir}/{program}.log"' for program in programs_of(site))
     return f"""{HEADER}
 {files} {{
     daily
@@ -121,8 +127,11 @@ done
 
 def daemons(site: Site, host: HostParameters) -> list[str]:
     """Return the programs on a host that have their own log file."""
-    programs = {ALL_ROLES[role].process for role in ROLES.intersection(host.roles)}
-    return [program for program in site.syslog.programs if program in programs]
+    programs = {
+        site.mesos.slave_program if role == "mesos_slave" else ALL_ROLES[role].process
+        for role in ROLES.intersection(host.roles)
+    }
+    return [program for program in programs_of(site) if program in programs]
 
 
 def delivered(site: Site, hosts: Hosts) -> CheckOutcome:
