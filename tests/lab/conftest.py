@@ -26,6 +26,7 @@ ORDER = (
     *("test_rollout_nodes", "test_zookeeper_nodes", "test_mesos", "test_marathon", "test_docker_nodes"),
     *("test_mysql", "test_registry", "test_registry_web_nodes", "test_adopt_nodes", "test_drift"),
     "test_reviewed_plan",
+    "test_upgrade",
     *("test_operations", "test_drain", "test_drills", "test_move_registry", "test_members", "test_by_hand"),
 )
 """Modules that recreate nodes come before and after those that share the cluster."""

@@ -108,7 +108,8 @@ def test_the_deployment_alone_moves_the_server_neither_without_its_data_nor_unas
         chapter.prepare()
         with pytest.raises(CheckFailed, match="would start empty"):
             chapter.deploy()
-        ask(lab.node(other), f"mkdir {site.mysql.volume}/mysql")  # stands for older data
+        older_data = "mkdir mysql; echo 10.11.0-MariaDB > mysql_upgrade_info"
+        ask(lab.node(other), f"cd {site.mysql.volume}; {older_data}")
         with pytest.raises(GateRefused, match=rf"(?s)move-app-data.*on {data_host(site).name}.*on {other}"):
             open_chapter(MySql, "apply", file).deploy()
     finally:

@@ -250,7 +250,7 @@ def _slave_info(host: Host, resources: str) -> str:
 
 def _database_host(cluster: Cluster, host: Host, path: str) -> Iterator[str]:
     state = "initialised" if path in host.data else "empty" if path in host.directories else "absent"
-    yield f"docker=yes\nimage=sha256:0\ndirectory={state}\ndatabase=yes\n"
+    yield f"docker=yes\nimage=sha256:0\ndirectory={state}\ndatabase=yes\ncreator=MySQL 5.7.13\n"
     for task in cluster.tasks_on(host.name):
         yield f"container={task.id} true 0 false 2016-01-01T00:00:00Z 0001-01-01T00:00:00Z image /{_container(task)}\n"
         yield f"volume={task.path}\nenv=MESOS_TASK_ID={task.id}\nenv=MARATHON_APP_ID={task.app}\n"

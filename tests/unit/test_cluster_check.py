@@ -319,7 +319,7 @@ def test_services_that_do_not_answer_are_reported() -> None:
 def test_versions_that_must_not_meet(state: dict[str, Any]) -> None:
     site = mesos_site()
     numbers = scheduler(
-        site, state, marathons=[InstanceView("node1", "a", "1.1.1"), InstanceView("node2", "b", "1.4.0")]
+        site, state, marathons=[InstanceView("node1", "a", "1.1.1"), InstanceView("node2", "b", "1.1.1")]
     )
     view = scheduling.MasterView("a:5050", "0.28.0", None, None, 2, True, None)
     members = {"node1": "3.4.6", "node2": "3.4.6"}
@@ -327,7 +327,8 @@ def test_versions_that_must_not_meet(state: dict[str, Any]) -> None:
     def found_with(master: str) -> set[str]:
         masters = {"node1": scheduling.MasterView("a:5050", master, None, None, 2, True, None)}
         versions = SchedulerNumbers(masters, numbers.slaves, numbers.marathons)
-        return set(causes(scheduling.versions(members, versions, {"node1": "1.11.1", "node2": "1.12.0"})))
+        docker, packages = {"node1": "1.11.1", "node2": "1.12.0"}, {"node1": "1.1.1-1", "node2": "1.4.0-1"}
+        return set(causes(scheduling.versions(members, versions, docker, packages)))
 
     differing = {"the versions of Marathon differ", "the versions of Docker differ"}
     assert found_with(view.version) == differing

@@ -25,6 +25,7 @@ from runbook.services.mysql.durability import DurabilityTest
 from runbook.services.mysql.host import DataHost
 from runbook.services.mysql.prerequisites import Prerequisites
 from runbook.services.mysql.steps import data_host, mysql_app, retired_secrets
+from runbook.services.versions.table import Component
 from runbook.site import Site
 
 SECOND = ", {name: node2, address: 127.0.0.2, roles: [mesos_slave, docker]}]\n"
@@ -63,7 +64,8 @@ class Cluster:
 
     def data_host(self, site: Site) -> DataHost:
         has_data = (self.root / data_host(site).name / site.mysql.volume[1:] / "mysql").exists()
-        return DataHost(docker=True, image=True, directory="initialised" if has_data else "empty", database=True)
+        directory, release = ("initialised", (Component.MYSQL, "5.7.13")) if has_data else ("empty", None)
+        return DataHost(docker=True, image=True, directory=directory, database=True, written_by=release)
 
     @property
     def changes(self) -> list[str]:

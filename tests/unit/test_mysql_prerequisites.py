@@ -19,12 +19,13 @@ from runbook.services.mysql.host import DataHost, MySqlContainer
 from runbook.services.mysql.places import DataPlace, DataPlaces
 from runbook.services.mysql.prerequisites import Prerequisites
 from runbook.services.mysql.steps import mysql_app
+from runbook.services.versions.table import Component
 from runbook.site import MySqlParameters, Site
 
 ADDRESS = "198.51.100.12"
 FLAGS = {"containerizers": "docker,mesos", "docker_stop_timeout": "30secs"}
 EMPTY = DataHost(docker=True, image=True, directory="empty")
-INITIALISED = replace(EMPTY, directory="initialised", database=True)
+INITIALISED = replace(EMPTY, directory="initialised", database=True, written_by=(Component.MYSQL, "5.7.13"))
 SITE = site()
 
 
@@ -276,6 +277,19 @@ def test_another_version_on_the_same_data_is_a_warning() -> None:
     assert severity is Severity.WARNING
     assert text.startswith("mysql:5.7.13 takes over the data of mysql:5.6")
     assert "backup" in hint
+
+
+@pytest.mark.parametrize("version", ["8.0.36", "5.7.44"])
+def test_an_image_older_than_the_data_is_refused_also_without_an_app(version: str) -> None:
+    outcome = before(host=replace(INITIALISED, written_by=(Component.MYSQL, version))).outcome()
+    assert (outcome.holds, outcome.final) == (False, True)
+    assert f"MySQL {version} -> 5.7.13 is a downgrade over newer data" in outcome.text
+
+
+def test_data_of_an_unknown_version_is_accepted_only_under_the_deployed_image() -> None:
+    unknown = replace(INITIALISED, written_by=None)
+    assert judge(before(host=unknown), "version")[0] is Severity.PROBLEM
+    assert judge(deployed(host=unknown), "version")[0] is Severity.OK
 
 
 def test_data_without_the_database_is_a_warning() -> None:

@@ -16,6 +16,9 @@ from runbook.operations.cluster_check.scheduling import SchedulerNumbers
 from runbook.operations.cluster_check.thresholds import Thresholds
 from runbook.operations.cluster_check.zookeeper import EnsembleNumbers
 from runbook.remote.modes import Mode
+from runbook.services.versions.inventory import Inventory
+from runbook.services.versions.review import installed_findings
+from runbook.services.versions.table import Component
 from runbook.views.headroom import Gauge, Headroom
 
 ORDER = (Severity.PROBLEM, Severity.WARNING, Severity.UNKNOWN, Severity.OK)
@@ -73,15 +76,17 @@ class ClusterCheck(Chapter):
             lambda: self.hosts().run(hosts.question(self.site), deadline=90.0),
             lambda: EnsembleNumbers.ask(self.site),
             lambda: SchedulerNumbers.ask(self.site),
+            lambda: Inventory.ask(self.hosts()),
         ]
-        outputs, ensemble, scheduler = run_concurrently(lambda ask: ask(), asked, name="check")
+        outputs, ensemble, scheduler, inventory = run_concurrently(lambda ask: ask(), asked, name="check")
         earlier = Baseline.before(self.directory.absolute(), self.site.name, now - limits.baseline_hours * 3600)
         self._store(baseline.NAME, lambda: hosts.measured(outputs, now))
         judged = [item for name, output in outputs.items() for item in hosts.judge(name, output, limits, earlier, now)]
         judged += zookeeper.judge(ensemble, limits)
         judged += scheduling.judge(scheduler, limits, now)
         docker = {name: version for name, output in outputs.items() if (version := hosts.docker_version(output))}
-        judged += scheduling.versions(ensemble.versions(), scheduler, docker)
+        judged += scheduling.versions(ensemble.versions(), scheduler, docker, inventory.installed(Component.MARATHON))
+        judged += installed_findings(inventory)
         for name, version in docker.items():
             self.versions(name, {"docker": version})
         return judged

@@ -211,21 +211,27 @@ def _deployments(deployments: Sequence[Mapping[str, Any]], limits: Thresholds, t
 # versions
 
 
-def versions(members: Mapping[str, str], numbers: SchedulerNumbers, docker: Mapping[str, str]) -> Iterator[Finding]:
+def versions(
+    members: Mapping[str, str],
+    numbers: SchedulerNumbers,
+    docker: Mapping[str, str],
+    marathons: Mapping[str, str] | None = None,
+) -> Iterator[Finding]:
     """Yield findings about versions that must not run together. Each mapping has a service's versions by host.
+
+    `marathons` are installed packages: over HTTP, every instance reports the leader's version.
 
     Sources: 'Upgrading Mesos' (masters before slaves) and its notes on 1.2.1 (masters from 1.1 on do not support slaves
     of 0.x); Marathon's 'Upgrading to a Newer Version' (all old instances but one are stopped before a new one starts,
     because the new leader migrates the stored state).
     """
     masters = {name: view.version for name, view in numbers.masters.items() if isinstance(view, MasterView)}
-    marathons = {view.name: view.version for view in numbers.marathons if view.version}
     yield from _same(
         "ZooKeeper", members, Severity.WARNING, "complete the upgrade: one member at a time, the leader last"
     )
     yield from _same("the masters", masters, Severity.WARNING, "complete the upgrade: run chapter 2")
     hint = "run chapter 4 at once: after an election a newer leader migrates the state, and older instances fail"
-    yield from _same("Marathon", marathons, Severity.PROBLEM, hint)
+    yield from _same("Marathon", marathons or {}, Severity.PROBLEM, hint)
     yield from _same("Docker", docker, Severity.WARNING, "set docker.version, and run chapter 5")
     if numbers.slaves is not None and masters:
         oldest, newest = min(masters.values(), key=version_numbers), max(masters.values(), key=version_numbers)

@@ -16,6 +16,7 @@ from runbook.remote.probes import INSPECT_EACH, values
 from runbook.remote.shell import facts, quote
 from runbook.secrets import mask
 from runbook.services.marathon.apps import app_id
+from runbook.services.mysql import data_version
 from runbook.services.mysql.steps import data_host
 from runbook.site import Site
 
@@ -85,7 +86,8 @@ class DataHost:
 
     `docker`: Docker answers; `image`: the image is loaded; `directory`: `absent`, `empty`, `initialised` (contains the
     data of a server) or `foreign` (contains something else); `database`: the directory contains the
-    parameters' database; `problem`: why the state could not be determined.
+    parameters' database; `problem`: why the state could not be determined; `written_by` and `image_release`: the
+    versions of the data and of the image, if they can be read.
     """
 
     docker: bool = False
@@ -94,6 +96,8 @@ class DataHost:
     database: bool = False
     containers: tuple[MySqlContainer, ...] = ()
     problem: RunbookError | None = None
+    written_by: data_version.Release | None = None
+    image_release: data_version.Release | None = None
 
     @classmethod
     def ask(cls, hosts: Hosts) -> DataHost:
@@ -117,6 +121,8 @@ class DataHost:
                 directory=present["directory"],
                 database=present["database"] == "yes",
                 containers=tuple(map(MySqlContainer.read, re.split(r"(?m)^(?=container=)", output.stdout)[1:])),
+                written_by=data_version.of_data(output.stdout),
+                image_release=data_version.of_environment(output.stdout),
             )
         except StepFailed as error:
             return cls(problem=error)
@@ -154,6 +160,7 @@ def probe(site: Site) -> str:
         directory=quote(site.mysql.volume),
         database=quote(site.mysql.database),
         template=quote(_TEMPLATE),
+        versions=data_version.PROBE,
     )
 
 
@@ -177,7 +184,7 @@ elif [ -n "$(ls -A "$d")" ]; then echo directory=foreign
 else echo directory=empty
 fi
 if [ -d "$d"/{database} ]; then echo database=yes; else echo database=no; fi
-[ $docker = yes ] || exit 0
+{versions}[ $docker = yes ] || exit 0
 ids=$(docker ps -aq --no-trunc 2>/dev/null)
 [ -n "$ids" ] || exit 0
 inspect_each {template} $ids | grep -E '^(container|port|volume)=|^env=(MESOS_TASK_ID|MARATHON_APP_ID)='

@@ -27,6 +27,7 @@ from runbook.services.marathon.diagnose import fit_table, slaves_of
 from runbook.services.mesos.flags import runs_docker
 from runbook.services.mesos.forecast import slave_states
 from runbook.services.mesos.tables import SCALARS
+from runbook.services.mysql import data_version
 from runbook.services.mysql.host import DataHost, MySqlContainer, overlap
 from runbook.services.mysql.places import DataPlace, DataPlaces, directories_of
 from runbook.services.mysql.steps import data_host, mysql_app
@@ -109,6 +110,7 @@ class Prerequisites:
             "one server per directory": self._single_server,
             "data directory": self._directory,
             "the data stays": self._data_stays,
+            "version": self._version,
             "database": self._database,
             "image": self._image,
             _SLAVE: self._slave,
@@ -269,6 +271,17 @@ class Prerequisites:
             text = f"{new} takes over the data of {old}, and {old} may not be able to read it afterwards"
             return Severity.WARNING, text, "make a backup first (mysqldump --all-databases)"
         return _ok(f"the app stays at {before}")
+
+    def _version(self) -> _Result:
+        """Check that the image may start on the data: no downgrade, and no conversion that cannot be undone."""
+        _answer(self.apps, "Marathon")
+        deployed, desired, host = self._deployed, mysql_app(self.site), self._data_host
+        tag, has_data = image_of(desired), host.directory == "initialised"
+        if deployed and image_of(deployed) == tag and _place_of_data(deployed) == _place_of_data(desired):
+            return _ok(f"the app keeps {tag}")
+        if refused := data_version.refusal(tag, host.image_release, host.written_by, has_data=has_data):
+            return Severity.PROBLEM, refused.cause, refused.hint
+        return _ok(f"{tag} may start on the data of {' '.join(host.written_by)}" if host.written_by else tag)
 
     def _silent_hosts(self) -> list[str]:
         """Return the hosts that gave no answer and may have data: the slaves, and those on which the app last ran."""

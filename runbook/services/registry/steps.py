@@ -46,6 +46,7 @@ from runbook.services.registry.trust import (
     same_host,
     trusts,
 )
+from runbook.services.versions.routes import registry_notes
 from runbook.site import Site
 from runbook.steps import Absent, Directory, EditedFile, File
 from runbook.steps.containers import RECREATE, Container
@@ -105,6 +106,14 @@ class RegistryContainer(Container):
     @property
     def label(self) -> str:
         return f"{super().label}{self.note and f' ({self.note})'}"
+
+    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+        """Raises StepFailed if a new image is not supported, or may not be able to read the stored images."""
+        if (change := super().plan(state, pending)) is None:
+            return None
+        current = self._inspected(facts(state).get("container", ""))
+        notes = registry_notes(current["Config"]["Image"] if current else "", self.image)
+        return replace(change, consequence="; ".join([change.consequence, *notes]))
 
 
 def container(site: Site, *, read_only: bool = False, gate: str | None = RECREATE, note: str = "") -> RegistryContainer:

@@ -14,7 +14,15 @@ from dataclasses import dataclass
 
 from runbook.errors import StepFailed
 from runbook.services.common.versions import version_numbers
-from runbook.services.versions.table import Component, Refusal, VersionRange, dotted, unsupported
+from runbook.services.versions.table import (
+    Component,
+    Refusal,
+    VersionRange,
+    dotted,
+    of_image,
+    unsupported,
+    version_of_tag,
+)
 
 UPGRADE = "upgrade"
 """The gate for a change of the version of an installed package."""
@@ -174,6 +182,25 @@ def lost_storage(hop: Hop, driver: str) -> Refusal | None:
         cause = f"{hop} drops the storage driver {driver}, which hides all images and containers"
         return Refusal(cause, f"drain the host, and change the storage driver by hand first ({GUIDE})")
     return None
+
+
+def registry_notes(current: str, desired: str) -> list[str]:
+    """Return the notes on replacing the registry's image `current`, which is empty for a new container, by `desired`.
+
+    Raises StepFailed if `desired` is not supported, or if the change is, or may be, a downgrade over newer data.
+    """
+    if current == desired:
+        return []
+    old, new = (version_of_tag(tag) for tag in (current, desired))
+    refuse(unsupported(Component.REGISTRY, new) if of_image(desired) else None)
+    if current and not (old and new) and not (line(new) >= (2, 7) or () < line(old) < (2, 7)):
+        cause = f"cannot tell whether {desired} reads the data of {current}: a tag has no version"
+        raise StepFailed(cause, "tag the image with its version, such as 2.8.2, or remove the old container by hand")
+    if not (old and new):
+        return []
+    hop = Hop(Component.REGISTRY, old, new)
+    refuse(hop.refusal)
+    return hop.notes
 
 
 def require_hop(component: Component, current: str, desired: str) -> None:

@@ -72,7 +72,9 @@ class Support:
 
 
 SUPPORTED = (
-    Support(Component.ZOOKEEPER, VersionRange((3, 4), (3, 4)), Proof.RECORDED, "answers of 3.4.6"),
+    Support(
+        Component.ZOOKEEPER, VersionRange((3, 4), (3, 4)), Proof.RECORDED, "answers of 3.4.6 that others have published"
+    ),
     Support(Component.ZOOKEEPER, VersionRange((3, 5), (3, 7)), Proof.READ, ""),
     Support(Component.ZOOKEEPER, VersionRange((3, 8), (3, 8)), Proof.RUN, "3.8.0 in the lab"),
     Support(Component.ZOOKEEPER, VersionRange((3, 9), (3, 9)), Proof.READ, ""),
@@ -94,7 +96,13 @@ SUPPORTED = (
     Support(Component.REGISTRY, VersionRange((2, 8), (2, 8)), Proof.RUN, "2.8.2 in the lab"),
     Support(Component.REGISTRY, VersionRange((3,), (3,)), Proof.READ, ""),
     Support(Component.MYSQL, VersionRange((5, 7), (5, 7)), Proof.READ, "the official image"),
-    Support(Component.MYSQL, VersionRange((8,), (9,)), Proof.READ, "the official image of 8.4"),
+    Support(Component.MYSQL, VersionRange((8, 0), (8, 3)), Proof.READ, "the official image"),
+    Support(
+        Component.MYSQL,
+        VersionRange((8, 4), (9,)),
+        Proof.RUN,
+        "servers 8.4.2 and 9.6.0, with the client, checks and diagnosis; the image was only read",
+    ),
     Support(Component.MARIADB, VersionRange((10, 11), (10, 11)), Proof.RUN, "in the lab, in place of MySQL"),
 )
 
@@ -178,6 +186,11 @@ def of_image(tag: str) -> tuple[Component, str] | None:
 
     Return None unless the repository has the name of an official image, and the tag begins with a minor version.
     """
-    name, _, label = tag.rpartition("/")[2].partition(":")
-    version = re.match(r"\d+(\.\d+){1,2}", label)
-    return (_REPOSITORIES[name], version[0]) if version and name in _REPOSITORIES else None
+    name, version = tag.rpartition("/")[2].partition(":")[0], version_of_tag(tag)
+    return (_REPOSITORIES[name], version) if version and name in _REPOSITORIES else None
+
+
+def version_of_tag(tag: str) -> str:
+    """Return the version with which the tag of an image begins; empty if there is none."""
+    version = re.match(r"\d+(\.\d+){1,2}", tag.rpartition("/")[2].partition(":")[2])
+    return version[0] if version else ""
