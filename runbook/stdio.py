@@ -78,4 +78,4 @@ def robust_output() -> Iterator[None]:
 
 def print_note(text: str) -> None:
     """Print a note on standard error."""
-    print(text, file=sys.stderr, flush=True)
+    print(text.translate(VISIBLE), file=sys.stderr, flush=True)

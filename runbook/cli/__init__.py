@@ -12,7 +12,7 @@ from typing import Any
 import click
 
 from runbook.errors import ParameterError, RunbookError
-from runbook.stdio import robust_output
+from runbook.stdio import VISIBLE, robust_output
 
 EXIT_STATUSES: Mapping[str, str] = {
     "0": "no errors, no drift",
@@ -46,7 +46,7 @@ class Refused(click.ClickException):
     """A named error, shown as a message without a traceback."""
 
     def __init__(self, message: str, exit_code: int = 1) -> None:
-        super().__init__(message)
+        super().__init__(message.translate(VISIBLE))
         self.exit_code = exit_code  # type: ignore[misc]  # click reads it from the instance
 
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import click
 
-from runbook.cli.common import DIRECTORY
+from runbook.cli.common import echo, DIRECTORY
 from runbook.errors import RecordError
 
 
@@ -32,17 +32,17 @@ def approve(record: Path, gate: str, key: str | None, plan: str | None) -> None:
         raise click.BadParameter(f"expected at least {SHORTEST} characters, got {plan!r}", param_hint="'--plan'")
     pending = PendingApproval.find(record, gate, plan)
     content = pending.content
-    click.echo(f"gate {gate}: {content['question']}")
+    echo(f"gate {gate}: {content['question']}")
     if content["table"]:
-        click.echo(folded(pd.DataFrame(content["table"])))
-    click.echo(f"plan: {content['plan']}")
+        echo(folded(pd.DataFrame(content["table"])))
+    echo(f"plan: {content['plan']}")
     if content["reason"]:
-        click.echo(f"reason: {content['reason']}")
+        echo(f"reason: {content['reason']}")
     signing = f"{command(record, gate, content['plan'])} --sign KEY"
     if key is None:
-        click.echo(f"to approve it, run: {signing}")
+        echo(f"to approve it, run: {signing}")
     elif plan is None and not pending.is_only_plan:
         message = f"nothing was signed: the gate '{gate}' has had several plans, so --sign needs --plan"
         raise RecordError(message, f"to approve the plan above, run: {signing}")
     else:
-        click.echo(f"approved by {pending.sign(key)}")
+        echo(f"approved by {pending.sign(key)}")

@@ -9,7 +9,9 @@ from pathlib import Path
 from typing import Any
 
 import click
-from rich.console import Console
+
+from runbook.stdio import VISIBLE
+from runbook.views.terminal import SafeConsole
 
 Decorator = Callable[[Callable[..., None]], Callable[..., None]]
 
@@ -28,13 +30,27 @@ ssh_config_option = click.option(
 
 def print_table(table: Any) -> None:
     """Print a table, fitted to the terminal if there is one."""
-    console = Console()
+    console = SafeConsole()
     if not console.is_terminal:
         console.width = WIDE
     console.print(table)
 
 
-UNITS = {"m": "minutes", "h": "hours", "d": "days", "w": "weeks"}
+def echo(text: object, *, err: bool = False) -> None:
+    """Print a line that may contain text from a host or a record, with its control characters as symbols."""
+    click.echo(str(text).translate(VISIBLE), err=err)
+
+
+UNITS = {"m": "minutes", "h": "hours", "d": "days", "w": "weeks", "min": "minutes", "mo": "months", "y": "years"}
+_AGE = re.compile(r"([0-9]{1,9}) ?([A-Za-z]+)")
+_LENGTHS = {
+    "minutes": timedelta(minutes=1),
+    "hours": timedelta(hours=1),
+    "days": timedelta(days=1),
+    "weeks": timedelta(weeks=1),
+    "months": timedelta(days=31),  # the longest month and year, so that `--keep` never keeps less than was meant
+    "years": timedelta(days=366),
+}
 
 
 def record_path(reference: str) -> Path:
@@ -49,15 +65,28 @@ def record_path(reference: str) -> Path:
 
 
 def point_in_time(text: str) -> datetime:
-    """Parse a date, a date with a time (UTC by default), or an age such as `90d`. Raises BadParameter."""
+    """Parse a date, a date with a time (UTC by default), or an age such as `90d`. Raises BadParameter.
+
+    An age has one of the `UNITS`, or its name: `3 months`. `m` means minutes, which a note on standard error states.
+    """
     try:
-        if age := re.fullmatch(r"(\d+)([mhdw])", text):
-            return datetime.now(UTC) - timedelta(**{UNITS[age[2]]: int(age[1])})
+        if age := _AGE.fullmatch(text):
+            unit = age[2].lower()
+            if unit == "m":
+                click.echo(f"{text} is read as {age[1]} minutes; for months, write {age[1]}mo", err=True)
+            return datetime.now(UTC) - int(age[1]) * _LENGTHS[UNITS.get(unit) or f"{unit.removesuffix('s')}s"]
         time = datetime.fromisoformat(text)
-    except (ValueError, OverflowError) as error:
+    except (KeyError, ValueError, OverflowError) as error:
         message = f"{text!r} is neither a date, such as 2026-11-30, nor an age, such as 90d or 12h"
         raise click.BadParameter(message) from error
     return time if time.tzinfo else time.replace(tzinfo=UTC)
+
+
+def cut_off(text: str) -> datetime:
+    """Like `point_in_time`, for a command that deletes: `3m` is refused, because it may mean minutes or months."""
+    if (age := _AGE.fullmatch(text)) and age[2].lower() == "m":
+        raise click.BadParameter(f"{text!r} is ambiguous: write {age[1]}min for minutes, or {age[1]}mo for months")
+    return point_in_time(text)
 
 
 DIRECTORY = click.Path(path_type=Path, file_okay=False)
@@ -82,4 +111,4 @@ def close_dead(outputs: Path) -> None:
     from runbook.records import closing
 
     for directory, evidence in closing.close_dead(outputs):
-        click.echo(f"{directory} was closed because its rollout died: {evidence}", err=True)
+        echo(f"{directory} was closed because its rollout died: {evidence}", err=True)

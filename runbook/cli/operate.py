@@ -9,7 +9,7 @@ from typing import Any
 
 import click
 
-from runbook.cli.common import DIRECTORY, cell_timeout_option, mode_option, site_argument
+from runbook.cli.common import echo, DIRECTORY, cell_timeout_option, mode_option, site_argument
 from runbook.cli.gates import gate_options, with_plan
 
 OPTIONS = {"site_file": "the argument SITE", "mode": "--mode", "yes": "--yes"}
@@ -95,5 +95,5 @@ def operate(ctx: click.Context, /, name: str, site: Path, parameters: dict[str, 
         values = _validated(name, site, options["notebooks"] or Path("notebooks"), parameters)
     finished = start.start(site, {**options, "operation": name, "parameters": values})
     for line in finished.lines():
-        click.echo(line)
+        echo(line)
     ctx.exit(finished.status)

@@ -3,25 +3,49 @@
 from __future__ import annotations
 
 import json
+import os
+import re
 from collections.abc import Iterable
 from datetime import datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
+from click.core import ParameterSource
 from rich.table import Column, Table
 from rich.text import Text
 
-from runbook.cli.common import DIRECTORY, FILE, close_dead, point_in_time, print_table, record_path
+from runbook.cli.common import DIRECTORY, FILE, close_dead, cut_off, echo, point_in_time, print_table, record_path
 from runbook.paths import upwards
 from runbook.stdio import VISIBLE
+from runbook.views.terminal import SafeConsole
 
 if TYPE_CHECKING:
     from runbook.records.listing import RecordRow
 
 COUNTS = ("changed", "failed", "checks", "drift")
 
-outputs_argument = click.argument("outputs", type=DIRECTORY, required=False, default=lambda: upwards("outputs"))
+
+def _outputs(ctx: click.Context, parameter: click.Parameter, outputs: Path) -> Path:
+    """Refuse a directory that was named but does not exist. The default is missing until the first rollout."""
+    if ctx.get_parameter_source("outputs") is not ParameterSource.DEFAULT and not os.path.isdir(outputs):
+        raise click.BadParameter(f"the directory {outputs} does not exist")
+    return outputs
+
+
+def _outcome(text: str) -> str:
+    """Return the outcome that a text names, in any case and with - or _ for a blank. Raises BadParameter."""
+    from runbook.outcomes import Outcome
+
+    known = [*map(str, Outcome), *OPEN]
+    if (outcome := re.sub("[-_]", " ", text.lower())) not in known:
+        raise click.BadParameter(f"{text!r} is not an outcome; known: {', '.join(known)}")
+    return outcome
+
+
+outputs_argument = click.argument(
+    "outputs", type=DIRECTORY, required=False, default=lambda: upwards("outputs"), callback=_outputs
+)
 json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 
 
@@ -29,7 +53,7 @@ json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON."
 @outputs_argument
 @click.option("--site", help="Only records of this site.")
 @click.option("--mode", type=click.Choice(["plan", "apply", "verify"]), help="Only records of this mode.")
-@click.option("--outcome", help="Only records with this outcome, for instance drift or 'would change'.")
+@click.option("--outcome", type=_outcome, metavar="TEXT", help="Only records with this outcome, for instance drift or 'would change'.")
 @click.option("--host", help="Only records in which steps ran on this host.")
 @click.option(
     "--since",
@@ -84,12 +108,10 @@ def show_record(record: Path, host: str | None, changed: bool, failed: bool) -> 
 
     RECORD is a directory, the name of a record in outputs, a unique prefix of that name, or "last".
     """
-    from rich.console import Console
-
     from runbook.records import record as records
     from runbook.records.terminal import Selection, lines
 
-    console = Console(highlight=False, soft_wrap=True)
+    console = SafeConsole(highlight=False, soft_wrap=True)
     for line in lines(records.history_of(record), Selection(host, changed, failed)):
         line.plain = line.plain.translate(VISIBLE)
         console.print(line)
@@ -108,9 +130,9 @@ def diff_records(first: Path, second: Path) -> None:
 
     differences = compare(records.history_of(first), records.history_of(second))
     for group, lines in differences.items():
-        click.echo(group)
+        echo(group)
         for line in lines:
-            click.echo(f"  {line.translate(VISIBLE)}")
+            echo(f"  {line}")
     if not differences:
         click.echo("no differences")
 
@@ -160,10 +182,10 @@ def export_record(record: Path, target: Path) -> None:
 @outputs_argument
 @click.option(
     "--keep",
-    type=point_in_time,
+    type=cut_off,
     required=True,
     metavar="TIME",
-    help="Keep records closed since a date, or an age such as 90d.",
+    help="Keep records closed since a date, or an age such as 90d, 6mo or 1y.",
 )
 @click.option("--yes", is_flag=True, help="Remove them without asking.")
 def prune_records(outputs: Path, keep: datetime, yes: bool) -> None:
@@ -172,12 +194,14 @@ def prune_records(outputs: Path, keep: datetime, yes: bool) -> None:
     Only the oldest records are removed, so that the others can still be verified. Records that were not closed or were
     modified are kept, with all later ones, and so is the newest record.
     """
-    from runbook.records import index
+    from runbook.records import index, record
     from runbook.records.pruning import Pruning
     from runbook.wording import plural
 
     close_dead(outputs)
     pruning = Pruning.of(outputs, keep)
+    count = f"{len(pruning.directories)} of {plural(len(record.all_of(outputs)), 'record')}"
+    click.echo(f"cut-off: closed before {keep.isoformat(' ', 'seconds')}; {count} to remove", err=True)
     for directory in pruning.directories:
         click.echo(directory)
     if pruning.obstacle:

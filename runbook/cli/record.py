@@ -6,7 +6,7 @@ from pathlib import Path
 
 import click
 
-from runbook.cli.common import DIRECTORY, FILE, close_dead, record_path
+from runbook.cli.common import echo, DIRECTORY, FILE, close_dead, record_path
 from runbook.cli.reading import READING
 
 
@@ -63,11 +63,11 @@ def record_verify(
         counts, lines = signatures.describe(result, allowed, authorities)
         state = f", {'signed' if counts else 'unsigned'}" if result.ok and result.closed else ""
         good = good and (counts or not result.closed or not require_signature)
-        click.echo(f"{result.directory}: {result.verdict}{state}")
+        echo(f"{result.directory}: {result.verdict}{state}")
         for line in (*result.faults, *result.unverified, *lines, *result.notes):
-            click.echo(f"  {line}")
+            echo(f"  {line}")
         if result.interrupted:
-            click.echo(f"  to close it: runbook record close {result.directory}")
+            echo(f"  to close it: runbook record close {result.directory}")
     if anchors is not None:
         good = _compare_anchors(anchors, path if several else records.parent_of(path)) and good
     ctx.exit(0 if good else 1)
@@ -80,7 +80,7 @@ def _compare_anchors(site: Path, outputs: Path) -> bool:
 
     audit = AnchorAudit.of(Site.load(site), outputs)
     for line in audit.lines():
-        click.echo(line)
+        echo(line)
     return audit.ok
 
 
@@ -92,7 +92,7 @@ def record_sign(directory: Path, key: str | None) -> None:
     from runbook.records import signatures
     from runbook.stdio import print_note
 
-    click.echo(f"{directory}: signed with {signatures.add(directory, key, print_note)}")
+    echo(f"{directory}: signed with {signatures.add(directory, key, print_note)}")
 
 
 @record.command("close")
@@ -107,7 +107,7 @@ def record_close(directory: Path, reason: str | None) -> None:
     from runbook.records.closing import close_abandoned
 
     history = close_abandoned(directory, reason)
-    click.echo(": ".join(filter(None, [f"{directory}: closed: {history.outcome}", history.stopped])))
+    echo(": ".join(filter(None, [f"{directory}: closed: {history.outcome}", history.stopped])))
 
 
 for command in READING:

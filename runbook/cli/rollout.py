@@ -8,7 +8,7 @@ from typing import Any
 import click
 from click.core import ParameterSource
 
-from runbook.cli.common import (
+from runbook.cli.common import (echo, 
     DIRECTORY,
     FILE,
     cell_timeout_option,
@@ -142,5 +142,5 @@ def rollout(
         else:
             raise click.UsageError("Missing argument 'SITE'.")
     for line in finished.lines():
-        click.echo(line)
+        echo(line)
     ctx.exit(finished.status)

@@ -48,6 +48,7 @@ from runbook.rollout.reviewed_plan import gate_lines
 from runbook.rollout.scope import EVERYTHING, Scope
 from runbook.rollout.supervision import Terms, supervising
 from runbook.secrets import redact_data, references
+from runbook.views.terminal import SafeConsole
 from runbook.site import Site
 
 CELL_TIMEOUT = 3600
@@ -145,7 +146,7 @@ def rollout(
     site.check_secrets({notebook.number for notebook in prepared})
     _register_secrets(site)
 
-    console = console or Console(stderr=True)
+    console = console or SafeConsole(stderr=True)
 
     def show(text: str) -> None:
         console.print(text, markup=False, highlight=False, soft_wrap=True)

@@ -14,7 +14,7 @@ from pydantic import GetCoreSchemaHandler, ValidationInfo
 from pydantic_core import CoreSchema, PydanticCustomError, core_schema
 
 from runbook.errors import SecretError
-from runbook.paths import open_regular
+from runbook.paths import NotText, decode, open_regular
 from runbook.secrets.redaction import SHORTEST, Secret, register
 
 LONGEST = 65536
@@ -68,8 +68,9 @@ class SecretReference(str):
     def resolve(self) -> Secret:
         """Fetch the secret, and mask it in every output of this process from now on.
 
-        The newline at the end of a file is not part of the secret. Raises SecretError if the secret is missing, if
-        other users can access its file, if there is no keyring, or if the value cannot be masked.
+        The byte order mark of a file and the newlines at its end are not part of the secret. Raises SecretError if the
+        secret is missing, if other users can access its file, if the file has a blank at either end, if there is no
+        keyring, or if the value cannot be masked.
         """
         fetch: Callable[[str], str] = {"env": _environment, "file": _file, "keyring": _keyring}[self.kind]
         try:
@@ -136,11 +137,18 @@ def _file(name: str) -> str:
             content = file.read(LONGEST + 1)
         if len(content) > LONGEST:
             raise SecretError(f"the file is longer than {LONGEST} bytes", hint)
-        return content.decode().removesuffix("\n").removesuffix("\r")
+        secret = decode(content).rstrip("\n")
     except OSError as error:
         raise SecretError(f"the file cannot be read: {error.strerror}", hint) from error
-    except UnicodeDecodeError:
-        raise SecretError("the file is not UTF-8 text", hint) from None
+    except NotText as error:
+        raise SecretError(f"the file is {error.message}", hint) from None
+    for end, character in (("begins", secret[:1]), ("ends", secret[-1:])):
+        if character.isspace() or (character and not character.isprintable()):
+            raise SecretError(
+                f"the secret {end} with a blank or invisible character (U+{ord(character):04X})",
+                "remove it from the file; if it is part of the secret, use env:NAME or the keyring",
+            )
+    return secret
 
 
 def _keyring(name: str) -> str:

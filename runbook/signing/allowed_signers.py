@@ -14,7 +14,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from runbook.errors import SigningError
-from runbook.paths import read_regular
+from runbook.paths import NotText, decode, read_regular
 from runbook.signing.keys import fingerprint
 
 NAMESPACE = "runbook"
@@ -63,9 +63,9 @@ class AllowedSigners:
         Raises SigningError, with the line, for a line that is damaged or has `cert-authority`, which is not supported.
         """
         try:
-            text = read_regular(path, LARGEST).decode()
-        except (OSError, UnicodeDecodeError) as error:
-            reason = error.strerror if isinstance(error, OSError) else "not UTF-8 text"
+            text = decode(read_regular(path, LARGEST), comments=True)
+        except (OSError, NotText) as error:
+            reason = error.strerror if isinstance(error, OSError) else error
             raise SigningError(f"{path}: cannot be read: {reason}", "name an allowed signers file") from error
         lines = ((number, line.strip()) for number, line in enumerate(text.splitlines(), 1))
         return cls(path, tuple(_parse(path, number, line) for number, line in lines if line and line[0] != "#"))
