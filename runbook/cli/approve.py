@@ -6,7 +6,7 @@ from pathlib import Path
 
 import click
 
-from runbook.cli.common import echo, DIRECTORY
+from runbook.cli.common import DIRECTORY, echo
 from runbook.errors import RecordError
 
 

@@ -9,7 +9,7 @@ from typing import Any
 
 import click
 
-from runbook.cli.common import echo, DIRECTORY, cell_timeout_option, mode_option, site_argument
+from runbook.cli.common import DIRECTORY, cell_timeout_option, echo, mode_option, site_argument
 from runbook.cli.gates import gate_options, with_plan
 
 OPTIONS = {"site_file": "the argument SITE", "mode": "--mode", "yes": "--yes"}

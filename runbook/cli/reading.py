@@ -37,7 +37,7 @@ def _outcome(text: str) -> str:
     """Return the outcome that a text names, in any case and with - or _ for a blank. Raises BadParameter."""
     from runbook.outcomes import Outcome
 
-    known = [*map(str, Outcome), *OPEN]
+    known = [*map(str, Outcome)]
     if (outcome := re.sub("[-_]", " ", text.lower())) not in known:
         raise click.BadParameter(f"{text!r} is not an outcome; known: {', '.join(known)}")
     return outcome
@@ -53,7 +53,12 @@ json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON."
 @outputs_argument
 @click.option("--site", help="Only records of this site.")
 @click.option("--mode", type=click.Choice(["plan", "apply", "verify"]), help="Only records of this mode.")
-@click.option("--outcome", type=_outcome, metavar="TEXT", help="Only records with this outcome, for instance drift or 'would change'.")
+@click.option(
+    "--outcome",
+    type=_outcome,
+    metavar="TEXT",
+    help="Only records with this outcome, for instance drift or 'would change'.",
+)
 @click.option("--host", help="Only records in which steps ran on this host.")
 @click.option(
     "--since",

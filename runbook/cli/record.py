@@ -6,7 +6,7 @@ from pathlib import Path
 
 import click
 
-from runbook.cli.common import echo, DIRECTORY, FILE, close_dead, record_path
+from runbook.cli.common import DIRECTORY, FILE, close_dead, echo, record_path
 from runbook.cli.reading import READING
 
 

@@ -8,10 +8,11 @@ from typing import Any
 import click
 from click.core import ParameterSource
 
-from runbook.cli.common import (echo, 
+from runbook.cli.common import (
     DIRECTORY,
     FILE,
     cell_timeout_option,
+    echo,
     mode_option,
     print_table,
     record_path,

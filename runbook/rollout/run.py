@@ -48,8 +48,8 @@ from runbook.rollout.reviewed_plan import gate_lines
 from runbook.rollout.scope import EVERYTHING, Scope
 from runbook.rollout.supervision import Terms, supervising
 from runbook.secrets import redact_data, references
-from runbook.views.terminal import SafeConsole
 from runbook.site import Site
+from runbook.views.terminal import SafeConsole
 
 CELL_TIMEOUT = 3600
 """Seconds for which a cell may give no sign of life (`Pulse`). Work that reports its progress may take any time."""

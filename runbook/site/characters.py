@@ -68,6 +68,6 @@ def as_ascii(text: str) -> str:
 
 def describe_lookalike(character: str) -> tuple[str, str]:
     """Return message and hint for a character that `lookalike` found."""
-    meant = "an ordinary blank" if _MEANT[character] == " " else f"the ASCII character {_MEANT[character]}"
+    meant = "an ordinary blank" if _MEANT[character] == " " else f"the ASCII character `{_MEANT[character]}`"
     name = f"U+{ord(character):04X}, {unicodedata.name(character).lower()}"
     return f"contains '{character}' ({name})", f"replace it with {meant}"
