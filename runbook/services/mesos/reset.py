@@ -133,8 +133,9 @@ class EndLeftoverTasks(Step):
 
     Processes are recognised by the environment that Mesos sets: a MESOS_SLAVE_ID other than that of the current
     registration, and a sandbox below one of `work_dirs`. They get a SIGTERM, and a SIGKILL after `GRACE` seconds.
-    Docker containers are recognised by their names, `mesos-SLAVE_ID.CONTAINER`, and get a `docker stop`. Source:
-    tests/payloads/README.md.
+    Docker containers are recognised by their names, `mesos-SLAVE_ID.CONTAINER`, and get a `docker stop`. From
+    Mesos 1.4 on they are named `mesos-CONTAINER`, and the path of their sandbox shows the slave. Sources:
+    tests/payloads/README.md; src/slave/containerizer/docker.hpp.
     """
 
     work_dirs: tuple[str, ...]
@@ -246,8 +247,10 @@ def _executors(state: str, work_dirs: Sequence[str] | None = None) -> Iterator[L
     """Yield the executors in the output of `PROBE_EXECUTORS`; with `work_dirs`, only the processes below them."""
     processes: dict[tuple[str, str], list[tuple[int, str]]] = {}
     executors: dict[str, str] = {}  # by the id of the container, with which the path of a sandbox ends
+    slaves: dict[str, str] = {}  # likewise
     for line in values(state, "process"):
         pid, slave_id, sandbox, executor, command = line.split(" ", 4)
+        slaves[sandbox.rpartition("/")[2]] = slave_id
         executors[sandbox.rpartition("/")[2]] = executor
         if work_dirs is None or any(sandbox.startswith(f"{work_dir}/slaves/{slave_id}/") for work_dir in work_dirs):
             processes.setdefault((executor, slave_id), []).append((int(pid), mask(command.strip())[:200]))
@@ -256,9 +259,12 @@ def _executors(state: str, work_dirs: Sequence[str] | None = None) -> Iterator[L
     mounts = dict(line.removeprefix("/").split(" ", 1) for line in values(state, "mounts"))
     for line in values(state, "container"):
         name, _, image = line.partition(" ")
-        if match := re.fullmatch(r"mesos-(.+-S\d+)\.([^.]+)", name):
+        if not (match := re.fullmatch(r"mesos-(?:(.+-S\d+)\.)?([^.]+)", name)):
+            continue
+        mounted = re.search(rf'/slaves/([^/"]+)/[^"]*/{re.escape(match[2])}"', mounts.get(name, ""))
+        if owner := match[1] or (mounted[1] if mounted else slaves.get(match[2])):
             data = host_data({"Mounts": json.loads(mounts[name])}) if name in mounts else ("volumes that are unknown",)
-            yield LeftoverExecutor(executors.get(match[2], match[2]), match[1], (), name, image, data)
+            yield LeftoverExecutor(executors.get(match[2], match[2]), owner, (), name, image, data)
 
 
 def _names(executors: Sequence[LeftoverExecutor]) -> str:
@@ -320,8 +326,9 @@ executors() {{
 slave={slave}
 for _ in 1 2 3 4 5; do
   found=$(executors)
-  containers=$(printf '%s\\n' "$found" | awk -F '[= ]' -v s="mesos-$slave." \\
-    '$1 == "container" && index($2, s) == 1 {{print $2}}')
+  containers=$(printf '%s\\n' "$found" | awk -F '[= ]' -v s="mesos-$slave." -v d="/slaves/$slave/" \\
+    '$1 == "container" && index($2, s) == 1 {{print $2}} $1 == "mounts" && index($0, d) {{print substr($2, 2)}}' |
+    sort -u)
   processes=$(printf '%s\\n' "$found" | awk -F '[= ]' -v s="$slave" '$1 == "process" && $3 == s {{print $2 ":" s}}')
   [ -n "$containers$processes" ] || break
   end_executors "$containers" "$processes"

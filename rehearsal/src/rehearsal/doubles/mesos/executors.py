@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 from subprocess import TimeoutExpired
 
 from ..common.http import Json
+from ..common.releases import LATER
 from ..common.resources import Resources
 from .checkpoint import Run, keep_pid, live_pid, read, write
 from .daemon import Address
@@ -94,7 +95,7 @@ class Executor:
         return f"Command Executor (Task: {self.task.id}) (Command: {text})"
 
     def container_name(self, slave_id: str | None) -> str:
-        return f"{PREFIX}{slave_id}.{self.run.container}"
+        return f"{PREFIX}{self.run.container}" if LATER else f"{PREFIX}{slave_id}.{self.run.container}"
 
     def note(self, status: Json) -> None:
         """Keep a new status, in memory and on disk, until the framework acknowledges it."""

@@ -1,0 +1,75 @@
+"""Room for a task on slaves with reservations or numeric attributes (`ResourceMatcher.scala`, `Constraints.scala`)."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+from typing import Any, cast
+
+import pandas as pd
+import pytest
+
+from runbook.services.marathon.client import Marathon
+from runbook.services.marathon.diagnose import explain
+from runbook.services.marathon.fit import fit_table, seen_by
+from runbook.services.mesos.tables import slaves_table
+
+Json = dict[str, Any]
+ALL = {"cpus": 4.0, "mem": 4096.0, "disk": 1000.0, "ports": "[8401-8599]"}
+HALF = {"cpus": 2.0, "mem": 2048.0, "ports": "[8401-8500]"}
+APP = {"id": "/web", "cpus": 1, "mem": 16}
+
+
+def slaves(*fields: Json, role: str | None = None, version: str = "1.8.222") -> pd.DataFrame:
+    """Return slaves with these fields as a Marathon of `role` sees them. With an empty role, Marathon is not asked."""
+    entries = [
+        {"id": f"S{number}", "hostname": f"node{number}", "active": True, "resources": ALL} | own
+        for number, own in enumerate(fields)
+    ]
+    table = slaves_table({"slaves": entries, "frameworks": []})
+    marathon = SimpleNamespace(info=lambda: {"version": version, "marathon_config": {"mesos_role": role}})
+    return table if role == "" else seen_by(cast(Marathon, marathon), table)
+
+
+def fits(app: Json, table: pd.DataFrame, *tasks: Json) -> list[bool | None]:
+    return [None if pd.isna(fit) else bool(fit) for fit in fit_table(APP | app, table, tasks)["fits"]]
+
+
+@pytest.mark.parametrize(
+    ("app", "reserved", "used", "role", "expected"),
+    [
+        ({}, ALL, 0, None, False),
+        ({}, ALL, 0, "public", True),
+        ({}, ALL, 0, "", None),
+        ({"role": "public"}, ALL, 0, None, True),
+        ({"acceptedResourceRoles": ["*"]}, ALL, 0, "public", False),
+        ({"acceptedResourceRoles": ["*"]}, ALL, 0, "", False),
+        ({"acceptedResourceRoles": ["public"]}, ALL, 0, None, False),
+        ({"acceptedResourceRoles": ["public"]}, None, 0, "public", False),
+        ({"acceptedResourceRoles": ["*"]}, None, 3, None, True),
+        ({}, HALF, 1, None, True),
+        ({}, HALF, 2, None, None),
+        ({"cpus": 3}, HALF, 0, None, False),
+        ({"ports": [8450], "requirePorts": True}, HALF, 0, None, False),
+        ({"ports": [8550], "requirePorts": True}, HALF, 0, None, True),
+    ],
+)
+def test_only_resources_of_the_apps_roles_count(
+    app: Json, reserved: Json | None, used: float, role: str | None, expected: bool | None
+) -> None:
+    slave = {"reserved_resources": {"public": reserved} if reserved else {}, "used_resources": {"cpus": used}}
+    assert fits(app, slaves(slave, role=role)) == [expected]
+
+
+def test_a_waiting_app_names_the_reservation() -> None:
+    queue = [{"app": APP, "count": 1, "delay": {"timeLeftSeconds": 0}}]
+    (finding,) = explain(APP, queue, slaves({"reserved_resources": {"public": ALL}}))
+    assert finding.evidence.endswith("cannot use the resources that are reserved for public")
+    assert "acceptedResourceRoles" in finding.hint
+
+
+@pytest.mark.parametrize(("version", "expected"), [("1.1.1", False), ("1.3.0", True)])
+def test_marathon_1_1_reads_numeric_attributes_as_empty(version: str, expected: bool) -> None:
+    racks = slaves({"attributes": {"rack": 1.0}}, {"attributes": {"rack": 2.0}}, version=version)
+    on_first = {"slaveId": "S0", "host": "node0"}
+    assert fits({"constraints": [["rack", "UNIQUE"]]}, racks, on_first) == [False, expected]
+    assert fits({"constraints": [["rack", "CLUSTER", "1"]]}, racks) == [expected, False]
