@@ -34,6 +34,7 @@ from runbook.chapter import Chapter
 from runbook.errors import COMMAND_LINE, ParameterError, Problem
 from runbook.paths import upwards
 from runbook.remote.modes import Mode
+from runbook.rollout.kernelspecs import OwnPython
 from runbook.secrets import redact, register
 from runbook.site import Site
 
@@ -175,6 +176,7 @@ def _settings(notebook: Path, prepared: NotebookNode, bind: str, port: int, toke
         },
         "VoilaConfiguration": {
             "prelaunch_hook": prelaunch,
+            "kernel_spec_manager_class": OwnPython,
             "show_tracebacks": True,  # named errors are shown as their message only
             "file_allowlist": [],
             "allow_template_override": "NO",

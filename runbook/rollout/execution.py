@@ -126,6 +126,13 @@ class NotebookClient(PapermillNotebookClient):  # type: ignore[misc]
         """Return the manager of the given kernel, which `execute` shuts down at its end."""
         return self._kernel.manager()
 
+    def start_new_kernel_client(self) -> Any:
+        """Connect to the kernel. If it ends or stays silent, raise RuntimeError with what it printed."""
+        try:
+            return super().start_new_kernel_client()
+        except RuntimeError as error:
+            raise RuntimeError("\n".join([str(error), *self._kernel.last_words()])) from error
+
     def execute(self, **options: Any) -> NotebookNode:
         """Run the notebook, and shut its kernel down."""
         with _interruptible():
@@ -205,8 +212,7 @@ class NotebookClient(PapermillNotebookClient):  # type: ignore[misc]
         end = f"ended with exit status {status}"
         if status < 0:
             end = f"killed by signal {-status} ({signal.Signals(-status).name})"
-        last_words = self._kernel.stderr.read_text(encoding="utf-8", errors="replace").strip().splitlines()[-3:]
-        return "\n".join([f"kernel {end}", *last_words])
+        return "\n".join([f"kernel {end}", *self._kernel.last_words()])
 
 
 @contextmanager

@@ -15,6 +15,7 @@ from nbclient.util import run_sync
 from runbook import sockets
 from runbook.rollout import forked_kernels
 from runbook.rollout.fork_server import ForkServer
+from runbook.rollout.kernelspecs import OwnPython
 
 ARGUMENTS = (
     "--IPKernelApp.exec_lines=import runbook.output; runbook.output.keep_all()",  # so that no output is lost
@@ -53,6 +54,10 @@ class NotebookKernel:
             self._started = self._thread.submit(self._start)
         return self._started.result()
 
+    def last_words(self) -> list[str]:
+        """Return the last lines of `stderr`, which have the cause if the process ended."""
+        return self.stderr.read_text(encoding="utf-8", errors="replace").strip().splitlines()[-3:]
+
     def close(self) -> None:
         """Kill the kernel if it still runs, and remove its directory. A second call does nothing."""
         self._thread.shutdown()
@@ -62,7 +67,9 @@ class NotebookKernel:
 
     def _start(self) -> AsyncKernelManager:
         connection = str(self.stderr.with_name("kernel.json"))  # the sockets are beside it: keep it short
-        manager = AsyncKernelManager(kernel_name=self._name, transport="ipc", connection_file=connection)
+        manager = AsyncKernelManager(
+            kernel_name=self._name, kernel_spec_manager=OwnPython(), transport="ipc", connection_file=connection
+        )
         assert manager.kernel_spec is not None
         is_python = manager.kernel_spec.language == "python"
         if is_python and self._server is not None and forked_kernels.is_installed():

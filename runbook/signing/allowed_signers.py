@@ -6,16 +6,17 @@ SIGNERS"; sshsig.c of OpenSSH.
 
 from __future__ import annotations
 
+import base64
 import fnmatch
 import re
-from collections.abc import Mapping
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
 
 from runbook.errors import SigningError
 from runbook.paths import NotText, decode, read_regular
-from runbook.signing.keys import fingerprint
+from runbook.signing.keys import TYPE, SshPublicKey, fingerprint
 
 NAMESPACE = "runbook"
 """The namespace of the runbook's signatures, for lines with the option `namespaces`."""
@@ -23,8 +24,9 @@ LARGEST = 1 << 20
 """Maximum size in bytes of the file."""
 _FIELD = re.compile(r'(?:[^\s"]|"(?:[^"\\]|\\.)*")+')
 _OPTION = re.compile(r'([\w-]+)(?:="((?:[^"\\]|\\.)*)"|=([^",]*))?(?:,|$)')
-_KEY_TYPE = re.compile(r"(ssh|ecdsa|sk)-[\w.@-]+")
-_TIME = re.compile(r"(\d{8}|\d{12}|\d{14})(Z?)")
+_OPTIONS = frozenset({"namespaces", "valid-after", "valid-before"})
+_TIME = re.compile(r"(\d{8}|\d{12}|\d{14})(Z|UTC)?", re.IGNORECASE)
+_FORM = "write: PRINCIPALS [OPTIONS] ssh-ed25519 KEY, as ssh-keygen(1) describes under ALLOWED SIGNERS"
 
 
 @dataclass(frozen=True)
@@ -60,7 +62,7 @@ class AllowedSigners:
     def load(cls, path: Path) -> AllowedSigners:
         """Read an allowed signers file.
 
-        Raises SigningError, with the line, for a line that is damaged or has `cert-authority`, which is not supported.
+        Raises SigningError, with the line, for a line that ssh-keygen rejects, and for `cert-authority`.
         """
         try:
             text = decode(read_regular(path, LARGEST), comments=True)
@@ -94,40 +96,61 @@ def matches(patterns: str, name: str) -> bool:
 
 
 def _parse(path: Path, number: int, line: str) -> AllowedSigner:
-    def refused(message: str, hint: str) -> SigningError:
-        return SigningError(f"{path}:{number}: {message}", hint)
-
-    form = "write: PRINCIPALS [OPTIONS] ssh-ed25519 KEY, as ssh-keygen(1) describes under ALLOWED SIGNERS"
-    fields = _FIELD.findall(line) or [""]
-    options: Mapping[str, str] = {}
-    if _KEY_TYPE.fullmatch(fields[0]):
-        raise refused("no principals before the key", form)
-    if len(fields) > 1 and not _KEY_TYPE.fullmatch(fields[1]):
-        text = fields.pop(1)
-        parsed = list(_OPTION.finditer(text))
-        options = {match[1].lower(): match[2] if match[2] is not None else match[3] or "" for match in parsed}
-        if "cert-authority" in options:
-            raise refused("cert-authority is not supported", "list the keys of the signers instead")
-        unknown = options.keys() - {"namespaces", "valid-after", "valid-before"}
-        if unknown or "".join(match[0] for match in parsed) != text:
-            raise refused(f"unknown options: {text}", "use namespaces, valid-after and valid-before")
-    if len(fields) < 3 or not _KEY_TYPE.fullmatch(fields[1]):
-        raise refused("not a line of an allowed signers file", form)
     try:
-        return AllowedSigner(
-            number,
-            fields[0].strip('"'),
-            fingerprint(fields[2]),
-            options.get("namespaces"),
-            _time(options.get("valid-after")),
-            _time(options.get("valid-before")),
-        )
+        return _signer(number, _FIELD.findall(line))
+    except SigningError as error:
+        raise SigningError(f"{path}:{number}: {error.message}", error.hint) from None
     except ValueError as error:
-        raise refused(str(error), form) from None
+        raise SigningError(f"{path}:{number}: {error}", _FORM) from None
+
+
+def _signer(number: int, fields: Sequence[str]) -> AllowedSigner:
+    """Return the signer of a line. Raises SigningError and ValueError for a line that ssh-keygen does not accept."""
+    position = next((index for index in range(3) if _is_key(*fields[index : index + 2])), None)
+    if position is None:
+        raise ValueError("not a line of an allowed signers file: the key is missing, damaged, or not of its type")
+    if position == 0:
+        raise ValueError("no principals before the key")
+    principals = fields[0].strip('"')
+    if all(pattern.startswith("!") or not pattern for pattern in principals.split(",")):
+        raise SigningError(f"the principals {fields[0]} match no name", "add a principal without `!`")
+    options = _options(fields[1]) if position == 2 else {}
+    after, before = _time(options.get("valid-after")), _time(options.get("valid-before"))
+    if after and before and before <= after:
+        raise SigningError("valid-before is not later than valid-after", "correct one of the times")
+    key = fingerprint(fields[position + 1])
+    return AllowedSigner(number, principals, key, options.get("namespaces"), after, before)
+
+
+def _is_key(kind: str = "", encoded: str = "") -> bool:
+    """Return whether two fields are a type and a key of that type, which begins with its type (RFC 4253, 6.6)."""
+    try:
+        blob = base64.b64decode(encoded, validate=True)
+        if kind == TYPE:
+            SshPublicKey.parse(f"{kind} {encoded}")
+    except ValueError:
+        return False
+    return bool(kind) and blob.startswith(len(kind).to_bytes(4) + kind.encode())
+
+
+def _options(text: str) -> dict[str, str]:
+    """Return the values of a line's options by their names in lower case. Raises SigningError."""
+    parsed = list(_OPTION.finditer(text))
+    names = [match[1].lower() for match in parsed]
+    if "cert-authority" in names:
+        raise SigningError("cert-authority is not supported", "list the keys of the signers instead")
+    if set(names) - _OPTIONS or "".join(match[0] for match in parsed) != text or text.endswith(","):
+        raise SigningError(f"unknown options: {text}", "use namespaces, valid-after and valid-before")
+    for name, match in zip(names, parsed, strict=True):
+        if names.count(name) > 1:
+            raise SigningError(f"{name} is given twice", "keep one of them")
+        if match[2] is None:
+            raise SigningError(f"the value of {name} is not in quotes", f'write: {name}="{match[3] or "VALUE"}"')
+    return {name: match[2] for name, match in zip(names, parsed, strict=True)}
 
 
 def _time(text: str | None) -> datetime | None:
-    """Return a time of ssh-keygen, `YYYYMMDD[HHMM[SS]][Z]`. Without Z it is in the time zone of this machine."""
+    """Return a time of ssh-keygen, `YYYYMMDD[HHMM[SS]][Z|UTC]`. Without a suffix it is this machine's local time."""
     if text is None:
         return None
     match = _TIME.fullmatch(text)

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import base64
 import hashlib
-from collections.abc import Callable
+import struct
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from functools import cached_property, partial
 from pathlib import Path
-from typing import cast
+from typing import TYPE_CHECKING, cast
 
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
@@ -22,11 +24,15 @@ from cryptography.hazmat.primitives.serialization import (
 from runbook.errors import SigningError
 from runbook.paths import read_regular
 
+if TYPE_CHECKING:
+    from paramiko import Agent
+
 TYPE = "ssh-ed25519"
 AGENT = "agent"
 """The reference to a key in ssh-agent: `agent`, or `agent:FINGERPRINT`."""
 LARGEST = 1 << 16
 """Maximum size in bytes of a file with a key."""
+_GARBLED = (OSError, ValueError, struct.error)  # what paramiko lets through if an agent ends or answers nonsense
 
 
 @dataclass(frozen=True)
@@ -137,31 +143,37 @@ def _from_agent(requested: str) -> SigningKey:
     raise SigningError(message, "start ssh-agent and add the key with ssh-add, or name a key file")
 
 
+@contextmanager
+def _agent() -> Iterator[Agent]:
+    """Connect to ssh-agent. paramiko's constructor asks for the keys, and leaves the socket open if that fails."""
+    from paramiko import Agent
+
+    with closing(Agent.__new__(Agent)) as agent:
+        Agent.__init__(agent)
+        yield agent
+
+
 def _agent_keys() -> list[SigningKey]:
     """Return the Ed25519 keys in ssh-agent; none if no agent runs."""
     import paramiko  # only for ssh-agent: a starting kernel does not need it
 
-    agent = paramiko.Agent()
     try:
-        texts = [f"{TYPE} {key.get_base64()}" for key in agent.get_keys() if key.get_name() == TYPE]
-    except paramiko.SSHException as error:
+        with _agent() as agent:
+            texts = [f"{TYPE} {key.get_base64()}" for key in agent.get_keys() if key.get_name() == TYPE]
+    except (*_GARBLED, paramiko.SSHException) as error:
         raise SigningError(f"ssh-agent cannot be used: {error}", "check SSH_AUTH_SOCK, or name a key file") from error
-    finally:
-        agent.close()
     return [SigningKey(public, partial(_sign_by_agent, public)) for public in map(SshPublicKey, texts)]
 
 
 def _sign_by_agent(public: SshPublicKey, data: bytes) -> bytes:
     import paramiko
 
-    agent = paramiko.Agent()
     try:
-        (key,) = (key for key in agent.get_keys() if public.text == f"{TYPE} {key.get_base64()}")
-        answer = paramiko.Message(cast(bytes, key.sign_ssh_data(data)))  # types-paramiko names another type
-    except (ValueError, paramiko.SSHException) as error:
+        with _agent() as agent:
+            (key,) = (key for key in agent.get_keys() if public.text == f"{TYPE} {key.get_base64()}")
+            answer = paramiko.Message(cast(bytes, key.sign_ssh_data(data)))  # types-paramiko names another type
+    except (*_GARBLED, paramiko.SSHException) as error:
         message = f"ssh-agent did not sign with {public.fingerprint}: {error}"
         raise SigningError(message, "unlock the agent or add the key again, then run: runbook record sign") from error
-    finally:
-        agent.close()
     answer.get_text()  # the algorithm, which the type of the key determines (RFC 8709, 6)
     return answer.get_binary()

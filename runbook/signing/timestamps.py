@@ -11,6 +11,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import requests
+import urllib3
 
 from runbook.errors import SigningError
 from runbook.hashing import sha256
@@ -25,7 +26,8 @@ _HINT = "check signing.tsa in the settings"
 def request(url: str, data: bytes) -> bytes:
     """Return the timestamp of `data` from the authority at `url`: a TimeStampResp in DER.
 
-    Only the SHA-256 of the data is sent. Raises SigningError if the authority does not grant a timestamp.
+    Only the SHA-256 of the data is sent. Raises SigningError if the authority does not grant a timestamp, or if
+    the timestamp is not for this request (RFC 3161, 2.2).
     """
     query = _openssl("-query", "-digest", sha256(data), "-sha256", "-cert")
     headers = {"Content-Type": "application/timestamp-query"}
@@ -33,12 +35,24 @@ def request(url: str, data: bytes) -> bytes:
         with requests.post(url, data=query, headers=headers, timeout=PATIENCE, stream=True) as answer:
             answer.raise_for_status()
             response = answer.raw.read(LARGEST + 1, decode_content=True)
-    except (requests.RequestException, OSError) as error:
+    except (requests.RequestException, urllib3.exceptions.HTTPError, OSError) as error:  # `raw` raises urllib3's
         raise SigningError(f"{url}: no timestamp: {error}", _HINT) from error
     if len(response) > LARGEST:
         raise SigningError(f"{url}: no timestamp: the answer is larger than {LARGEST} bytes", _HINT)
     time_of(response)
+    asked, granted = _subject("-query", query), _subject("-reply", response)
+    if differing := [name for name in asked if asked[name] != granted[name]]:
+        raise SigningError(f"{url}: no timestamp: the answer has another {' and '.join(differing)}", _HINT)
     return bytes(response)
+
+
+def _subject(kind: str, message: bytes) -> dict[str, list[str]]:
+    """Return the parts of a request (`-query`) that its answer (`-reply`) must repeat."""
+    text = _openssl(kind, "-in", "/dev/stdin", "-text", stdin=message).decode(errors="replace")
+    return {
+        "digest": re.findall(r"^(?:Hash Algorithm: .*| +[0-9a-f]{4} - .*)$", text.partition("\nNonce:")[0], re.M),
+        "nonce": re.findall(r"^Nonce: .*$", text, re.M),
+    }
 
 
 def time_of(response: bytes) -> datetime:

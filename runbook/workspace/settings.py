@@ -70,6 +70,8 @@ def configuration(record: Path, directory: Path, port: int, retries: int, token:
     `record` is the directory that it serves, `directory` the temporary one of `write_defaults`. If `port` is in use,
     the next `retries` ports are tried.
     """
+    from runbook.rollout.kernelspecs import OwnPython  # a chapter need not load jupyter_client
+
     return {
         "ServerApp": {
             "ip": "127.0.0.1",
@@ -80,6 +82,7 @@ def configuration(record: Path, directory: Path, port: int, retries: int, token:
             "allow_root": True,  # it listens on the loopback, with a token
             "log_level": logging.ERROR,
             "runtime_dir": str(directory),
+            "kernel_spec_manager_class": OwnPython,
             "terminals_enabled": False,  # programs started there would continue the record
             "no_browser_open_file": not browser,
         },

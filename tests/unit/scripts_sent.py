@@ -84,7 +84,7 @@ from runbook.services.overview import host_report, leftovers
 from runbook.services.overview.chapter import Overview
 from runbook.services.registry import chapter as registry_chapter
 from runbook.services.registry import checks as registry_checks
-from runbook.services.registry import garbage, trust
+from runbook.services.registry import garbage, proxy, storage, trust
 from runbook.services.registry import steps as registry_steps
 from runbook.services.registry.certificate import Certificate
 from runbook.services.registry.container import ContainerReport, inspect_script
@@ -426,7 +426,7 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
         ),
         "services.overview.leftovers.table": ask(lambda hosts: leftovers.table(site, hosts)),
         "services.registry.chapter.RegistryChapter._up": ask_in(registry_chapter.RegistryChapter, "_up"),
-        "services.registry.chapter.RegistryChapter._diagnose": lambda: registry_chapter._JOURNAL,
+        "services.registry.chapter.RegistryChapter._diagnose": lambda: docker_diagnose.LAST_START,
         "services.registry.checks.reached": ask(registry_checks.reached),
         "services.registry.checks.on_disk": ask(lambda hosts: registry_checks.on_disk(hosts, manifest, "1")),
         "services.registry.checks._push_and_pull": lambda: registry_checks.round_trip_script(
@@ -439,6 +439,8 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
         "services.registry.container.inspect": lambda: inspect_script("registry", 20),
         "services.registry.garbage.dry_run": lambda: garbage.dry_run_script(site, untagged=True),
         "services.registry.garbage.require_desired_container": ask(garbage.require_desired_container),
+        "services.registry.storage.findings": ask(lambda hosts: list(storage.findings(hosts))),
+        "services.registry.proxy.findings": ask(lambda hosts: list(proxy.findings(hosts))),
         "services.registry.trust.of": ask(lambda hosts: trust.of(hosts, address)),
         "services.registry_web.diagnose.collect": lambda: web_diagnose.registry_script(8600),
         "services.registry_web.diagnose._report_web_ui": lambda: web_diagnose.web_ui_script(

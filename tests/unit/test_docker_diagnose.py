@@ -9,6 +9,7 @@ from mesos_site import site
 from runbook.errors import HostUnreachable
 from runbook.remote.hosts import Output
 from runbook.services.docker.diagnose import KNOWN, findings, question
+from runbook.services.docker.known_failures import OF_DAEMON, OF_STARTS
 
 
 def causes(text: str) -> list[str]:
@@ -59,4 +60,55 @@ def test_unreachable_host_is_a_finding() -> None:
 
 def test_question_has_a_pattern_for_every_known_failure() -> None:
     assert len(KNOWN) == 7
-    assert question(site()).count(" -e ") == len(KNOWN)
+    assert question(site()).count(" -e ") == len(KNOWN) + len(OF_STARTS)
+
+
+_FILE = "unable to configure the Docker daemon with file /etc/docker/daemon.json: "
+_DRIVER = "Error starting daemon: error initializing graphdriver: "
+
+
+@pytest.mark.parametrize(
+    ("line", "name"),
+    [
+        (f"{_FILE}the following directives are specified both as a flag and in the configuration file:", "set twice"),
+        (f"{_FILE}invalid character '}}' looking for beginning of object key string", "invalid daemon.json"),
+        (f"{_FILE}the following directives don't match any configuration option: x", "invalid daemon.json"),
+        ("Status: unknown flag: --old", "unknown flag"),
+        ("failed to start daemon: failed to set log opts: logger: no log driver named 'x' is", "log settings"),
+        (f"{_DRIVER}/var/lib/docker contains several valid graphdrivers: overlay, overlay2", "several storage drivers"),
+        (f"{_DRIVER}driver not supported", "storage driver"),
+        (f"{_DRIVER}mkdir /var/lib/docker/overlay2: no space left on device", "disk full"),
+        ("Error starting daemon: pid file found, ensure docker is not running or delete", "another daemon"),
+        ("failed to load listeners: no sockets found via socket activation", "no socket unit"),
+        ("Error starting daemon: Error initializing network controller: list bridge addresses failed", "network"),
+        ("Error starting daemon: Devices cgroup isn't mounted", "cgroups"),
+        ("Error starting daemon: Error loading key file /etc/docker/key.json: unable to decode", "empty key"),
+    ],
+)
+def test_daemon_that_ended_has_one_cause(line: str, name: str) -> None:
+    (known,) = (known for known in OF_DAEMON if known.name == name)
+    assert causes(f"docker=Cannot connect\ndaemon=Starting Docker...\ndaemon={line}\n") == [known.cause]
+
+
+def test_unknown_end_of_the_daemon_shows_its_log() -> None:
+    (finding,) = findings("node1", Output("docker=\ndaemon=panic: something new\n", "", 0))
+    assert finding.evidence == "no answer within 30 s\npanic: something new"
+
+
+@pytest.mark.parametrize(
+    ("text", "cause"),
+    [
+        ("line=devmapper: Thin Pool has 812 free data blocks which is less than minimum", "thin pool"),
+        ("line=mkdir /sys/fs/cgroup/memory/docker/ab: cannot allocate memory", "memory cgroups"),
+        ("disk=40 /\ninodes=100 /", "the disk is nearly full"),
+        ("end=137 true 2026-11-25T01:08:46Z 0 /mesos-a", "the host ran out of memory"),
+    ],
+)
+def test_running_daemon_that_starts_no_container_has_a_cause(text: str, cause: str) -> None:
+    (found,) = causes(f"docker=yes\n{text}\n")
+    assert cause in found
+
+
+def test_warning_of_a_healthy_daemon_is_no_finding() -> None:
+    line = 'msg="failed to retrieve docker-init version: exec: "docker-init": executable file not found in $PATH"'
+    assert causes(f"docker=yes\nline={line}\n") == []

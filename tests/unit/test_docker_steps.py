@@ -129,7 +129,7 @@ def test_restart_that_activates_a_foreign_drop_in_is_gated() -> None:
 
 def test_units_and_settings_of_docker_are_compared() -> None:
     text = "name: t\nhosts: [{name: a, address: 192.0.2.1, roles: [docker]}]\ndocker: {allowed_drop_ins: [proxy.conf]}"
-    service, socket, paths = steps.drift(Site.parse(text, Path("t.yml")))
+    service, socket, paths, *_ = steps.drift(Site.parse(text, Path("t.yml")))
     assert [step.label for step in (service, socket, paths)] == [
         "unit of docker",
         "unit of docker.socket",

@@ -143,3 +143,25 @@ def test_waiting_kernel_is_replaced_if_it_dies_and_killed_if_unused(server: Fork
     kernel.close()
     assert second.poll() is not None
     assert not kernel.stderr.parent.exists()
+
+
+def install_kernelspec(directory: Path, name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Put a kernelspec first whose Python lacks ipykernel."""
+    (directory / "kernels" / name).mkdir(parents=True)
+    command = [sys.executable, "-I", "-S", "-m", "ipykernel_launcher", "-f", "{connection_file}"]
+    spec = {"argv": command, "display_name": name, "language": "python"}
+    (directory / "kernels" / name / "kernel.json").write_text(json.dumps(spec))
+    monkeypatch.setenv("JUPYTER_PATH", str(directory))
+
+
+def test_python3_of_another_environment_is_not_used(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    install_kernelspec(tmp_path, "python3", monkeypatch)
+    (output,) = execute("import sys; print(sys.executable)", None).cells[0].outputs
+    assert output.text.strip() == sys.executable
+
+
+def test_kernel_that_does_not_start_shows_what_it_printed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    install_kernelspec(tmp_path, "other", monkeypatch)
+    nb = new_notebook(cells=[new_code_cell("1")], metadata={"papermill": {}})
+    with pytest.raises(RuntimeError, match="No module named ipykernel_launcher"):
+        RunbookEngine.execute_notebook(nb, "other", progress_bar=False)

@@ -49,6 +49,17 @@ LOGS = {
         "2026-11-25  0:58:01 0 [ERROR] InnoDB: Unsupported redo log format. The redo log was created with MySQL 8.0.",
         "2026-11-25  0:58:01 0 [ERROR] Could not open mysql.plugin table: \"Table 'mysql.plugin' doesn't exist\"",
     ],
+    "the image has an older version than the one that wrote the data": [
+        "[ERROR] [MY-013171] [InnoDB] Cannot boot server version 80033 on data directory built by version 90600. "
+        "Downgrade is not supported",
+    ],
+    "the image's version cannot upgrade the data without a version in between": [
+        "[ERROR] [MY-014060] [Server] Invalid MySQL server upgrade: Cannot upgrade from 50744 to 80402.",
+    ],
+    "the previous version did not shut down cleanly, and this one cannot recover its data": [
+        "[ERROR] [MY-012526] [InnoDB] Upgrade after a crash is not supported. This redo log was created with MySQL 5.7",
+    ],
+    "the image was built for another or a newer processor": ["Fatal glibc error: CPU does not support x86-64-v2"],
     "MySQL has too little memory": [
         "2016-08-03T07:32:17Z 0 [ERROR] InnoDB: Cannot allocate memory for the buffer pool",
     ],
@@ -72,6 +83,27 @@ def test_known_failures_are_found_in_the_log(cause: str, line: str) -> None:
     assert line.strip() in finding.evidence
     assert "container 771b0ba79c3d, ended with 1" in finding.evidence
     assert finding.hint
+
+
+@pytest.mark.parametrize(
+    ("name", "cause"),
+    [
+        ("downgrade", "older version"),
+        ("case", "lower_case_table_names"),
+        ("corrupt", "damaged"),
+        *((name, "a file is missing") for name in ("noibdata", "nodict", "noredo", "binlog")),
+        *((name, "does not support an option") for name in ("option", "sqlmode")),
+    ],
+)
+def test_recorded_end_of_mysql_8_has_one_cause(name: str, cause: str) -> None:
+    log = (Path(__file__).parents[1] / f"payloads/mysql-8.4.2/{name}.log").read_text()
+    (finding,) = of_log("node2", ENDED, log.splitlines())
+    assert cause in finding.cause
+
+
+def test_unknown_error_is_not_hidden_by_the_shutdown() -> None:
+    (finding,) = of_log("node2", ENDED, ["[ERROR] something new", *["[Note] Shutting down plugin"] * 40])
+    assert finding.evidence.endswith("[ERROR] something new")
 
 
 def test_normal_log_reveals_no_known_failure() -> None:

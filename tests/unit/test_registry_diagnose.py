@@ -12,7 +12,7 @@ from registry_site import ADDRESS, EDITED, PACKAGED, docker_output, inspected, s
 
 from runbook.errors import HostUnreachable
 from runbook.remote.hosts import Output
-from runbook.services.registry import diagnose
+from runbook.services.registry import diagnose, proxy
 from runbook.services.registry.container import ContainerReport
 from runbook.services.registry.trust import KEY, Trust
 
@@ -29,6 +29,19 @@ METHOD_NOT_ALLOWED = (
 @pytest.mark.parametrize(
     ("output", "name", "hint"),
     [
+        (
+            f'Get "http://{ADDRESS}/v2/": proxyconnect tcp: dial tcp 127.0.0.1:3128: connect: connection refused',
+            "proxy",
+            "NO_PROXY",
+        ),
+        (f'Get "https://{ADDRESS}/v2/": Forbidden', "proxy", "NO_PROXY"),
+        (f"Get https://{ADDRESS}/v1/_ping: Service Unavailable", "proxy", "NO_PROXY"),
+        (f'Get "https://{ADDRESS}/v2/": Proxy Authentication Required', "proxy", "NO_PROXY"),
+        ("error parsing HTTP 403 response body: invalid character '<' looking for beginning", "proxy", "NO_PROXY"),
+        ("error parsing HTTP 407 response body: unexpected end of JSON input", "proxy", "NO_PROXY"),
+        ("received unexpected HTTP status: 503 Service Unavailable", "proxy or storage", "NO_PROXY"),
+        ("error parsing HTTP 404 response body: invalid character 'p': 404 page not found", "another service", "port"),
+        ("missing signature key", "unsupported format", "schema 2"),
         (DOCUMENT, "not insecure", "run section 7.2"),
         (PUSHED, "not insecure", "run section 7.2"),
         (
@@ -131,3 +144,41 @@ def test_a_directory_that_selinux_protects_is_reported() -> None:
     """The log of registry:2.3 if its directory has the type usr_t and Docker runs with --selinux-enabled."""
     line = 'err.detail="filesystem: mkdir /var/lib/registry/docker: permission denied"'
     assert causes(DELETES, log=line) == ["the registry has no access to its directory"]
+
+
+@pytest.mark.parametrize(
+    ("no_proxy", "address", "networks", "direct"),
+    [
+        ("", ADDRESS, True, False),
+        ("localhost, 198.51.100.11", ADDRESS, False, True),
+        (ADDRESS, ADDRESS, False, True),
+        ("198.51.100.11:5000,100.11", ADDRESS, True, False),
+        ("198.51.100.0/24", ADDRESS, True, True),
+        ("198.51.100.0/24", ADDRESS, False, False),
+        (".example.org", "images.example.org:5000", True, True),
+        ("ample.org", "images.example.org:5000", True, False),
+        ("*", ADDRESS, False, True),
+    ],
+)
+def test_no_proxy_is_read_as_docker_does(no_proxy: str, address: str, networks: bool, direct: bool) -> None:
+    assert proxy.bypasses(no_proxy, address, networks=networks) is direct
+
+
+@pytest.mark.parametrize(
+    ("running", "line", "cause"),
+    [
+        (False, "configuration error: open /etc/docker/registry/config.yml: no such file", "its configuration"),
+        (False, 'level=fatal msg="tls: private key does not match public key"', "certificate or key"),
+        (False, "panic: unable to configure authorization (htpasswd): invalid entry at line 2", "its users"),
+        (False, "exec /entrypoint.sh: exec format error", "another or a newer processor"),
+        (False, "runtime/cgo: pthread_create failed: Operation not permitted", "seccomp"),
+        (True, 'err.detail="filesystem: mkdir /var/lib/registry/docker: no space left on device"', "disk is full"),
+        (True, 'err.detail="filesystem: mkdir /var/lib/registry/docker: read-only file system"', "file system"),
+    ],
+)
+def test_the_log_of_the_registry_has_the_cause(running: bool, line: str, cause: str) -> None:
+    container = json.dumps(inspected("registry", 8600, 5000, DELETES, Running=running))
+    report = ContainerReport.read(site().hosts[0], "registry", Output(f"container={container}\nlog={line}\n", "", 0))
+    (finding,) = diagnose.container_findings(site(), report)
+    assert cause in finding.cause
+    assert line in finding.evidence

@@ -131,7 +131,7 @@ def test_an_empty_registry_is_no_error_but_a_failed_dry_run_is() -> None:
 def test_the_script_quotes_the_directory() -> None:
     script = dry_run_script(site(", data_dir: /opt/regis~try"), True)
     assert "cd '/opt/regis~try'/docker/registry/v2" in script
-    assert "--dry-run --delete-untagged /etc/docker/registry/config.yml" in script
+    assert '--dry-run --delete-untagged "$config"' in script
 
 
 # what is protected
@@ -177,7 +177,7 @@ def test_the_collector_lists_what_it_removes(printed: str) -> None:
     assert step.plan("3 blobs marked, 0 blobs and 0 manifests eligible for deletion\n") is None
     assert "--delete-untagged" not in step.script(change)
     untagged = RunGarbageCollector("registry", untagged=True)
-    assert "--delete-untagged /etc/docker/registry/config.yml" in untagged.script(change)
+    assert '--delete-untagged "$config"' in untagged.script(change)
 
 
 @pytest.mark.parametrize(("printed", "new"), [(OLD, B), (NEW, C)])
@@ -334,3 +334,12 @@ def test_a_registry_that_stays_read_only_is_reported() -> None:
 
 def test_reason_of_a_refusal_is_escaped_in_html() -> None:
     assert "&lt;nil&gt;" in Garbage(refused="the dry run failed: <nil>")._repr_html_()
+
+
+def test_a_container_that_runs_no_command_is_not_an_old_registry() -> None:
+    with pytest.raises(StepFailed, match="registry --version` fails: oci runtime error"):
+        read(Output("running=true\nunusable=oci runtime error\ncan=\n", "", 0))
+
+
+def test_an_unknown_number_of_used_blobs_is_not_0() -> None:
+    assert str(read(dry_run(""))) == "no garbage"

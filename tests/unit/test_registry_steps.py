@@ -309,3 +309,9 @@ def test_names_are_compared_as_tls_does(tmp_path: Path, name: str, host: str, ma
     hosts = (parameters.hosts[0].model_copy(update={"address": host}), *parameters.hosts[1:])
     with nullcontext() if matches else pytest.raises(ParameterError, match="is valid for"):
         Certificate.of(parameters.model_copy(update={"hosts": hosts}))
+
+
+def test_htpasswd_of_another_user_goes_to_root() -> None:
+    change = STEP.plan(state(b"operator:" + hashed(STEP.password.reveal()) + b"\n") + "owner=nobody\n")
+    assert change is not None
+    assert "nobody" in change.diff

@@ -4,19 +4,24 @@ from __future__ import annotations
 
 import json
 import os
+import socket
 import subprocess
-from collections.abc import Iterator
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
+import timestamp_authority
 from cryptography.hazmat.primitives.serialization import load_ssh_public_key
 from securesystemslib.dsse import Envelope as OtherEnvelope
 from securesystemslib.signer import SSlibKey
 from signers import allow, make_key
 
 from runbook.errors import SigningError
-from runbook.signing import keys
+from runbook.records import signatures
+from runbook.signing import keys, timestamps
 from runbook.signing.allowed_signers import AllowedSigners, matches
 from runbook.signing.envelope import Envelope
 
@@ -31,11 +36,11 @@ def key(tmp_path: Path) -> Path:
 @pytest.fixture
 def agent(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     """An empty ssh-agent of the test's own."""
-    socket = tmp_path / "agent"
-    process = subprocess.Popen(["ssh-agent", "-D", "-a", str(socket)], stdout=subprocess.PIPE, text=True)
+    address = tmp_path / "agent"
+    process = subprocess.Popen(["ssh-agent", "-D", "-a", str(address)], stdout=subprocess.PIPE, text=True)
     assert process.stdout is not None
     process.stdout.readline()  # it listens
-    monkeypatch.setenv("SSH_AUTH_SOCK", str(socket))
+    monkeypatch.setenv("SSH_AUTH_SOCK", str(address))
     yield
     process.terminate()
     process.communicate()
@@ -135,11 +140,11 @@ def test_signers_are_found_by_key_time_and_namespace(tmp_path: Path, key: Path) 
         "ann@example.org": "",
         "ann@example.org,*@example.com": "",
         'ann@example.org namespaces="git,run*"': "",
-        "ann@example.org NAMESPACES=git": "only for the namespaces git, not for runbook",
+        'ann@example.org NAMESPACES="git"': "only for the namespaces git, not for runbook",
         'ann@example.org namespaces="*,!runbook"': "only for the namespaces",
-        'ann@example.org valid-after=20260101Z,valid-before="20270101Z"': "",
-        "ann@example.org valid-after=202701010000Z": "valid only after 2027-01-01 00:00 UTC",
-        "ann@example.org valid-before=20261220235959Z": "valid only before 2026-12-20 23:59 UTC",
+        'ann@example.org valid-after="20260101Z",valid-before="20270101Z"': "",
+        'ann@example.org valid-after="202701010000Z"': "valid only after 2027-01-01 00:00 UTC",
+        'ann@example.org valid-before="20261220235959Z"': "valid only before 2026-12-20 23:59 UTC",
     }
     for line, reason in cases.items():
         file = allow(tmp_path / "allowed", ("# bob@example.org", key), (line, key))
@@ -154,7 +159,7 @@ def test_damaged_and_unsupported_lines_are_refused(tmp_path: Path, key: Path) ->
     for line, message in {
         "*@example.org cert-authority": "allowed:2: cert-authority is not supported",
         "a touch-required": "allowed:2: unknown options: touch-required",
-        "a valid-after=tomorrow": "allowed:2: 'tomorrow' is not a time like 20261231",
+        'a valid-after="tomorrow"': "allowed:2: 'tomorrow' is not a time like 20261231",
         "": "allowed:2: no principals before the key",
     }.items():
         with pytest.raises(SigningError, match=message):
@@ -165,3 +170,107 @@ def test_patterns_are_those_of_ssh_config() -> None:
     assert matches("file,run?ook", "runbook")
     assert not matches("*,!runbook", "runbook")
     assert not matches("[r]unbook", "runbook")
+
+
+@pytest.mark.parametrize(
+    ("line", "message"),
+    [
+        ("ann {key}", ""),
+        ("!bob,ann {key}", ""),
+        ("sk-lee@example.org,ann {key}", ""),
+        ("ssh-admins,ann {key}", ""),
+        ('ann valid-after="20200101UTC" {key}', ""),
+        ('ann valid-after="20200101z" {key}', ""),
+        ("!bob {key}", "match no name"),
+        ('ann valid-before="20200101",valid-before="29990101" {key}', "valid-before is given twice"),
+        ('ann namespaces="git",NAMESPACES="runbook" {key}', "namespaces is given twice"),
+        ("ann namespaces=runbook {key}", 'write: namespaces="runbook"'),
+        ('ann namespaces="runbook", {key}', "unknown options"),
+        ('ann valid-after="20200102",valid-before="20200101" {key}', "not later than valid-after"),
+        ("ann ssh-rsa {encoded}", "not of its type"),
+        ("ann {key}AAAA", "damaged"),
+    ],
+)
+def test_lines_count_as_for_ssh_keygen(tmp_path: Path, key: Path, line: str, message: str) -> None:
+    public = keys.load(str(key)).public
+    file, signature = tmp_path / "allowed", tmp_path / "signature"
+    file.write_text(line.format(key=public.text, encoded=public.text.split()[1]) + "\n")
+    sign = ["ssh-keygen", "-Y", "sign", "-n", "runbook", "-f", str(key)]
+    signature.write_bytes(subprocess.run(sign, input=b"data", capture_output=True, check=True).stdout)
+    verify = ["ssh-keygen", "-Y", "verify", "-n", "runbook", "-f", str(file), "-I", "ann", "-s", str(signature)]
+    assert (subprocess.run(verify, input=b"data", capture_output=True).returncode != 0) is bool(message)
+    if message:
+        with pytest.raises(SigningError, match=rf"(?s)allowed:1: .*{message}"):
+            AllowedSigners.load(file)
+    else:
+        assert AllowedSigners.load(file).find(public.fingerprint, NOW) == (line.split()[0], "")
+
+
+# an agent or an authority that fails
+
+
+@contextmanager
+def answering(server: socket.socket, reply: Callable[[socket.socket], object]) -> Iterator[None]:
+    """Answer the first connection to a listening socket."""
+
+    def serve() -> None:
+        with server.accept()[0] as connection:
+            connection.recv(65536)
+            reply(connection)
+
+    server.settimeout(60)
+    thread = threading.Thread(target=serve)
+    thread.start()
+    with server:
+        try:
+            yield
+        finally:
+            thread.join()
+
+
+def close_record(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, signing: str) -> tuple[Envelope, str]:
+    """Return the envelope of a statement that is signed with these settings, and the note about it."""
+    (tmp_path / "settings.yml").write_text(f"signing: {signing}\n")
+    monkeypatch.setenv("RUNBOOK_SETTINGS", str(tmp_path / "settings.yml"))
+    notes: list[str] = []
+    (content,) = signatures.envelopes({"statement": b"{}"}, notes.append).values()
+    (note,) = notes
+    return Envelope.parse(content), note
+
+
+@pytest.mark.parametrize("answer", [b"", b"\0\0\0\1\5"], ids=["closes", "SSH_AGENT_FAILURE"])
+def test_record_closes_if_the_agent_fails(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, answer: bytes) -> None:
+    monkeypatch.chdir(tmp_path)  # keeps the socket's path short
+    monkeypatch.setenv("SSH_AUTH_SOCK", "agent")
+    server = socket.socket(socket.AF_UNIX)
+    server.bind("agent")
+    server.listen()
+    with answering(server, lambda connection: connection.sendall(answer)):
+        envelope, note = close_record(tmp_path, monkeypatch, "{key: agent}")
+    assert not envelope.signatures
+    assert "the record is not signed: ssh-agent cannot be used" in note
+
+
+def test_record_closes_if_the_answer_of_the_authority_is_cut(
+    tmp_path: Path, key: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def cut(connection: socket.socket) -> None:
+        connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 900\r\n\r\nabc")
+        connection.shutdown(socket.SHUT_WR)
+        while connection.recv(65536):  # closing with unread data would reset the connection
+            continue
+
+    server = socket.create_server(("127.0.0.1", 0))
+    url = f"http://127.0.0.1:{server.getsockname()[1]}"
+    with answering(server, cut):
+        envelope, note = close_record(tmp_path, monkeypatch, f"{{key: {key}, tsa: '{url}'}}")
+    assert [signature.timestamp for signature in envelope.signatures] == [None]
+    assert "the signature has no timestamp" in note
+
+
+@pytest.mark.parametrize(("data", "message"), [(b"other", "another digest and nonce"), (b"data", "another nonce")])
+def test_timestamp_for_another_request_is_refused(tmp_path: Path, data: bytes, message: str) -> None:
+    with timestamp_authority.serving(tmp_path, replay=True) as url:
+        assert timestamps.verify(timestamps.request(url, b"data"), b"data", tmp_path / "ca.pem")
+        with pytest.raises(SigningError, match=message):
+            timestamps.request(url, data)

@@ -26,8 +26,11 @@ signer_digest = sha256
 
 
 @contextmanager
-def serving(directory: Path) -> Iterator[str]:
-    """Serve timestamps, and yield the URL. `ca.pem` in the directory is the root certificate."""
+def serving(directory: Path, replay: bool = False) -> Iterator[str]:
+    """Serve timestamps, and yield the URL. `ca.pem` in the directory is the root certificate.
+
+    With `replay`, every request gets the answer to the first one.
+    """
     authority = Authority("timestamps")
     certificate, key = authority.sign(usage=ExtendedKeyUsageOID.TIME_STAMPING)
     for name, content in {"ca.pem": authority.pem, "tsa.pem": certificate, "key.pem": key, "serial": b"01\n"}.items():
@@ -35,9 +38,12 @@ def serving(directory: Path) -> Iterator[str]:
     (directory / "tsa.cnf").write_text(CONFIG.format(directory=directory))
     files = ["-config", directory / "tsa.cnf", "-signer", directory / "tsa.pem", "-inkey", directory / "key.pem"]
 
+    queries: list[bytes] = []
+
     class Handler(BaseHTTPRequestHandler):
         def do_POST(self) -> None:
-            query = self.rfile.read(int(self.headers["Content-Length"]))
+            queries.append(self.rfile.read(int(self.headers["Content-Length"])))
+            query = queries[0 if replay else -1]
             command = ["openssl", "ts", "-reply", *files, "-queryfile", "/dev/stdin"]
             answer = subprocess.run(command, input=query, capture_output=True, check=True).stdout
             self.send_response(200)

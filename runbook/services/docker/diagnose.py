@@ -9,15 +9,17 @@ Docker, 'Use the Device Mapper storage driver', on loop-lvm.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from runbook.findings import Finding, Findings
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.probes import INSPECT_EACH, values
 from runbook.remote.shell import facts, quote
+from runbook.secrets import mask
 from runbook.services.common.known_failures import FailureKey, find_failures, select
 from runbook.services.common.logs import as_extended
 from runbook.services.docker.client import failure
+from runbook.services.docker.known_failures import OF_DAEMON, OF_STARTS
 from runbook.services.docker.steps import UNIT
 from runbook.services.mesos.diagnose import KNOWN as KNOWN_OF_MESOS
 from runbook.site import Site
@@ -51,25 +53,39 @@ def question(site: Site) -> str:
     """Return the sh text whose output `findings` reads. It changes nothing."""
     return INSPECT_EACH + _QUESTION.format(
         unit=UNIT,
-        patterns=" ".join(f"-e {quote(as_extended(known.pattern.pattern))}" for known in KNOWN),
+        patterns=" ".join(f"-e {quote(as_extended(known.pattern.pattern))}" for known in (*KNOWN, *OF_STARTS)),
+        last_start=LAST_START,
         log=quote(f"{site.mesos.master.log_dir}/{site.mesos.slave_program}.INFO"),
         work_dir=quote(site.mesos.slave.work_dir),
         ends=quote(_ENDS),
     )
 
 
+LAST_START = f"""\
+journalctl -q -o cat --no-pager -n 60 -u {UNIT} | cut -c 1-600 |
+  awk '/^Starting / {{ n = 0 }} {{ lines[n++] = $0 }} END {{ for (i = 0; i < n; i++) print lines[i] }}'"""
+"""The sh text that prints the end of Docker's log, without the lines of earlier starts."""
 _ENDS = "{{.State.ExitCode}} {{.State.OOMKilled}} {{.State.FinishedAt}} {{.HostConfig.Memory}} {{.Name}}"
 # `docker ps -a` lists the latest first.
 _QUESTION = """\
 {{ journalctl -q -o cat --no-pager --since '15 min ago' -u {unit} | tail -n 2000
   tail -c 1000000 {log}; }} 2>/dev/null |
   grep -aE {patterns} | tail -n 50 | cut -c 1-1000 | sed 's/^/line=/'
-df -Pk {work_dir} 2>/dev/null | awk 'NR == 2 {{ sub("%", "", $5); print "disk=" $5, $6 }}'
+usage() {{
+  df -Pk "$1" 2>/dev/null | awk 'NR == 2 && sub("%", "", $5) {{ print "disk=" $5, $6 }}'
+  df -Pi "$1" 2>/dev/null | awk 'NR == 2 && sub("%", "", $5) {{ print "inodes=" $5, $6 }}'
+}}
+usage {work_dir}
 command -v docker >/dev/null 2>&1 || {{ echo docker=absent; exit 0; }}
-info=$(timeout 30 docker info 2>&1) || {{ printf 'docker=%s\\n' "$(printf '%s\\n' "$info" | tail -n 1)"; exit 0; }}
+info=$(timeout 30 docker info 2>&1) || {{
+  printf 'docker=%s\\n' "$(printf '%s\\n' "$info" | grep -v '^errors pretty printing' | tail -n 1)"
+  {last_start} | sed 's/^/daemon=/'
+  usage /var/lib/docker
+  exit 0
+}}
 echo docker=yes
 root=$(printf '%s\\n' "$info" | sed -n 's/^ *Docker Root Dir: //p')
-df -Pk "${{root:-/var/lib/docker}}" 2>/dev/null | awk 'NR == 2 {{ sub("%", "", $5); print "disk=" $5, $6 }}'
+usage "${{root:-/var/lib/docker}}"
 printf '%s\\n' "$info" | grep -q 'Data loop file' && echo loop=yes
 ended=$(docker ps -aq --no-trunc --filter status=exited --filter name=mesos-)
 echo "exited=$(printf '%s\\n' "$ended" | grep -c .)"
@@ -87,12 +103,18 @@ def findings(host: str, output: Output) -> Iterator[Finding]:
     if present["docker"] == "absent":
         yield Finding(host, "Docker is not installed", "there is no docker command", "run section 5.1")
     elif present["docker"] != "yes":
-        yield Finding(
-            host, "Docker does not answer", present["docker"], "read its log: journalctl -u docker; run section 5.2"
-        )
-    yield from (logged.finding(host) for logged in find_failures(values(output.stdout, "line"), KNOWN))
+        log = values(output.stdout, "daemon")
+        evidence = mask("\n".join([present["docker"] or "no answer within 30 s", *log[-8:]]))
+        hint = "read its log: journalctl -u docker; run section 5.2"
+        yield from of_daemon(host, log) or [Finding(host, "Docker does not answer", evidence, hint)]
+    yield from (logged.finding(host) for logged in find_failures(values(output.stdout, "line"), (*KNOWN, *OF_STARTS)))
     yield from _out_of_memory(host, output.stdout)
     yield from _storage(host, output.stdout)
+
+
+def of_daemon(host: str, log: Sequence[str]) -> list[Finding]:
+    """Return the known causes for which Docker ended, from the lines of LAST_START."""
+    return [logged.finding(host) for logged in find_failures(log, OF_DAEMON)]
 
 
 def _out_of_memory(host: str, text: str) -> Iterator[Finding]:
@@ -100,6 +122,10 @@ def _out_of_memory(host: str, text: str) -> Iterator[Finding]:
     for line in values(text, "end"):
         code, killed, finished, memory, name = line.split(" ", 4)
         if killed == "true":
+            if not int(memory):
+                evidence = f"{name.lstrip('/')}, which has no limit, ended with {code} at {finished[:19]}Z"
+                yield Finding(host, "the host ran out of memory", evidence, "look for oom-killer in dmesg")
+                continue
             yield Finding(
                 host,
                 "a task exceeded its memory limit, and the kernel killed it",
@@ -111,14 +137,16 @@ def _out_of_memory(host: str, text: str) -> Iterator[Finding]:
 def _storage(host: str, text: str) -> Iterator[Finding]:
     present = facts(text)
     exited = int(present.get("exited", 0))
-    for disk in dict.fromkeys(values(text, "disk")):
+    usages = [(disk, "full") for disk in values(text, "disk")]
+    usages += [(disk, "full by its inodes") for disk in values(text, "inodes")]
+    for disk, full in dict.fromkeys(usages):
         used, mount = disk.split(" ", 1)
         if int(used) >= FULL:
             holds = f"; {plural(exited, 'exited container')} of Mesos on the host" if exited else ""
             yield Finding(
                 host,
                 "the disk is nearly full",
-                f"{mount} is {used} % full{holds}",
+                f"{mount} is {used} % {full}{holds}",
                 "remove exited containers and unused images; lower the slave's gc_delay (1weeks) and "
                 "docker_remove_delay (6hrs)",
             )

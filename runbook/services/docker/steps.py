@@ -21,6 +21,7 @@ from runbook.remote.shell import Facts, facts
 from runbook.remote.step import Change, Step
 from runbook.secrets import mask
 from runbook.services.common.daemon import PackagedDaemon
+from runbook.services.docker import settings
 from runbook.services.docker.checks import DockerSnapshot
 from runbook.services.docker.client import SETTINGS, DaemonState, daemon_states
 from runbook.services.docker.workload import READ_AWAITED, REMEMBER, RUNNING, Awaited, Workload
@@ -33,6 +34,7 @@ from runbook.services.versions.table import Component, conflict
 from runbook.site import HostParameters, ImageParameters, Role, Site
 from runbook.steps import Package
 from runbook.steps.images import Image, familiar
+from runbook.steps.permissions import ClosedToOthers
 from runbook.steps.units import PackagedUnit, SafePaths, command_probe, other_command
 
 UNIT = "docker"
@@ -40,6 +42,12 @@ REGISTRY_DROP_IN = "/etc/systemd/system/docker.service.d/runbook-registry.conf"
 """The drop-in that chapter 7 writes if the site's registry must be trusted on the command line."""
 RESTART = "restart-docker"
 """The gate before a restart of Docker, which ends the containers of its host."""
+PATHS = (
+    *("/etc/docker", SETTINGS, "/etc/docker/key.json", "/etc/docker/certs.d", "/var/lib/docker"),
+    *("/etc/sysconfig/docker", "/etc/sysconfig/docker-storage", "/etc/sysconfig/docker-network"),
+    f"/etc/systemd/system/{UNIT}.service.d",
+)
+"""What Docker and its unit read and write. A user who may write to one of them can become root."""
 PATIENCE = 180.0
 """Seconds allowed after a Docker restart for the host's workload to run again, on that host or another."""
 
@@ -95,7 +103,7 @@ class DockerService(PackagedDaemon):
     own_drop_ins: tuple[str, ...] = field(default=(REGISTRY_DROP_IN,), kw_only=True)
 
     def probe(self) -> str:
-        return super().probe() + RUNNING + command_probe(UNIT)
+        return super().probe() + RUNNING + command_probe(UNIT) + settings.PROBE
 
     def _runs_differently(self, present: Facts, state: str) -> dict[str, tuple[str, str]]:
         """Compare the options of the process with those of its unit.
@@ -114,7 +122,7 @@ class DockerService(PackagedDaemon):
         change = super().plan(state, pending)
         if change is None or not {"restart", "stop"} & set(change.actions):
             return change
-        ended = Workload.read(state)
+        change, ended = settings.DaemonSettings.read(state).activated_by(change), Workload.read(state)
         if ended.live_restore or not ended.at_stake:
             return change
         consequence = "; ".join(filter(None, [f"the restart ends {ended}", change.consequence]))
@@ -150,12 +158,14 @@ def packaged_unit(site: Site) -> PackagedUnit:
 
 
 def drift(site: Site) -> tuple[Step, ...]:
-    """Return the steps that report changes to Docker's units, and insecure permissions of its settings."""
+    """Return the steps that report changes to Docker's units and settings, and insecure permissions."""
     package, allowed = site.docker.package, site.docker.allowed_drop_ins
     return (
         replace(packaged_unit(site), command=DOCUMENTS_COMMAND),
         PackagedUnit(f"{UNIT}.socket", package, allowed=allowed, verify=False),
-        SafePaths(UNIT, ("/etc/docker", SETTINGS, "/etc/docker/certs.d", "/etc/sysconfig/docker")),
+        SafePaths(UNIT, PATHS),
+        ClosedToOthers("Docker's socket", ("/var/run/docker.sock",)),
+        settings.SettingsInUse(),
     )
 
 

@@ -24,6 +24,7 @@ from runbook.services.mysql.durability import DURABILITY, RECOVERY, STEP, Durabi
 from runbook.services.mysql.host import DataHost
 from runbook.services.mysql.prerequisites import PATIENCE, Prerequisites
 from runbook.steps.images import apply_images
+from runbook.steps.permissions import ClosedToOthers
 from runbook.views.tables import Table
 
 __all__ = ["DURABILITY", "RECOVERY", "MySql"]
@@ -46,7 +47,8 @@ class MySql(Chapter):
     @section("6.1", "Image, data directory, passwords")
     def prepare(self) -> ApplyResult:
         """6.1: prepare the host that holds the data. Raises ApplyFailed, and SecretError before any host is changed."""
-        return apply_images(self._data_host, steps.preparation(self.site))
+        access = ClosedToOthers("MySQL's data", (self.site.mysql.volume,))
+        return apply_images(self._data_host, (*steps.preparation(self.site), access))
 
     @section("6.3", "Prerequisites")
     def nothing_is_in_the_way(self) -> CheckResult:

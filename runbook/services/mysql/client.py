@@ -238,7 +238,7 @@ _REFUSED = frozenset(
     {
         *(ER.ACCESS_DENIED_ERROR, ER.DBACCESS_DENIED_ERROR, ER.TABLEACCESS_DENIED_ERROR),
         *(ER.SPECIFIC_ACCESS_DENIED_ERROR, ER.HOST_NOT_PRIVILEGED, ER.CANNOT_USER),
-        *(1698, 1820, 1862, 3118, 4151),  # access denied, password expired, account locked
+        1698,  # access denied without a password
     }
 )
 _ERRORS: tuple[tuple[frozenset[int], type[ServiceError], str], ...] = (
@@ -254,6 +254,18 @@ _ERRORS: tuple[tuple[frozenset[int], type[ServiceError], str], ...] = (
         LoginRefused,
         "run mysqladmin flush-hosts, and set skip-name-resolve in the image's my.cnf (as the official one does): TCP "
         "health checks count as errors, and too many errors block the checking host",
+    ),
+    (
+        frozenset({1820, 1862}),
+        LoginRefused,
+        "the password has expired: as root, run ALTER USER … IDENTIFIED BY … PASSWORD EXPIRE NEVER",
+    ),
+    (frozenset({3118, 4151}), LoginRefused, "as root, run ALTER USER … ACCOUNT UNLOCK"),
+    (
+        frozenset({1524}),
+        LoginRefused,
+        "from MySQL 8.4 on mysql_native_password is off: as root, run ALTER USER … IDENTIFIED WITH "
+        "caching_sha2_password BY …; if root has it too, do so with the previous image",
     ),
     (
         _REFUSED,

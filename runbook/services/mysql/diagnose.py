@@ -3,24 +3,24 @@
 Marathon replaces each container that ends, so exited ones accumulate; only the newest is explained. Its log stays on
 the host until Mesos removes the container (docker_remove_delay, 6 hours).
 
-Sources: the image's docker-entrypoint.sh; messages of mysqld 5.7 and mariadbd 10.11; `docker inspect` (OOMKilled).
+Source: `docker inspect` (OOMKilled).
 """
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
 
-from runbook.errors import ConnectionCut, LoginRefused, NotFound, RunbookError, ServiceError
+from runbook.errors import ConnectionCut, LoginRefused, NotFound, RunbookError, ServiceError, StatementRefused
 from runbook.findings import Finding, Findings
 from runbook.remote.hosts import Hosts
 from runbook.remote.probes import values
 from runbook.remote.shell import quote
 from runbook.remote.step import state_path
 from runbook.secrets import mask
-from runbook.services.common.known_failures import KnownFailure, find_failures
+from runbook.services.common.known_failures import find_failures
+from runbook.services.docker.known_failures import OF_IMAGES
 from runbook.services.marathon.apps import app_id
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.diagnose import explain as explain_app
@@ -28,6 +28,7 @@ from runbook.services.marathon.diagnose import slaves_of
 from runbook.services.mysql.checks import Placement, configured_at
 from runbook.services.mysql.client import Account
 from runbook.services.mysql.host import DataHost, MySqlContainer
+from runbook.services.mysql.known_failures import KNOWN as KNOWN
 from runbook.services.mysql.steps import PASSWORD, ROOT_PASSWORD, data_host, secrets_directory
 from runbook.site import Site
 
@@ -37,93 +38,6 @@ KILLED = 137
 """The exit status after SIGKILL, also sent by the kernel to a container that is out of memory."""
 SKEW = timedelta(seconds=60)
 """The maximum assumed clock skew between the host and Marathon."""
-
-_IMAGE = "docker-entrypoint.sh of the images"
-_SERVER = "messages of mysqld 5.7 and mariadbd 10.11"
-
-KNOWN: tuple[KnownFailure, ...] = (
-    KnownFailure(
-        "no root password",
-        re.compile(
-            r"(?i)password option is not specified|specify one of M\w+_ROOT_PASSWORD|M\w+_ROOT_PASSWORD (?:is )?not set"
-        ),
-        cause="no root password reached the image",
-        hint="run section 6.1, which writes the files with the passwords, then section 6.2",
-        source=_IMAGE,
-    ),
-    KnownFailure(
-        "data directory in use",
-        re.compile(r"(?i)unable to lock \S*ibdata1|another mysqld process is using|lock.{0,40}aria_log_control"),
-        cause="another server runs on the data directory",
-        hint="find it with docker ps on the host, and end the one that Marathon does not list with docker stop",
-        source=_SERVER,
-    ),
-    KnownFailure(
-        "disk full",
-        re.compile(r"(?i)no space left on device|errcode: 28|error:? 28\b|disk is full"),
-        cause="the disk of the data directory is full",
-        hint="free space on the host: df shows where; old images and containers are a common reason",
-        source=_SERVER,
-    ),
-    KnownFailure(
-        "data directory not writable",
-        re.compile(
-            r"(?i)permission denied|errcode: 13|errno: 13|can't (?:create|read).{0,80}/var/lib/mysql|not writable"
-            r"|cannot change ownership|chown:.*not permitted"
-        ),
-        cause="the server cannot write to the data directory",
-        hint="chown the directory to the user that runs mysqld in the image (the entrypoint does so as root); with "
-        "SELinux run section 6.1, which labels it (chcon -R -t svirt_sandbox_file_t)",
-        source=f"{_IMAGE}; {_SERVER}",
-    ),
-    KnownFailure(
-        "foreign data directory",
-        re.compile(r"(?i)data directory has files in it|is unusable|directory is not empty"),
-        cause="the data directory contains files that are not MySQL data",
-        hint="look at the files; empty the directory, or choose another mysql.volume",
-        source=_SERVER,
-    ),
-    KnownFailure(
-        "incomplete or incompatible data",
-        re.compile(
-            r"(?i)table '?\W?mysql\W?\.\W?\w+\W? doesn't exist|can't open and lock privilege tables"
-            r"|unsupported redo log format|redo log was created|invalid flags 0x|upgrade after a crash is not supported"
-            r"|data dictionary.{0,40}upgrade"
-        ),
-        cause="the data was initialised only in part, or by another version",
-        hint="return to the image that wrote the data; if its first start was interrupted (6.3: memory) and there is "
-        "no data yet, move the directory away, and the image initialises a new one",
-        source=_SERVER,
-    ),
-    KnownFailure(
-        "too little memory",
-        re.compile(r"(?i)cannot allocate memory|out of memory|mmap\(.*failed|fatal signal 9"),
-        cause="MySQL has too little memory",
-        hint="set mysql.mem to 1024 (MB) or more (section 6.3)",
-        source=_SERVER,
-    ),
-    KnownFailure(
-        "port in use",
-        re.compile(r"(?i)port is already allocated|address already in use"),
-        cause="a process that is not a Mesos task listens on the port that Mesos assigned",
-        hint="compare `ss -ltnp` with the slave's ports, and remove that port from mesos.slave.ports",
-        source="Docker, libnetwork's portallocator",
-    ),
-    KnownFailure(
-        "another password",
-        re.compile(r"(?i)access denied for user"),
-        cause="the data was initialised with another password",
-        hint="change it in the server with ALTER USER, or point the parameters to the old password",
-        source=_SERVER,
-    ),
-    KnownFailure(
-        "unknown option",
-        re.compile(r"(?i)plugin '?\w+'? is not loaded|unknown (?:variable|option) "),
-        cause="the server does not support an option of its configuration",
-        hint="remove the option from the image's configuration, or use the version that supports it",
-        source=_SERVER,
-    ),
-)
 
 
 def explain(hosts: Hosts) -> Findings:
@@ -168,6 +82,8 @@ def of_error(host: str, error: RunbookError) -> Finding:
             cause = "the server refuses the passwords of the parameters"
         case NotFound():
             cause = "a database, table or container is missing"
+        case StatementRefused():
+            cause = "the server refuses the client"
         case ConnectionCut():
             cause = "the server closes connections: it is starting or stopping"
         case _:
@@ -198,6 +114,8 @@ def ended_containers(hosts: Hosts) -> tuple[Finding, ...]:
     if not ended:
         return ()
     output = hosts.only(host.name).run(log_script(ended[0].id))[host.name]
+    if output.error is not None:
+        return (Finding(host.name, "the data's host does not answer", output.error.message, output.error.hint or ""),)
     return tuple(of_log(host.name, ended[0], output.stdout.splitlines()))
 
 
@@ -211,7 +129,7 @@ def of_log(host: str, ended: MySqlContainer, lines: Sequence[str]) -> Iterator[F
     name = f"container {ended.short}, {ended.status}"
     if ended.out_of_memory:
         yield Finding(host, "MySQL has too little memory", name, "set mysql.mem to 1024 (MB) or more (section 6.3)")
-    logged_failures = find_failures(lines, KNOWN)
+    logged_failures = find_failures(lines, (*KNOWN, *OF_IMAGES))
     for known in logged_failures:
         yield Finding(host, known.failure.cause, f"{known.last} ({name})", known.failure.hint)
     if logged_failures or ended.out_of_memory:
@@ -222,7 +140,8 @@ def of_log(host: str, ended: MySqlContainer, lines: Sequence[str]) -> Iterator[F
         )
         yield Finding(host, "the server was killed", name, hint)
     else:
-        last = mask("\n".join(lines[-8:])) or "it printed nothing"
+        errors = [line for line in lines if "[ERROR]" in line]  # the first is the cause; notes of the shutdown follow
+        last = mask("\n".join(errors[:8] or lines[-8:])) or "it printed nothing"
         yield Finding(host, "the server ended for an unknown reason", f"{name}\n{last}", "read its log: docker logs")
 
 

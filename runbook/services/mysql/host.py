@@ -185,7 +185,7 @@ else echo directory=empty
 fi
 if [ -d "$d"/{database} ]; then echo database=yes; else echo database=no; fi
 {versions}[ $docker = yes ] || exit 0
-ids=$(docker ps -aq --no-trunc 2>/dev/null)
+ids=$(docker ps -aq --no-trunc) || exit 1
 [ -n "$ids" ] || exit 0
 inspect_each {template} $ids | grep -E '^(container|port|volume)=|^env=(MESOS_TASK_ID|MARATHON_APP_ID)='
 exit 0

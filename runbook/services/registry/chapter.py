@@ -11,7 +11,7 @@ from runbook.chapter import Chapter, section
 from runbook.errors import ApplyFailed, CheckFailed, RunbookError, ServiceError
 from runbook.findings import Finding, Findings
 from runbook.remote.checks import CheckOutcome, CheckResult
-from runbook.remote.hosts import Hosts
+from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult
 from runbook.remote.shell import quote
@@ -19,12 +19,13 @@ from runbook.remote.step import Step, state_path
 from runbook.secrets import mask
 from runbook.services.common.sections import check_selected
 from runbook.services.docker.client import SETTINGS
+from runbook.services.docker.diagnose import LAST_START, of_daemon
 from runbook.services.docker.steps import one_at_a_time
 from runbook.services.registry import checks, diagnose, steps, trust
 from runbook.services.registry.certificate import Certificate
 from runbook.services.registry.client import Registry
 from runbook.services.registry.container import inspect
-from runbook.services.registry.garbage import CollectGarbage, Garbage, dry_run
+from runbook.services.registry.garbage import CollectGarbage, DryRunFailed, Garbage, dry_run
 from runbook.services.registry.tables import (
     Survey,
     for_people,
@@ -38,6 +39,7 @@ from runbook.services.registry.trust import DROPIN, Trust
 from runbook.site import HostParameters
 from runbook.steps import api
 from runbook.steps.images import apply_images
+from runbook.steps.permissions import ClosedToOthers
 from runbook.views.tables import Table
 from runbook.wording import plural
 
@@ -123,7 +125,10 @@ class RegistryChapter(Chapter):
         images in the registry are kept. If `registry.data_dir` changed, the gate names the directory where they stay.
         Raises ApplyFailed and GateRefused.
         """
-        return self.members.apply(steps.container_steps(self.site, self.certificate), name="docker run registry")
+        access = ClosedToOthers("the registry's data", (self.site.registry.data_dir,))
+        return self.members.apply(
+            (*steps.container_steps(self.site, self.certificate), access), name="docker run registry"
+        )
 
     # 7.4
 
@@ -197,12 +202,13 @@ class RegistryChapter(Chapter):
     def garbage(self, untagged: bool = False) -> Garbage:
         """7.5: show what a garbage collection would free, from a dry run. Changes nothing.
 
-        With `untagged`, manifests without a tag count as garbage too (registry 2.7 or later).
+        With `untagged`, manifests without a tag count as garbage too (registry 2.7 or later). Raises DryRunFailed in
+        every mode, with the damaged files if there are any.
         """
         try:
             return dry_run(self.hosts(), untagged=untagged)
         except RunbookError as error:
-            if self.mode is Mode.APPLY:
+            if self.mode is Mode.APPLY or isinstance(error, DryRunFailed):
                 raise
             return Garbage(refused=error.message, hint=error.hint or "")
 
@@ -261,7 +267,7 @@ class RegistryChapter(Chapter):
         return self._surveyed
 
     def _diagnose(self, section: str, error: ApplyFailed | CheckFailed) -> Findings | None:
-        """Return findings for each Docker that does not start: its last log lines, and the backup to restore."""
+        """Return findings for each Docker that does not start: known causes, its log, and the backup to restore."""
         if not isinstance(error.result, ApplyResult):
             return None
         backup = state_path("backup", self.hosts().record)
@@ -269,19 +275,19 @@ class RegistryChapter(Chapter):
             f"correct what it reports, or restore {backup}{SETTINGS} and {backup}{DROPIN} on that host, if they "
             "exist; then run `systemctl daemon-reload` and `systemctl restart docker`"
         )
-        outputs = self.dockers.only(*error.result.failed_hosts("service docker")).run(_JOURNAL)
+        outputs = self.dockers.only(*error.result.failed_hosts("service docker")).run(LAST_START)
         return Findings(
             "Docker",
             tuple(
-                Finding(
-                    host,
-                    "Docker does not start",
-                    output.failure() if output.error else mask(output.stdout.strip()),
-                    hint,
-                )
+                finding
                 for host, output in outputs.items()
+                for finding in (
+                    *of_daemon(host, output.stdout.splitlines()),
+                    Finding(host, "Docker does not start", _last_lines(output), hint),
+                )
             ),
         )
 
 
-_JOURNAL = "journalctl -q -o cat --no-pager -n 12 -u docker | cut -c 1-400"
+def _last_lines(output: Output) -> str:
+    return output.failure() if output.error else mask("\n".join(output.stdout.strip().splitlines()[-12:]))

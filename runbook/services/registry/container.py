@@ -6,7 +6,7 @@ Used for the registry and for the registry web UI. Source: 'Inspect a container'
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -15,6 +15,8 @@ from runbook.remote.hosts import Hosts, Output
 from runbook.remote.probes import LISTENERS, Listener, listeners, values
 from runbook.remote.shell import facts, quote
 from runbook.secrets import mask
+from runbook.services.common.known_failures import KnownFailure, find_failures
+from runbook.services.docker.known_failures import OF_IMAGES, OF_STARTS
 from runbook.site import HostParameters
 from runbook.steps.container_drift import variables
 from runbook.steps.containers import PUBLISHED, Published, published, way_out
@@ -99,11 +101,14 @@ class ContainerReport:
         current = (self.inspected.get("NetworkSettings", {}).get("Ports") or {}).get(key) or configured
         return tuple(dict.fromkeys(int(binding["HostPort"]) for binding in current if binding.get("HostPort")))
 
-    def fault(self, service: str, section: str, port: int, container_port: int, tag: str) -> Finding | None:
+    def fault(
+        self, service: str, section: str, port: int, container_port: int, tag: str, known: Iterable[KnownFailure] = ()
+    ) -> Finding | None:
         """Return why the container does not serve `port` of its host, or None if it does.
 
         `service` is the name of the service for the message, `container_port` its port in the container, and `tag` its
-        image. `section` is the section of the runbook that runs the container.
+        image. `section` is the section of the runbook that runs the container, and `known` has the messages with
+        which the service ends.
         """
 
         def finding(cause: str, evidence: str, hint: str) -> Finding:
@@ -126,6 +131,12 @@ class ContainerReport:
             cause = "container missing" if self.missing else "container could not be inspected"
             return finding(cause, self.problem, self.hint or f"run section {section}")
         if not self.running:
+            if logged := find_failures([*self.log, self.status], (*known, *OF_IMAGES, *OF_STARTS)):
+                failure = logged[-1].failure  # the log also has the lines of earlier starts
+                return finding(failure.cause, f"{self.name}: {self.status}\n{logged[-1].last}", failure.hint)
+            if self.inspected.get("State", {}).get("OOMKilled"):
+                hint = f"free memory on the host (dmesg has the details), then run section {section}"
+                return finding("killed for lack of memory", f"{self.name}: {self.status}", hint)
             evidence = "\n".join([f"{self.name}: {self.status}", *self.log[-4:]])
             return finding("container not running", evidence, f"run section {section}, which starts it")
         if port not in (ports := self.published(container_port)):

@@ -9,12 +9,13 @@ from runbook.errors import RunbookError
 from runbook.findings import Finding, Findings
 from runbook.remote.hosts import Hosts
 from runbook.secrets import mask
-from runbook.services.common.known_failures import FailureKey, KnownFailure, select
+from runbook.services.common.known_failures import FailureKey, KnownFailure, find_failures, select
 from runbook.services.docker.client import SETTINGS
-from runbook.services.registry import trust
+from runbook.services.registry import proxy, storage, trust
 from runbook.services.registry.certificate import Certificate
 from runbook.services.registry.client import Registry
 from runbook.services.registry.container import ContainerReport, inspect
+from runbook.services.registry.known_failures import AT_START, OF_STORAGE
 from runbook.services.registry.steps import DELETE_ENABLED, READ_ONLY
 from runbook.services.registry.trust import Trust
 from runbook.site import Site
@@ -31,6 +32,20 @@ def _known(name: str, pattern: str, cause: str, hint: str, key: FailureKey | Non
 
 
 KNOWN: tuple[KnownFailure, ...] = (
+    _known(
+        "proxy",  # Go reports a refused CONNECT by the text of its status alone
+        r"proxyconnect |error connecting to proxy|Proxy Authentication Required|HTTP 407 response"
+        r"|HTTP 403 response body: invalid character"
+        r'|/v[12]/\S*?"?: (?:Forbidden|Bad Gateway|Service Unavailable|Gateway Time-?out)',
+        "a proxy gets Docker's requests for the registry, and does not pass them on",
+        proxy.HINT,
+    ),
+    _known(
+        "proxy or storage",
+        r"HTTP status: 50[234] ",
+        "a proxy does not reach the registry, or the registry's own check of its storage fails",
+        f"if `docker info` shows a proxy, {proxy.HINT}; otherwise read the registry's log",
+    ),
     _known(
         "not insecure",
         r"tls: oversized record received|server gave HTTP response to HTTPS client"
@@ -89,6 +104,25 @@ KNOWN: tuple[KnownFailure, ...] = (
         r"no such host",
         "the host cannot resolve the registry's name",
         "use its IPv4 address in the parameters, or add the name to the DNS",
+    ),
+    _known(
+        "another service",
+        r"HTTP 404 response body: invalid character",
+        "a service other than a registry answers at the registry's address",
+        "check registry.port, and whether `docker info` shows a proxy",
+    ),
+    _known(
+        "unsupported format",
+        r"missing signature key|unsupported manifest (?:media type|schema)|Unsupported Schema|manifest invalid",
+        "this version of Docker and the registry have no format of manifests in common for the image",
+        "push the image again with Docker 1.10 or later, in Docker's format (schema 2) rather than OCI",
+    ),
+    _known(
+        "damaged layer",
+        r"filesystem layer verification failed|image config verification failed",
+        "a blob in the registry does not match its digest",
+        "remove the directory of that blob below blobs/ of registry.data_dir, restart the registry's container, and "
+        "push the image again",
     ),
     _known(
         "version 1",
@@ -161,10 +195,14 @@ def diagnose(hosts: Hosts) -> Findings:
     certificate = Certificate.of(site)
     ca = certificate.ca if certificate else b""
     findings: list[Finding] = []
-    for host, own in trust.of(hosts.having("docker"), site.registry_address).items():
+    trusts = trust.of(hosts.having("docker"), site.registry_address)
+    for host, own in trusts.items():
         findings += trust_findings(site, host, own, ca)
+    findings += proxy.findings(hosts.only(*(host for host, own in trusts.items() if own.pid)))
     for report in inspect(hosts.having("registry"), site.registry.container, lines=40):
         findings += [*container_findings(site, report)] or [*_api_findings(site, report.host.name)]
+        if report.inspected:
+            findings += storage.findings(hosts.only(report.host.name))
     return Findings("registry", tuple(findings))
 
 
@@ -192,7 +230,7 @@ def container_findings(site: Site, report: ContainerReport) -> Iterator[Finding]
     """Yield what is wrong with the registry's container."""
     settings, host = site.registry, report.host.name
     tag = site.images[settings.image].tag if settings.image in site.images else ""
-    if fault := report.fault("registry", "7.3", settings.port, settings.container_port, tag):
+    if fault := report.fault("registry", "7.3", settings.port, settings.container_port, tag, AT_START):
         yield fault
         return
     if denied := [line for line in report.log if re.search(r"permission denied", line, re.IGNORECASE)]:
@@ -203,6 +241,7 @@ def container_findings(site: Site, report: ContainerReport) -> Iterator[Finding]
             f"with SELinux run section 7.3, which labels {settings.data_dir} for containers "
             "(chcon -R -t svirt_sandbox_file_t); otherwise check owner and mode of the directory",
         )
+    yield from (logged.finding(host) for logged in find_failures(report.log, OF_STORAGE))
     if "true" in report.environment.get(READ_ONLY, ""):
         evidence = f"{READ_ONLY}={report.environment[READ_ONLY]}"
         yield Finding(host, "the registry is read-only", evidence, "run section 7.3: it makes the registry writable")

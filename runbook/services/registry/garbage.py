@@ -9,7 +9,7 @@ The container is made writable again even if the collection fails. If that fails
 container as a difference and recreates it.
 
 Sources: 'Garbage collection' of Docker's documentation; `registry/storage/garbagecollect.go` of distribution 2.4 to
-2.8, whose output is parsed here.
+3.1, whose output is parsed here.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ from runbook.remote.probes import values
 from runbook.remote.shell import facts, quote
 from runbook.remote.step import Change, Step
 from runbook.secrets import mask
-from runbook.services.registry import checks
+from runbook.services.registry import checks, storage
 from runbook.services.registry.client import Registry
 from runbook.services.registry.manifests import Descriptor
 from runbook.services.registry.names import image_reference
@@ -53,31 +53,40 @@ DEADLINE = 1800.0
 
 _UNTAGGED = "--delete-untagged"
 _BLOB = re.compile(r"^blob eligible for deletion: (sha256:[0-9a-f]{64})$", re.MULTILINE)
-_MANIFEST = re.compile(r"^manifest eligible for deletion: (?:.*@)?(sha256:[0-9a-f]{64})$", re.MULTILINE)
+_MANIFEST = re.compile(r"^manifest eligible for deletion: (?:.*@|\{\S+ )?(sha256:[0-9a-f]{64})\b", re.MULTILINE)
+"""Registry 2 prints the digest, and registry 3 `{REPOSITORY DIGEST [TAGS]}`."""
+_EMPTY = re.compile(r"Path not found: /docker/registry/v2/(?:repositories|blobs)/?$", re.MULTILINE)
 _MARKED = re.compile(r"^(\d+) blobs marked, \d+ blobs(?: and \d+ manifests)? eligible for deletion$", re.MULTILINE)
+
+
+class DryRunFailed(StepFailed):
+    """The registry runs, but its garbage collector fails."""
 
 
 @dataclass(frozen=True)
 class GarbageBlob:
-    """A blob that can be removed: its size in bytes, and the repositories to which it was pushed."""
+    """A blob that can be removed: its size in bytes (None: unknown), and the repositories to which it was pushed."""
 
     digest: str
-    bytes: int
+    bytes: int | None
     repositories: tuple[str, ...] = ()
+
+    def __str__(self) -> str:
+        return f"{self.digest} {'of unknown size' if self.bytes is None else size(self.bytes)}"
 
 
 @dataclass(frozen=True, repr=False)
 class Garbage:
     """What a collection would remove: blobs, the largest first, and the digests of manifests without a tag.
 
-    `used` is the number of blobs that remain. If garbage cannot be collected, `refused` is the reason and `hint` what
-    to do.
+    `used` is the number of blobs that remain, or None if it is unknown. If garbage cannot be collected, `refused` is
+    the reason and `hint` what to do.
     """
 
     host: str = ""
     blobs: tuple[GarbageBlob, ...] = ()
     manifests: tuple[str, ...] = ()
-    used: int = 0
+    used: int | None = 0
     refused: str = ""
     hint: str = ""
 
@@ -85,8 +94,8 @@ class Garbage:
 
     @property
     def bytes(self) -> int:
-        """The space that a collection would free, in bytes."""
-        return sum(blob.bytes for blob in self.blobs)
+        """The space that a collection would free, in bytes, without the blobs whose size is unknown."""
+        return sum(blob.bytes or 0 for blob in self.blobs)
 
     @property
     def digests(self) -> frozenset[str]:
@@ -97,7 +106,9 @@ class Garbage:
     def summary(self) -> str:
         """The number of blobs and manifests, and the size of the blobs."""
         manifests = f" and {plural(len(self.manifests), 'manifest')} without a tag" if self.manifests else ""
-        return f"{plural(len(self.blobs), 'blob')}{manifests}, {size(self.bytes)}"
+        unknown = sum(blob.bytes is None for blob in self.blobs)
+        total = f"{size(self.bytes)} and {unknown} of unknown size" if unknown else size(self.bytes)
+        return f"{plural(len(self.blobs), 'blob')}{manifests}, {total}"
 
     @property
     def table(self) -> Table:
@@ -108,6 +119,8 @@ class Garbage:
     def __str__(self) -> str:
         if self.refused:
             return f"no garbage can be collected: {self.refused}"
+        if self.used is None:
+            return f"garbage: {self.summary}" if self.digests else "no garbage"
         if not self.digests:
             return f"no garbage: all {self.used} blobs are used"
         return f"garbage: {self.summary}; {plural(self.used, 'blob')} in use"
@@ -119,7 +132,7 @@ class Garbage:
         return self.table._repr_html_() if self.blobs else f"<p>{html.escape(str(self))}</p>"
 
     def __repr__(self) -> str:
-        return "\n".join([str(self), *(f"  {blob.digest} {size(blob.bytes)}" for blob in self.blobs)])
+        return "\n".join([str(self), *(f"  {blob}" for blob in self.blobs)])
 
 
 # the dry run
@@ -130,7 +143,7 @@ def dry_run(hosts: Hosts, *, untagged: bool = False) -> Garbage:
 
     With `untagged`, manifests without a tag count as garbage too (registry 2.7 or later). If the registry cannot
     collect garbage safely, the result has the reason in `refused`. Raises StepFailed if the container is not running,
-    or if its dry run fails.
+    and DryRunFailed.
     """
     site = hosts.site
     ((host, output),) = hosts.having("registry").run(dry_run_script(site, untagged), deadline=DEADLINE).items()
@@ -143,12 +156,15 @@ def dry_run(hosts: Hosts, *, untagged: bool = False) -> Garbage:
 
 
 def read_dry_run(host: str, output: Output, name: str, untagged: bool) -> Garbage:
-    """Parse the output of `dry_run_script`. Raises StepFailed if the dry run failed."""
+    """Parse the output of `dry_run_script`. Raises StepFailed and DryRunFailed, as `dry_run` does."""
     if output.error is not None:
         raise output.error
     present = facts(output.stdout)
     if present.get("running") != "true":
         raise StepFailed(f"{host}: the container {name} is not running", "run section 7.3: it starts the container")
+    if "unusable" in present:
+        message = f"{host}: `docker exec {name} registry --version` fails: {mask(present['unusable'])}"
+        raise DryRunFailed(message, "restart the container; its image must have the program `registry` in its PATH")
     features = present.get("can", "").split()
     version = present.get("version", "").rpartition(" ")[2] or "of unknown version"
     if "collect" not in features:
@@ -166,24 +182,28 @@ def read_dry_run(host: str, output: Output, name: str, untagged: bool) -> Garbag
     printed = output.stdout.partition("\nprinted\n")[2]
     if present.get("status") != "0":
         message = "\n".join(mask(printed + output.stderr).strip().splitlines()[-8:])
-        if "Path not found" in message:  # nothing was ever pushed
+        if _EMPTY.search(message):  # nothing was ever pushed
             return Garbage(host)
-        raise StepFailed(f"{host}: the dry run failed:\n{message}", "read the registry's log")
-    sizes = dict(line.split(" ", 1) for line in values(output.stdout, "size"))
+        damaged = list(storage.damaged_files(host, output.stdout))
+        causes = "".join(f"\n{finding.cause}: {finding.evidence}" for finding in damaged[:5])
+        hint = "; ".join(finding.hint for finding in damaged[:5]) or "correct what the message names"
+        more = f"; section 7.5 lists all {len(damaged)} damaged files" if damaged[5:] else ""
+        raise DryRunFailed(f"{host}: the dry run failed:\n{message}{causes}", hint + more)
+    sizes = {digest: int(length) for digest, length in map(str.split, values(output.stdout, "size"))}
     repositories: dict[str, set[str]] = {}
     for line in values(output.stdout, "link"):
         digest, repository = line.split(" ", 1)
         repositories.setdefault(digest, set()).add(repository)
     blobs = (  # the registry prints them in random order
-        GarbageBlob(digest, int(sizes.get(digest, 0)), tuple(sorted(repositories.get(digest, ()))))
+        GarbageBlob(digest, sizes.get(digest), tuple(sorted(repositories.get(digest, ()))))
         for digest in set(_BLOB.findall(printed))
     )
     marked = _MARKED.search(printed)
     return Garbage(
         host,
-        tuple(sorted(blobs, key=lambda blob: (-blob.bytes, blob.digest))),
+        tuple(sorted(blobs, key=lambda blob: (-(blob.bytes or 0), blob.digest))),
         tuple(sorted(set(_MANIFEST.findall(printed)))),
-        int(marked[1]) if marked else 0,
+        int(marked[1]) if marked else None,
     )
 
 
@@ -211,13 +231,28 @@ def dry_run_script(site: Site, untagged: bool) -> str:
     return BEATING + (_FEATURES + _DRY_RUN).format(
         patience=int(DEADLINE),
         name=quote(site.registry.container),
-        config=CONFIG,
+        find_config=_find_config(site.registry.container),
+        damaged=storage.damaged_script(site.registry.data_dir),
         option=_UNTAGGED * untagged,
         required="untagged" if untagged else "collect",
         directory=quote(site.registry.data_dir),
     )
 
 
+def _find_config(name: str) -> str:
+    """Return the sh text that sets `config` to the configuration file of the registry in a container.
+
+    The registry takes it from its last argument, otherwise from a variable (`resolveConfiguration` of distribution).
+    """
+    return _FIND_CONFIG.format(name=quote(name), default=CONFIG)
+
+
+_FIND_CONFIG = """\
+config=$(docker inspect --type container -f '{{{{range .Config.Env}}}}{{{{println .}}}}{{{{end}}}}
+{{{{range .Args}}}}{{{{println .}}}}{{{{end}}}}' {name} |
+  sed -nE 's,^(REGISTRY_CONFIGURATION_PATH=)?(/[^ ]*[.]ya?ml)$,\\2,p' | tail -n 1)
+[ -n "$config" ] || config={default}
+"""
 # Registry 2.3 has no subcommands: it takes the first word for the path of its configuration, and its help lists none of
 # these options.
 _FEATURES = """\
@@ -225,7 +260,8 @@ name={name}
 docker_exec() {{ docker exec "$name" "$@"; }}
 echo "directory="{directory}
 echo "running=$(docker inspect --type container -f '{{{{.State.Running}}}}' "$name" 2>/dev/null)"
-echo "version=$(docker_exec registry --version 2>/dev/null | head -n 1)"
+if version=$(docker_exec registry --version 2>&1); then key=version; else key=unusable; fi
+echo "$key=$(printf '%s\\n' "$version" | head -n 1)"
 help=$(docker_exec registry garbage-collect --help 2>/dev/null)
 can=
 case $help in (*--dry-run*) can=collect;; esac
@@ -234,8 +270,12 @@ echo "can=$can"
 case $can in (*{required}*) ;; (*) exit 0;; esac
 """
 _DRY_RUN = """\
-out=$(while_printing {patience} docker exec "$name" registry garbage-collect --dry-run {option} {config})
-echo "status=$?"
+{find_config}\
+out=$(while_printing {patience} docker exec "$name" registry garbage-collect --dry-run {option} "$config")
+status=$?
+echo "status=$status"
+if [ $status -ne 0 ]; then
+{damaged}fi
 digests=$(printf '%s\\n' "$out" | sed -n 's/^blob eligible for deletion: sha256:\\([0-9a-f]*\\)$/\\1/p' | sort -u)
 cd {directory}/docker/registry/v2 2>/dev/null && [ -n "$digests" ] && {{
   for hex in $digests; do
@@ -286,7 +326,7 @@ class CollectGarbage(ApiStep[Hosts, Garbage]):
         if not state.digests:
             return None
         lines = [f"-manifest {digest}\n" for digest in state.manifests]
-        lines += [f"-blob {blob.digest} {size(blob.bytes)}\n" for blob in state.blobs]
+        lines += [f"-blob {blob}\n" for blob in state.blobs]
         return Change(
             f"remove {state.summary}",
             "".join(lines),
@@ -392,8 +432,9 @@ class RunGarbageCollector(Step):
         return f"docker exec {quote(self.container)} registry garbage-collect {_UNTAGGED * self.untagged}"
 
     def probe(self) -> str:
-        command = f"while_printing {DEADLINE:.0f} {self._command} --dry-run {CONFIG}"
-        return f"{BEATING}out=$({command}) || exit 1\nprintf '%s\\n' \"$out\" | grep ' eligible ' || :\n"
+        command = f'while_printing {DEADLINE:.0f} {self._command} --dry-run "$config"'
+        listing = "printf '%s\\n' \"$out\" | grep ' eligible ' || :"
+        return f"{BEATING}{_find_config(self.container)}out=$({command}) || exit 1\n{listing}\n"
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         blobs, manifests = set(_BLOB.findall(state)), set(_MANIFEST.findall(state))
@@ -411,6 +452,6 @@ class RunGarbageCollector(Step):
     def script(self, change: Change) -> str:
         # While it removes blobs, the collector writes only to its log, which is standard error.
         return (
-            f"{BEATING}collect() {{ exec {self._command} {CONFIG} 2>&1; }}\n"
+            f'{BEATING}{_find_config(self.container)}collect() {{ exec {self._command} "$config" 2>&1; }}\n'
             f"out=$(while_printing {DEADLINE:.0f} collect) || {{ printf '%s\\n' \"$out\" | tail -n 8 >&2; exit 1; }}\n"
         )

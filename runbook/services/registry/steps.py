@@ -30,6 +30,7 @@ from runbook.remote.step import Change, Step
 from runbook.secrets import Secret
 from runbook.services.common.daemon import PackagedDaemon, started_at
 from runbook.services.common.versions import version_numbers
+from runbook.services.docker import settings as docker_settings
 from runbook.services.docker import steps as docker_steps
 from runbook.services.docker.client import SETTINGS
 from runbook.services.docker.workload import REMEMBER, RUNNING, Workload
@@ -59,7 +60,7 @@ from runbook.steps.services import newer, watched
 STORAGE = "/var/lib/registry"
 """The directory of the images, in the container."""
 CONFIG = "/etc/docker/registry/config.yml"
-"""The configuration of the registry, in the container."""
+"""The configuration of a registry 2, in the container."""
 FILES = "/etc/registry"
 """The directory of certificate, key and htpasswd, on the host and in the container."""
 CERTIFICATE_FILE = f"{FILES}/certificate.pem"
@@ -202,6 +203,8 @@ class Htpasswd(EditedFile):
         differences = {} if self._matches(content) else {self.user: (current, "password of the parameters")}
         if not absent and present["mode"] != "600":
             differences["mode"] = (present["mode"], "600")
+        if not absent and present.get("owner", "root") != "root":
+            differences["owner"] = (present["owner"], "root")
         if not differences:
             return None
         return Change(
@@ -395,7 +398,7 @@ class DockerWithTrust(PackagedDaemon):
         return (
             f"{super().probe()}{RUNNING}case $unit in (*ActiveState=active*)\n"
             "  echo \"registries=$(docker info -f '{{json .RegistryConfig}}' 2>/dev/null)\"\nesac\n"
-            f"{_PROBE_REMOVED.format(file=SETTINGS, directory=SETTINGS.rpartition('/')[0])}"
+            f"{_PROBE_REMOVED.format(file=SETTINGS, directory=SETTINGS.rpartition('/')[0])}{docker_settings.PROBE}"
         )
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
@@ -403,8 +406,10 @@ class DockerWithTrust(PackagedDaemon):
             raise StepFailed(*conflict)
         change = PackagedDaemon.plan(self._gated_for(Workload.read(state)), state, pending)
         is_up = facts(state)["SubState"] != "auto-restart"  # between two crashes there is no process to signal
-        if change is None or change.actions != ("restart",) or not is_up or not self._can_reload(pending):
-            return change
+        if change is None:
+            return None
+        if change.actions != ("restart",) or not is_up or not self._can_reload(pending):
+            return docker_settings.DaemonSettings.read(state).activated_by(change)
         return replace(change, summary="reload", actions=("reload",), gate=None, consequence="")
 
     def _gated_for(self, workload: Workload) -> DockerWithTrust:

@@ -22,8 +22,10 @@ from runbook.remote.hosts import Hosts, Output
 from runbook.remote.probes import values
 from runbook.remote.shell import quote
 from runbook.secrets import Secret
+from runbook.services.common.known_failures import KnownFailure, find_failures
 from runbook.services.registry import Registry
 from runbook.services.registry.container import ContainerReport, inspect
+from runbook.services.registry.known_failures import AT_START
 from runbook.services.registry_web.checks import lists_registry
 from runbook.services.registry_web.client import web_ui
 from runbook.services.registry_web.steps import (
@@ -35,6 +37,39 @@ from runbook.services.registry_web.steps import (
     variables,
 )
 from runbook.site import Site
+
+_JAVA = "OpenJDK's messages; the image runs Tomcat"
+KNOWN: tuple[KnownFailure, ...] = (
+    KnownFailure(
+        "memory",
+        re.compile(r"java\.lang\.OutOfMemoryError|insufficient memory for the Java Runtime|Could not reserve enough"),
+        cause="its Java has too little memory",
+        hint="free memory on the host, then restart the container",
+        source=_JAVA,
+    ),
+    KnownFailure(
+        "open files",
+        re.compile(r"unable to allocate file descriptor table"),
+        cause="Docker's limit of open files is too high for its Java",
+        hint="set LimitNOFILE=1048576 in Docker's unit instead of infinity; that needs a restart of Docker",
+        source="JDK-8150460",
+    ),
+    KnownFailure(
+        "certificate",
+        re.compile(r"PKIX path (?:building|validation) failed"),
+        cause="its Java does not trust the registry's certificate",
+        hint="use a version from 0.1.0 on, with `registry_web.variables: url`, then run section 8.2",
+        source=_JAVA,
+    ),
+    KnownFailure(
+        "TLS version",
+        re.compile(r"Received fatal alert: (?:protocol_version|handshake_failure)"),
+        cause="its Java and the registry have no version or cipher of TLS in common",
+        hint="use the registry console instead, or an image of the web UI with Java 8 or later",
+        source=_JAVA,
+    ),
+)
+"""The messages in the log of a web UI that ends, or that does not list the registry."""
 
 
 @dataclass(frozen=True)
@@ -170,12 +205,12 @@ def diagnose(site: Site, registry: ServiceReport, web_uis: Sequence[WebUiReport]
     tags = {key: declared.tag for key, declared in site.images.items()}
     settings, own_settings = site.registry, site.registry_web
     ports = settings.port, settings.container_port
-    fault = [*_container_fault("registry", "7.3", registry, ports, tags.get(settings.image, ""))]
+    fault = [*_container_fault("registry", "7.3", registry, ports, tags.get(settings.image, ""), AT_START)]
     fault = fault or [*_answer_fault("registry", registry)]
     findings = [*fault]
     ports = own_settings.port, own_settings.container_port
     for own in web_uis:
-        causes = [*_container_fault("web UI", "8.2", own, ports, tags.get(own_settings.image, ""))]
+        causes = [*_container_fault("web UI", "8.2", own, ports, tags.get(own_settings.image, ""), KNOWN)]
         if not causes and getattr(own.error, "answer", None) is None:  # its answer is part of the listing
             causes = [*_answer_fault("web UI", own)]
         causes = causes or [*_wrong_variables(site, own)] or [*_network_fault(site, own, registry)]
@@ -184,11 +219,11 @@ def diagnose(site: Site, registry: ServiceReport, web_uis: Sequence[WebUiReport]
 
 
 def _container_fault(
-    service: str, section: str, report: ServiceReport, ports: tuple[int, int], tag: str
+    service: str, section: str, report: ServiceReport, ports: tuple[int, int], tag: str, known: Sequence[KnownFailure]
 ) -> Iterator[Finding]:
     """Yield what is wrong with a container, as its own host sees it."""
     container = report.container
-    if fault := container.fault(service, section, *ports, tag):
+    if fault := container.fault(service, section, *ports, tag, known):
         yield fault
     elif report.local.silent:
         host, reason = container.host.name, report.local.error or report.local.line
@@ -266,6 +301,8 @@ def _listing_fault(site: Site, own: WebUiReport) -> Iterator[Finding]:
             f"{container.image} ignores the variables of `{generation}`: {evidence}",
             f"set registry_web.variables: {other} in the parameters, then run section 8.2",
         )
+    elif logged := find_failures(container.log, KNOWN):
+        yield Finding(host, f"web UI: {logged[-1].failure.cause}", logged[-1].last, logged[-1].failure.hint)
     else:
         yield Finding(
             host,

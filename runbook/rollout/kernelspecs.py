@@ -1,0 +1,19 @@
+"""Which Python runs the notebooks of the runbook."""
+
+from __future__ import annotations
+
+from jupyter_client.kernelspec import NATIVE_KERNEL_NAME, KernelSpec, KernelSpecManager
+
+
+class OwnPython(KernelSpecManager):
+    """Finds kernelspecs as Jupyter does, except that `python3` is always the Python of this process.
+
+    A kernelspec of that name from another environment lacks the runbook, or has another version of it
+    (conda/conda#2953).
+    """
+
+    def get_kernel_spec(self, kernel_name: str) -> KernelSpec:
+        """Return the kernelspec of this name. Raises NoSuchKernel."""
+        if kernel_name.lower() == NATIVE_KERNEL_NAME:
+            return KernelSpecManager(kernel_dirs=[]).get_kernel_spec(kernel_name)  # falls back to ipykernel's own
+        return super().get_kernel_spec(kernel_name)

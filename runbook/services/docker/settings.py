@@ -1,0 +1,148 @@
+"""Settings in daemon.json that the running Docker does not use: its next start activates them.
+
+The runbook writes only `insecure-registries` there. Another setting is an administrator's, and never a reason to
+restart Docker: with another storage driver or root directory, Docker no longer finds its images and containers.
+
+Sources: dockerd's reference, 'Daemon configuration file'; the output of `docker info` of 1.11 and 20.10.
+"""
+
+from __future__ import annotations
+
+import json
+from dataclasses import dataclass, replace
+from pathlib import PurePosixPath
+from typing import Any
+
+from runbook.errors import StepFailed
+from runbook.remote.diff import before_after
+from runbook.remote.probes import values
+from runbook.remote.shell import decoded, facts
+from runbook.remote.step import Change
+from runbook.services.common.flags import ACTIVATE
+from runbook.services.docker.client import SETTINGS
+from runbook.steps.units import ReportOnlyStep
+
+_REPORTED = {
+    "log-driver": "Logging Driver",
+    "storage-driver": "Storage Driver",
+    "data-root": "Docker Root Dir",
+    "native.cgroupdriver": "Cgroup Driver",
+    "default-runtime": "Default Runtime",
+    "live-restore": "Live Restore Enabled",
+}
+"""The settings that `docker info` reports, with its names for them."""
+_ACCOUNTED = frozenset({*_REPORTED, "graph", "insecure-registries"})
+
+# Only a running daemon is queried: with socket activation by systemd, a query would start a stopped one.
+PROBE = rf"""
+configured_root=
+if [ -f {SETTINGS} ]; then
+  echo "daemon_json=$(base64 < {SETTINGS} | tr -d '\n')"
+  configured_root=$(sed -nE 's/.*"(data-root|graph)"[[:space:]]*:[[:space:]]*"([^"]+)".*/\2/p' {SETTINGS})
+fi
+echo "daemon_root=$(readlink -m "${{configured_root:-/var/lib/docker}}")"
+daemon=$(systemctl show -p MainPID docker 2>/dev/null | sed -n 's/^MainPID=//p')
+if [ "${{daemon:-0}}" != 0 ] && [ -r "/proc/$daemon/cmdline" ]; then
+  echo "daemon_command=$(base64 < "/proc/$daemon/cmdline" | tr -d '\n')"
+  timeout 30 docker info 2>/dev/null | sed -nE 's/^ ?({"|".join(_REPORTED.values())}): /daemon_uses=\1=/p'
+fi
+"""
+"""The sh text whose output `DaemonSettings.read` reads."""
+
+
+@dataclass(frozen=True)
+class DaemonSettings:
+    """daemon.json, compared with the running daemon.
+
+    waiting: the value in use and the value after a restart, for each setting in which they differ.
+    unreported: the names of the other settings in the file. Their values may be secret.
+    invalid: why Docker cannot read the file.
+    """
+
+    waiting: dict[str, tuple[str, str]]
+    unreported: tuple[str, ...] = ()
+    invalid: str = ""
+
+    @classmethod
+    def read(cls, state: str) -> DaemonSettings:
+        """Read the output of PROBE."""
+        present = facts(state)
+        program, *words = decoded(present.get("daemon_command", "")).split("\0")
+        flags = {word.partition("=")[0] for word in words}
+        if "--config-file" in flags:
+            return cls({})
+        try:
+            content = json.loads(decoded(present.get("daemon_json", "")).removeprefix("\ufeff").strip() or "{}")
+        except json.JSONDecodeError as error:
+            return cls({}, invalid=f"{SETTINGS} line {error.lineno} is not valid JSON: {error.msg}")
+        if not isinstance(content, dict):
+            return cls({}, invalid=f"{SETTINGS} does not contain a JSON object")
+        root = present.get("daemon_root", "")
+        configured = _configured(content, root)
+        if PurePosixPath(program).name.startswith("docker"):  # the flags that a shell passes to Docker are unknown
+            if "--log-driver" not in flags:
+                configured.setdefault("log-driver", "json-file")
+            if flags.isdisjoint({"-g", "--graph", "--data-root"}):
+                configured.setdefault("data-root", root)
+        reported = facts("\n".join(values(state, "daemon_uses")))
+        used = {name: reported[_REPORTED[name]] for name in configured if _REPORTED[name] in reported}
+        if str(PurePosixPath(used.get("data-root", "")).parent) == root:  # userns-remap adds a directory
+            del used["data-root"]
+        waiting = {name: (value, configured[name]) for name, value in used.items() if value != configured[name]}
+        return cls(waiting, tuple(sorted(content.keys() - _ACCOUNTED)))
+
+    def __str__(self) -> str:
+        return ", ".join(f"{name} {after} (in use: {now})" for name, (now, after) in self.waiting.items())
+
+    def activated_by(self, change: Change) -> Change:
+        """Return a change of Docker's service with the settings that it activates, behind a gate if there are any.
+
+        Raises StepFailed for a restart after which Docker would not start.
+        """
+        if "restart" not in change.actions:
+            return change
+        if self.invalid:
+            raise StepFailed(f"Docker would not start again: {self.invalid}", "correct the file; Docker still runs")
+        if self.unreported:
+            note = f" {SETTINGS} also sets {', '.join(self.unreported)}: Docker does not report their current values\n"
+            change = replace(change, diff=change.diff + note)
+        if not self.waiting:
+            return change
+        consequence = f"the restart activates {self} of {SETTINGS}, which the runbook did not write"
+        if self.waiting.keys() & {"storage-driver", "data-root"}:
+            consequence += "; Docker then no longer finds its images and containers"
+        return replace(
+            change,
+            diff=change.diff + before_after(self.waiting),
+            gate=change.gate or ACTIVATE,
+            consequence="; ".join(filter(None, [change.consequence, consequence])),
+        )
+
+
+def _configured(content: dict[str, Any], root: str) -> dict[str, str]:
+    """Return the settings of `_REPORTED` that daemon.json has, as `docker info` prints them."""
+    options = content.get("exec-opts")
+    given = content | facts("\n".join(map(str, options)) if isinstance(options, list) else "")
+    texts = {name: str(given[name]).lower() for name in _REPORTED if given.get(name) not in (None, "")}
+    return texts | ({"data-root": root} if content.get("data-root") or content.get("graph") else {})
+
+
+@dataclass(frozen=True)
+class SettingsInUse(ReportOnlyStep):
+    """Reports the settings of daemon.json that the running Docker does not use, and a file that it cannot read."""
+
+    @property
+    def label(self) -> str:
+        return f"settings of {SETTINGS} in use"
+
+    def probe(self) -> str:
+        return PROBE
+
+    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+        settings = DaemonSettings.read(state)
+        if settings.invalid:
+            return Change(f"{settings.invalid}: correct it, or Docker will not start again", kept=True)
+        if not settings.waiting:
+            return None
+        summary = f"the next start of Docker activates {settings}: the runbook leaves it as is"
+        return Change(summary, before_after(settings.waiting), kept=True)

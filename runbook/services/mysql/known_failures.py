@@ -1,0 +1,163 @@
+"""The messages with which the entrypoint of MySQL's image, or the server, ends."""
+
+from __future__ import annotations
+
+import re
+
+from runbook.services.common.known_failures import KnownFailure
+
+_IMAGE = "docker-entrypoint.sh of the images"
+_SERVER = "messages of mysqld 5.7 and mariadbd 10.11"
+_RECENT = "mysqld 8.4.2 (tests/payloads/mysql-8.4.2), and messages_to_error_log.txt of 9.6"
+_KEEP = "keep the data directory as it is"
+
+KNOWN: tuple[KnownFailure, ...] = (
+    KnownFailure(
+        "no root password",
+        re.compile(
+            r"(?i)password option is not specified|specify one of M\w+_ROOT_PASSWORD|M\w+_ROOT_PASSWORD (?:is )?not set"
+        ),
+        cause="no root password reached the image",
+        hint="run section 6.1, which writes the files with the passwords, then section 6.2",
+        source=_IMAGE,
+    ),
+    KnownFailure(
+        "data directory in use",
+        re.compile(r"(?i)unable to lock \S*ibdata1|another mysqld process is using|lock.{0,40}aria_log_control"),
+        cause="another server runs on the data directory",
+        hint="find it with docker ps on the host, and end the one that Marathon does not list with docker stop",
+        source=_SERVER,
+    ),
+    KnownFailure(
+        "disk full",
+        re.compile(r"(?i)no space left on device|errcode: 28|error:? 28\b|disk is full"),
+        cause="the disk of the data directory is full",
+        hint="free space on the host: df shows where; old images and containers are a common reason",
+        source=_SERVER,
+    ),
+    KnownFailure(
+        "data directory not writable",
+        re.compile(
+            r"(?i)permission denied|errcode: 13|errno:? 13|error number 13|must be writable"
+            r"|can't (?:create|read).{0,80}/var/lib/mysql|not writable"
+            r"|cannot change ownership|chown:.*not permitted"
+        ),
+        cause="the server cannot write to the data directory",
+        hint="chown the directory to the user that runs mysqld in the image (the entrypoint does so as root); with "
+        "SELinux run section 6.1, which labels it (chcon -R -t svirt_sandbox_file_t)",
+        source=f"{_IMAGE}; {_SERVER}",
+    ),
+    KnownFailure(
+        "foreign data directory",
+        re.compile(r"(?i)data directory has files in it|is unusable|directory is not empty"),
+        cause="the data directory contains files that are not MySQL data",
+        hint="look at the files; empty the directory, or choose another mysql.volume",
+        source=_SERVER,
+    ),
+    KnownFailure(
+        "downgrade",
+        re.compile(
+            r"Cannot boot server version|Invalid MySQL server downgrade|(?i:downgrade .* is not supported)"
+            r"|Table flags are 0 in the data dictionary but the flags in file \S*ibdata1 are 0x4800"  # 5.7 after 8.0
+        ),
+        cause="the image has an older version than the one that wrote the data",
+        hint=f"{_KEEP}, and return to the image that wrote it (80402 in the message is 8.4.2); to go back, dump the "
+        "data there and load it into an empty directory",
+        source=f"{_RECENT}; docker-library/mysql#1007",
+    ),
+    KnownFailure(
+        "skipped version",
+        re.compile(r"Invalid MySQL server upgrade|Cannot upgrade server earlier than"),
+        cause="the image's version cannot upgrade the data without a version in between",
+        hint=f"{_KEEP}, return to the image that wrote it, and upgrade one series at a time: 5.6, 5.7, 8.0, 8.4",
+        source=_RECENT,
+    ),
+    KnownFailure(
+        "upgrade after a kill",
+        re.compile(r"Upgrade (?:after a crash is not supported|is not supported after a crash)|Cannot upgrade format"),
+        cause="the previous version did not shut down cleanly, and this one cannot recover its data",
+        hint=f"{_KEEP}, return to the image that wrote it, and set the slave's docker_stop_timeout (section 6.3) "
+        "before the upgrade",
+        source=_RECENT,
+    ),
+    KnownFailure(
+        "damaged data",
+        re.compile(r"(?i)corrupted page|page corruption|checksum mismatch in datafile|is in the future!|invalid redo"),
+        cause="files of InnoDB are damaged",
+        hint="suspend the app, copy the data directory, and check the disk (dmesg); then restore a backup, or dump "
+        "the copy with innodb_force_recovery=1",
+        source=_RECENT,
+    ),
+    KnownFailure(
+        "missing file",
+        re.compile(
+            r"\[ERROR\].*The error means the system cannot find the path specified|Neither found #innodb_redo"
+            r"|File '\S*bin(?:log)?\.\d+' not found"
+        ),
+        cause="a file is missing in the data directory",
+        hint="suspend the app, and restore the file or the whole directory; for a deleted binary log, remove its line "
+        "from the .index file beside it",
+        source=_RECENT,
+    ),
+    KnownFailure(
+        "case of table names",
+        re.compile(r"Different lower_case_table_names settings"),
+        cause="lower_case_table_names differs from the value with which the data was initialised",
+        hint="give the image's configuration the value that the message shows for the data dictionary",
+        source=_RECENT,
+    ),
+    KnownFailure(
+        "asynchronous I/O",
+        re.compile(r"io_setup\(\) failed with EAGAIN|Cannot initialize AIO sub-system"),
+        cause="the host has no contexts for asynchronous I/O left",
+        hint="raise fs.aio-max-nr with sysctl",
+        source=_RECENT,
+    ),
+    KnownFailure(
+        "root as user",
+        re.compile(r'MYSQL_USER="root"'),
+        cause="the image refuses root as its ordinary user",
+        hint="choose another mysql.user",
+        source=_IMAGE,
+    ),
+    KnownFailure(
+        "incomplete or incompatible data",
+        re.compile(
+            r"(?i)table '?\W?mysql\W?\.\W?\w+\W? doesn't exist|can't open and lock privilege tables"
+            r"|unsupported redo log format|invalid flags 0x|data dictionary.{0,40}upgrad.{0,40}fail"
+            r"|failed to upgrade server"
+        ),
+        cause="the data was initialised only in part, or by another version",
+        hint="return to the image that wrote the data; if its first start was interrupted (6.3: memory) and there is "
+        "no data yet, move the directory away, and the image initialises a new one",
+        source=_SERVER,
+    ),
+    KnownFailure(
+        "too little memory",
+        re.compile(r"(?i)cannot allocate memory|out of memory|mmap\(.*failed|fatal signal 9"),
+        cause="MySQL has too little memory",
+        hint="set mysql.mem to 1024 (MB) or more (section 6.3)",
+        source=_SERVER,
+    ),
+    KnownFailure(
+        "port in use",
+        re.compile(r"(?i)port is already allocated|address already in use"),
+        cause="a process that is not a Mesos task listens on the port that Mesos assigned",
+        hint="compare `ss -ltnp` with the slave's ports, and remove that port from mesos.slave.ports",
+        source="Docker, libnetwork's portallocator",
+    ),
+    KnownFailure(
+        "another password",
+        re.compile(r"(?i)access denied for user"),
+        cause="the data was initialised with another password",
+        hint="change it in the server with ALTER USER, or point the parameters to the old password",
+        source=_SERVER,
+    ),
+    KnownFailure(
+        "unknown option",
+        re.compile(r"(?i)plugin '?\w+'? is not loaded|unknown (?:variable|option) |error while setting value"),
+        cause="the server does not support an option of its configuration",
+        hint="remove the option from the image's configuration, or use the version that supports it",
+        source=_SERVER,
+    ),
+)

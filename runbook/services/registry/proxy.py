@@ -1,0 +1,56 @@
+"""Docker daemons that send their requests for the site's registry to a proxy (docker/cli#2270).
+
+Sources: `docker info`, which shows the daemon's proxy settings; Go's golang.org/x/net/http/httpproxy.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+from collections.abc import Iterator
+
+from runbook.findings import Finding, Severity
+from runbook.remote.hosts import Hosts
+from runbook.remote.shell import facts
+from runbook.services.common.versions import version_numbers
+
+HINT = (
+    "add the registry's address to NO_PROXY where Docker's HTTP_PROXY is set (systemctl cat docker); drain the host, "
+    "since a restart ends its containers, then run `systemctl daemon-reload` and `systemctl restart docker`"
+)
+NETWORKS = (19, 3)
+"""The first version of Docker whose Go (1.11 or later) accepts networks in NO_PROXY."""
+
+# The address of the proxy stays on the host: it may contain a password.
+_PROBE = """\
+timeout 30 docker info 2>/dev/null |
+  sed -nE 's/^ ?H[Tt][Tt][Pp][Ss]? Proxy: .*/proxy=yes/p; s/^ ?No Proxy: /except=/p; s/^ ?Server Version: /version=/p'
+"""
+
+
+def findings(hosts: Hosts) -> Iterator[Finding]:
+    """Yield a warning for each host whose running Docker uses a proxy for the registry. Raises nothing."""
+    address = hosts.site.registry_address or ""
+    for host, output in hosts.run(_PROBE).items():
+        present = facts(output.stdout)
+        exceptions, version = present.get("except", ""), version_numbers(present.get("version", ""))
+        if "proxy" in present and not bypasses(exceptions, address, networks=version >= NETWORKS):
+            evidence = f"NO_PROXY of Docker ({exceptions or 'empty'}) does not cover {address}"
+            yield Finding(host, "Docker reaches the registry through a proxy", evidence, HINT, Severity.WARNING)
+
+
+def bypasses(no_proxy: str, address: str, *, networks: bool) -> bool:
+    """Return whether Docker connects to HOST:PORT directly. `networks`: it accepts entries such as 10.0.0.0/8."""
+    host = address.rpartition(":")[0].lower()
+    entries = [entry.strip().lower() for entry in no_proxy.split(",") if entry.strip()]
+    if host == "localhost" or _is_in(host, "127.0.0.0/8") or {"*", host, address.lower()}.intersection(entries):
+        return True
+    if _is_in(host, "0.0.0.0/0"):
+        return networks and any(_is_in(host, entry) for entry in entries)
+    return any(host.endswith(f".{entry.lstrip('*.')}") for entry in entries)
+
+
+def _is_in(host: str, network: str) -> bool:
+    try:
+        return ipaddress.ip_address(host) in ipaddress.ip_network(network, strict=False)
+    except ValueError:
+        return False

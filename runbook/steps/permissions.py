@@ -1,0 +1,46 @@
+"""Paths of a daemon that every user of the host may write to."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from runbook.remote.diff import before_after
+from runbook.remote.probes import values
+from runbook.remote.shell import quote
+from runbook.remote.step import Change, check_path
+from runbook.steps.units import ReportOnlyStep
+
+
+@dataclass(frozen=True)
+class ClosedToOthers(ReportOnlyStep):
+    """Reports data directories and sockets that every user may write to. Absent paths are ignored.
+
+    Unlike `SafePaths` it changes nothing: a container or a client that runs as another user may depend on the mode.
+    """
+
+    name: str
+    paths: tuple[str, ...]
+
+    def __post_init__(self) -> None:
+        for path in self.paths:
+            check_path(path)
+
+    @property
+    def label(self) -> str:
+        return f"access to {self.name}"
+
+    def probe(self) -> str:
+        paths = " ".join(map(quote, self.paths))
+        return f"""set -- {paths}\nfor p; do [ ! -e "$p" ] || stat -L -c 'path=%a %n' "$p" || exit 1; done\n"""
+
+    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+        modes = {path: int(mode, 8) for mode, path in (line.split(" ", 1) for line in values(state, "path"))}
+        writable = [path for path, mode in modes.items() if mode & 0o002]
+        if not writable:
+            return None
+        return Change(
+            f"every user may write to {', '.join(writable)}: give it to the user or group that needs it (chown), then "
+            "run `chmod o-w` on it",
+            before_after({f"mode of {path}": (f"{modes[path]:o}", f"{modes[path] & ~0o002:o}") for path in writable}),
+            kept=True,
+        )

@@ -1,0 +1,87 @@
+"""A real MySQL on the loopback, from conda-forge.
+
+RUNBOOK_CONTRACT_MYSQL names another installation: a directory with `bin/mysqld` and `bin/mysql` of version 8 or later.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import getpass
+import os
+import shutil
+import socket
+import subprocess
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import pytest
+
+from rehearsal.waiting import until
+
+SERIES = "8.4"
+_SMALL = ("--performance-schema=OFF", "--innodb-buffer-pool-size=16M", "--innodb-redo-log-capacity=8M")
+
+
+def installation() -> Path:
+    """Return the directory of the programs. Install them into the user's cache once, or skip the test."""
+    if given := os.environ.get("RUNBOOK_CONTRACT_MYSQL"):
+        return Path(given, "bin")
+    prefix = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "runbook-tests", f"mysql-{SERIES}")
+    if (prefix / "complete").exists():
+        return prefix / "bin"
+    manager = shutil.which("micromamba") or shutil.which("conda")
+    if manager is None:
+        pytest.skip("a real MySQL is installed with micromamba or conda, and neither is on the PATH")
+    prefix.parent.mkdir(parents=True, exist_ok=True)
+    with (prefix.parent / "lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not (prefix / "complete").exists():
+            shutil.rmtree(prefix, ignore_errors=True)
+            command = [manager, "create", "-y", "-q", "-p", str(prefix), "--override-channels", "-c", "conda-forge"]
+            packages = [f"mysql-server={SERIES}", f"mysql-client={SERIES}"]
+            try:
+                subprocess.run([*command, *packages], capture_output=True, text=True, check=True, timeout=600)
+            except (subprocess.CalledProcessError, subprocess.TimeoutExpired) as error:
+                pytest.skip(f"MySQL {SERIES} could not be installed from conda-forge: {str(error.stderr)[-300:]}")
+            (prefix / "complete").touch()
+    return prefix / "bin"
+
+
+@dataclass
+class Mysqld:
+    """A server on a data directory. It listens on 127.0.0.1 alone: without the X plugin, and without a socket file."""
+
+    programs: Path
+    data: Path
+    port: int = 0
+    _process: subprocess.Popen[bytes] | None = field(default=None, repr=False)
+
+    def command(self, *options: str) -> list[str]:
+        fixed = ("--no-defaults", f"--user={getpass.getuser()}", f"--datadir={self.data}", "--skip-log-bin")
+        network = ("--bind-address=127.0.0.1", "--mysqlx=OFF", "--socket=", "--skip-name-resolve")
+        return [str(self.programs / "mysqld"), *fixed, *network, *_SMALL, *options]
+
+    def run(self, *options: str) -> subprocess.CompletedProcess[str]:
+        """Run a server that ends by itself."""
+        return subprocess.run(self.command("--skip-networking", *options), capture_output=True, text=True, timeout=240)
+
+    def start(self) -> None:
+        """Start the server, and wait until it accepts connections."""
+        log = self.data.with_suffix(".log")
+        for _ in range(5):  # another process may take the port before the server does
+            with socket.create_server(("127.0.0.1", 0)) as free:
+                self.port = free.getsockname()[1]
+            with log.open("w") as output:
+                self._process = subprocess.Popen(self.command(f"--port={self.port}"), stdout=output, stderr=output)
+            until(lambda: "ready for connections" in log.read_text() or not self._runs(), seconds=240)
+            if self._runs():
+                return
+        raise AssertionError(log.read_text())
+
+    def kill(self) -> None:
+        if self._process is not None:
+            self._process.kill()
+            self._process.wait(60)
+
+    def _runs(self) -> bool:
+        return self._process is not None and self._process.poll() is None

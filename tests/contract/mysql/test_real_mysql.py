@@ -1,0 +1,152 @@
+"""Clients, checks and diagnosis of chapter 6 against a real MySQL 8 or later. Hints are tested by following them."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from real_mysql import Mysqld, installation
+
+from runbook.errors import EndpointUnreachable, LoginRefused, NotFound
+from runbook.findings import Finding
+from runbook.remote.hosts import Output
+from runbook.secrets import Secret
+from runbook.services.mysql import checks
+from runbook.services.mysql.checks import ClientAnswer, Placement
+from runbook.services.mysql.client import Account, MySqlCatalog, MySqlServer, exec_script, read_catalog
+from runbook.services.mysql.diagnose import of_log
+from runbook.services.mysql.host import MySqlContainer
+from runbook.site import Site
+
+pytestmark = pytest.mark.timeout(600, func_only=True)  # the download has a limit of its own
+
+SITE = Site.parse("name: real\nhosts:\n  - {name: a, address: 127.0.0.1, roles: [docker]}\n", Path("real.yml"))
+DATABASE = SITE.mysql.database
+ROOT = Account("root", Secret("heron under ice, 冰"))
+USER = Account("app", Secret("otter-over-sand"))
+ENDED = MySqlContainer("a" * 64, "mesos-a", "mysql", False, 1, False, "2026-01-01T00:00:00", "2026-01-01T00:00:05")
+
+
+@pytest.fixture(scope="module")
+def initialised(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Mysqld]:
+    """A stopped server with the accounts and the database that the image's entrypoint creates."""
+    directory = tmp_path_factory.mktemp("mysql")
+    (directory / "init.sql").write_text(
+        f"SET NAMES utf8mb4;\nCREATE USER root IDENTIFIED BY '{ROOT.password.reveal()}';\n"
+        "GRANT ALL ON *.* TO root WITH GRANT OPTION;\nDROP USER root@localhost;\n"
+        f"CREATE DATABASE {DATABASE};\nCREATE USER app IDENTIFIED BY '{USER.password.reveal()}';\n"
+        f"GRANT ALL ON {DATABASE}.* TO app;\n",
+        encoding="utf-8",
+    )
+    server = Mysqld(installation(), directory / "data")
+    done = server.run("--initialize-insecure", f"--init-file={directory / 'init.sql'}")
+    assert done.returncode == 0, done.stderr
+    yield server
+    shutil.rmtree(directory)
+
+
+@pytest.fixture(scope="module")
+def mysqld(initialised: Mysqld) -> Iterator[Mysqld]:
+    server = Mysqld(initialised.programs, shutil.copytree(initialised.data, initialised.data.with_name("running")))
+    try:
+        server.start()
+        yield server
+    finally:
+        server.kill()
+
+
+def at(mysqld: Mysqld) -> MySqlServer:
+    return MySqlServer("127.0.0.1", mysqld.port)
+
+
+def from_here(mysqld: Mysqld, account: Account) -> MySqlCatalog:
+    with at(mysqld).session(account) as session:
+        return session.catalog(checks.SYSTEM, DATABASE)
+
+
+def in_container(mysqld: Mysqld, account: Account) -> MySqlCatalog:
+    """Run the script for the host, in which `docker exec -i CONTAINER` runs the command itself."""
+    script = 'docker() { shift 3; "$@"; }\n' + exec_script("c", mysqld.port, account, (checks.SYSTEM, DATABASE))
+    environment = {"PATH": f"{mysqld.programs}:{os.environ['PATH']}", "HOME": str(mysqld.data)}
+    done = subprocess.run(["sh"], input=script, capture_output=True, text=True, env=environment, timeout=120)
+    return read_catalog(Output(done.stdout, done.stderr, done.returncode), "the client")
+
+
+def as_root(mysqld: Mysqld, statement: str) -> None:
+    with at(mysqld).session(ROOT) as session:
+        session.rows(statement)
+
+
+def cause_of(ended: subprocess.CompletedProcess[str]) -> Finding:
+    assert ended.returncode != 0
+    (finding,) = of_log("a", ENDED, ended.stderr.splitlines())
+    return finding
+
+
+def test_clients_agree(mysqld: Mysqld) -> None:
+    answers = [
+        ClientAnswer("root, from here", "PyMySQL", "root", from_here(mysqld, ROOT)),
+        ClientAnswer("app, from here", "PyMySQL", "app", from_here(mysqld, USER)),
+        ClientAnswer("root, in the container", "docker exec", "root", in_container(mysqld, ROOT)),
+    ]
+    outcome = checks.agreement(SITE, answers)
+    assert outcome.holds, outcome.text
+    assert int(from_here(mysqld, USER).version.partition(".")[0]) >= 8
+    assert checks.SYSTEM not in from_here(mysqld, USER).databases
+
+
+def test_wrong_password_and_missing_database_are_named(mysqld: Mysqld) -> None:
+    for ask in (from_here, in_container):
+        with pytest.raises(LoginRefused, match="1045"):
+            ask(mysqld, Account("app", Secret("another-password")))
+    with pytest.raises(NotFound, match="CREATE DATABASE"), at(mysqld).session(ROOT, "other"):
+        pytest.fail("logged in")
+
+
+@pytest.mark.parametrize(
+    ("fault", "hint", "repair"),
+    [
+        ("ACCOUNT LOCK", "ACCOUNT UNLOCK", "ACCOUNT UNLOCK"),
+        ("PASSWORD EXPIRE", "IDENTIFIED BY … PASSWORD EXPIRE NEVER", "IDENTIFIED BY '{}' PASSWORD EXPIRE NEVER"),
+    ],
+)
+def test_hint_for_a_refused_account_helps(mysqld: Mysqld, fault: str, hint: str, repair: str) -> None:
+    as_root(mysqld, f"ALTER USER app {fault}")
+    try:
+        with pytest.raises(LoginRefused, match=hint):
+            from_here(mysqld, USER)
+    finally:
+        as_root(mysqld, f"ALTER USER app {repair.format(USER.password.reveal())}")
+    assert DATABASE in from_here(mysqld, USER).databases
+
+
+def test_row_outlives_a_killed_server(mysqld: Mysqld) -> None:
+    with at(mysqld).session(USER, DATABASE) as session:
+        assert checks.read_rows(session) == []
+        written = checks.write_row(session, "a-record", "mysql.1")
+    mysqld.kill()
+    try:
+        with pytest.raises(EndpointUnreachable):
+            from_here(mysqld, USER)
+    finally:
+        mysqld.start()
+    with at(mysqld).session(USER, DATABASE) as session:
+        rows = checks.read_rows(session)
+    before, after = (Placement(task, "a", "127.0.0.1", mysqld.port, "healthy") for task in ("mysql.1", "mysql.2"))
+    assert checks.outlived("killed;", written, before, after, rows).holds
+
+
+@pytest.mark.parametrize(
+    ("option", "cause"),
+    [
+        ("--query-cache-size=1", "does not support an option"),
+        ("--lower-case-table-names=1", "lower_case_table_names differs"),
+        ("--initialize-insecure", "contains files that are not MySQL data"),
+    ],
+)
+def test_server_that_ends_has_a_cause(initialised: Mysqld, option: str, cause: str) -> None:
+    assert cause in cause_of(initialised.run(option)).cause
