@@ -16,7 +16,7 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.step import Change
 from runbook.services.common.versions import version_numbers
 from runbook.services.versions.inventory import EARLIER, PACKAGED, UNREADABLE, Inventory, package_of
-from runbook.services.versions.routes import Hop, is_older, line, route
+from runbook.services.versions.routes import GUIDE, Hop, is_older, line, route
 from runbook.services.versions.table import Component, Refusal, conflict, unsupported
 from runbook.site import Role, Site
 from runbook.steps.services import Guard, starts
@@ -57,6 +57,15 @@ def hop_refusals(inventory: Inventory, component: Component, target: str) -> Ite
         if versions.running.get(role) == EARLIER and line(installed) != line(target):
             cause = f"the upgrade to {component} {installed} is unfinished: the daemon still runs {EARLIER}"
             yield host.name, Refusal(cause, f"apply the chapters with version {installed} first")
+        if role == "mesos_slave" and installed not in ("", UNREADABLE):
+            old, new = (_slave_program(inventory.site, version) for version in (installed, target))
+            if old != new:
+                cause = f"the slave of Mesos {target} reads /etc/{new}, and would lose the flags in /etc/{old}"
+                yield host.name, Refusal(cause, f"keep the kind of package, or make this hop by hand ({GUIDE})")
+
+
+def _slave_program(site: Site, version: str) -> str:
+    return site.mesos.model_copy(update={"version": version}).slave_program
 
 
 def _waiting(inventory: Inventory, role: Role, mesos: str) -> Iterator[tuple[str, Refusal]]:

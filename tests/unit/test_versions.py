@@ -1,0 +1,467 @@
+"""The table of versions, the hops between them, the order of an upgrade, and what preflight reports."""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+from docker_payloads import answer
+from local_host import PRESENT
+from registry_site import site as registry_site
+
+from docs import versions as documentation
+from runbook.errors import CheckFailed, HostUnreachable, StepFailed
+from runbook.findings import Severity
+from runbook.remote.checks import CheckOutcome
+from runbook.remote.hosts import Hosts, Output
+from runbook.remote.modes import Mode
+from runbook.remote.step import Change, Step
+from runbook.services.common.known_failures import find_failures
+from runbook.services.docker import steps as docker
+from runbook.services.marathon import steps as marathon
+from runbook.services.marathon.chapter import MarathonChapter
+from runbook.services.marathon.checks import Instances
+from runbook.services.mesos import steps as mesos
+from runbook.services.mesos.diagnose import KNOWN
+from runbook.services.mysql import data_version
+from runbook.services.registry import steps as registry
+from runbook.services.versions import inventory, review
+from runbook.services.versions.inventory import EARLIER, HostVersions, Inventory
+from runbook.services.versions.order import UpgradeOrder, pending, review_route, upgrades_daemons
+from runbook.services.versions.routes import UPGRADE, Hop, lost_storage, registry_notes, route
+from runbook.services.versions.table import Component, unsupported
+from runbook.site import Role, Site
+
+ZOOKEEPER, MESOS, MARATHON, DOCKER, REGISTRY, MYSQL, MARIADB = Component
+RESTART = Change("restart", actions=("restart",))
+
+
+def site(mesos: str = "0.28.0-1", marathon: str = "1.1.1-1", more: str = "", slave: str = "{}") -> Site:
+    """Three masters with Marathon, and the slave node4."""
+    masters = "".join(
+        f"- {{name: node{n}, address: 192.0.2.{n}, roles: [zookeeper, mesos_master, marathon]}}\n" for n in (1, 2, 3)
+    )
+    return Site.parse(
+        f"name: t\nhosts:\n{masters}- {{name: node4, address: 192.0.2.4, roles: [mesos_slave, docker]}}\n"
+        f"mesos: {{version: {mesos}, slave: {slave}}}\nmarathon: {{version: {marathon}}}\n"
+        f"artifacts: {{marathon: {{file: m.rpm, sha256: '{'0' * 64}'}}}}\n{more}",
+        Path("t.yml"),
+    )
+
+
+def host(mesos: str, *, runs: str | None = None, marathon: str = "1.1.1-1", more: str = "") -> str:
+    """The answer of a host whose daemons started at 1000. `runs`: the package of Mesos came later; they run this."""
+    library = f"{runs}.so (deleted)" if runs else ""
+    daemons = "".join(f"daemon={role} 0 {library}\n" for role in ("mesos_master", "mesos_slave", "marathon"))
+    return (
+        f"package=Mesos {mesos} {500 if runs is None else 1500}\npackage=Marathon {marathon} 500\n"
+        f"{daemons}hertz=100\nnow=2000\nuptime=1000\n{more}"
+    )
+
+
+Cluster = Callable[..., None]
+
+
+@pytest.fixture
+def cluster(monkeypatch: pytest.MonkeyPatch) -> Cluster:
+    """Set the answers of node1 to node4. None: the host cannot be reached."""
+
+    def set_answers(*answers: str | None) -> None:
+        outputs = {
+            f"node{number}": Output(error=HostUnreachable("no route")) if text is None else Output(text, status=0)
+            for number, text in enumerate(answers, start=1)
+        }
+        monkeypatch.setattr(Hosts, "run", lambda hosts, *_: {member.name: outputs[member.name] for member in hosts})
+
+    return set_answers
+
+
+def planned(step: Step, state: str) -> Change:
+    change = step.plan(state)
+    assert change is not None
+    return change
+
+
+# the table and the hops
+
+
+def test_the_page_prints_the_table() -> None:
+    assert documentation.PAGE.read_text(encoding="utf-8") == documentation.page(), "run python -m docs.versions"
+
+
+@pytest.mark.parametrize(
+    ("component", "version", "supported"),
+    [
+        (MESOS, "0.28.0-2.0.16.centos701406", True),
+        (MESOS, "1.11.0-2.0.1.el7", True),
+        (MESOS, "1.11.0-0.7.1.el9", False),
+        (MESOS, "0.27.2", False),
+        (MESOS, "1.12.0", False),
+        (MARATHON, "1.2.0", False),
+        (MARATHON, "1.10.26", True),
+        (DOCKER, "1.9.1", False),
+        (DOCKER, "17.03.0.ce-1.el7.centos", True),
+        (DOCKER, "3:25.0.5-1.el7", True),
+        (ZOOKEEPER, "3.4.6-169--1", True),
+        (MYSQL, "5.6.51", False),
+        (REGISTRY, "3.1.1", True),
+        (REGISTRY, "stable", False),
+    ],
+)
+def test_supported_versions(component: Component, version: str, supported: bool) -> None:
+    assert (unsupported(component, version) is None) is supported
+
+
+@pytest.mark.parametrize(
+    ("component", "current", "desired", "cause"),
+    [
+        (MESOS, "0.28.0", "1.0.4", None),
+        (MESOS, "1.0.4", "1.11.0", None),
+        (MESOS, "1.4.3", "1.4.1", None),
+        (MESOS, "0.28.0", "1.1.0", "skips 1.0"),
+        (MESOS, "1.10.0", "1.9.0", "downgrade"),
+        (MESOS, "0.27.2", "0.28.0", "procedure"),
+        (MESOS, "snapshot", "1.0.4", "not a version"),
+        (MARATHON, "1.1.1", "1.1.7", None),
+        (MARATHON, "1.1.1-2", "1.1.1-1", None),
+        (MARATHON, "1.1.7", "1.1.1", "downgrade"),
+        (MARATHON, "1.1.1", "1.3.14", "procedure"),
+        (MARATHON, "1.3.14", "1.5.15", "skips 1.4"),
+        (MARATHON, "1.4.13", "1.7.0", "procedure"),
+        (MARATHON, "1.5.15", "1.8.0", "skips 1.6"),
+        (ZOOKEEPER, "3.4.6", "3.8.4", "procedure"),
+        (ZOOKEEPER, "3.8.4", "3.5.10", "downgrade"),
+        (DOCKER, "26.1.4", "25.0.5", None),
+        (MYSQL, "5.7.13", "5.7", None),
+        (MYSQL, "5.7.13", "8.0.36", "procedure"),
+        (MYSQL, "5.7.13", "8.4.2", "skips 8.0"),
+        (MYSQL, "8.4.2", "8.0.36", "downgrade"),
+    ],
+)
+def test_hops(component: Component, current: str, desired: str, cause: str | None) -> None:
+    refusal = Hop(component, current, desired).refusal
+    assert refusal is None if cause is None else refusal is not None and cause in refusal.cause
+
+
+@pytest.mark.parametrize(
+    ("desired", "driver", "refused"),
+    [("25.0.5", "devicemapper", True), ("25.0.5", "overlay2", False), ("25.0.5", "", True), ("20.10.24", "", False)],
+)
+def test_docker_must_keep_its_storage_driver(desired: str, driver: str, refused: bool) -> None:
+    assert (lost_storage(Hop(DOCKER, "19.03.15", desired), driver) is not None) is refused
+
+
+def test_the_route_crosses_components(cluster: Cluster) -> None:
+    cluster(*[host("0.28.0-1")] * 4)
+    assert list(route(pending(Inventory.ask(Hosts.of(site("1.11.0-2.0.1", "1.8.2-1")))))) == [
+        "Mesos 0.28.0-1 -> 1.0 (chapter 2, then 3, then 4)",
+        "Mesos 1.0 -> 1.11.0-2.0.1 (chapter 2, then 3, then 4)",
+        "Marathon 1.1.1-1 -> 1.4 (by hand)",
+        "Marathon 1.4 -> 1.6 (by hand)",
+        "Marathon 1.6 -> 1.8.2-1 (by hand)",
+    ]
+
+
+# reading hosts
+
+
+@pytest.mark.parametrize("shell", PRESENT)
+@pytest.mark.parametrize(
+    ("rpm", "installed", "running"),
+    [
+        ("echo 'is 1.0.4-2 1'", "1.0.4-2", "1.0.4-2"),
+        ("echo 'is 1.0.4-2 99999999999'", "1.0.4-2", EARLIER),
+        ("echo 'package mesos is not installed'; exit 1", None, None),
+        ("echo 'error: rpmdb open failed' >&2; echo 'package mesos is not installed'; exit 1", "?", "?"),
+        ("exit 127", "?", "?"),
+    ],
+)
+def test_the_question_reads_packages_and_processes(
+    tmp_path: Path, shell: str, rpm: str, installed: str | None, running: str | None
+) -> None:
+    systemctl = f'case "$*" in (*mesos-master) echo MainPID={os.getpid()};; (*) echo MainPID=0;; esac'
+    output = answer(tmp_path, shell, inventory.question(site()), rpm=rpm, systemctl=systemctl)
+    assert (output.status, output.stderr) == (0, "")
+    versions = HostVersions.read(output.stdout)
+    assert (versions.installed.get(MESOS), versions.running.get("mesos_master")) == (installed, running)
+    assert "mesos_slave" not in versions.running
+
+
+def test_an_outdated_daemon_runs_the_version_of_its_library() -> None:
+    versions = HostVersions.read(host("1.0.4-1", runs="0.28.0"))
+    assert (versions.in_effect("mesos_master"), versions.in_effect("marathon")) == ("0.28.0", "1.1.1-1")
+    assert versions.outdated == {"mesos_master", "mesos_slave", "marathon"}
+
+
+# the steps that install
+
+
+def test_the_package_of_mesos_is_gated_or_refused() -> None:
+    *_, package = mesos.install(site("1.0.4-1"))
+    assert planned(package, "installed=\n").gate is None
+    assert package.preconditions("node1", planned(package, "installed=\n")) == ()
+    change = planned(package, "installed=0.28.0-1\n")
+    assert change.gate == UPGRADE
+    assert "registry_strict" in change.consequence
+    assert "cannot undo" in change.consequence
+    with pytest.raises(StepFailed, match="downgrade"):
+        package.plan("installed=1.4.3-1\n")
+    with pytest.raises(StepFailed, match="not supported"):
+        mesos.install(site("0.27.2-1"))[-1].plan("installed=\n")
+
+
+def test_no_slave_is_installed_on_cgroup_v2() -> None:
+    def plan(described: Site, role: Role) -> Change:
+        return planned(mesos.install(described, UpgradeOrder(described, role))[-1], "installed=\ncgroup=2\n")
+
+    with pytest.raises(StepFailed, match="cgroup v2"):
+        plan(site(), "mesos_slave")
+    assert plan(site(), "mesos_master") == plan(site(slave="{allow_cgroup_v2: true}"), "mesos_slave")
+
+
+def test_the_package_of_marathon_needs_its_mesos() -> None:
+    with pytest.raises(StepFailed, match=r"needs Mesos 1\.5"):
+        marathon.install(site(marathon="1.8.2-1")).plan("installed=\nstaged=yes\n")
+    assert planned(marathon.install(site(marathon="1.1.7-1")), "installed=1.1.1-1\nstaged=yes\n").gate == UPGRADE
+
+
+@pytest.mark.parametrize(("contained", "status"), [("1.1.7-1", 0), ("1.8.2-1", 1)])
+def test_a_file_with_another_version_is_not_installed(tmp_path: Path, contained: str, status: int) -> None:
+    step = marathon.install(site(marathon="1.1.7-1"))
+    rpm = f"case $1 in (-qp) echo {contained};; (*) echo installs;; esac"
+    output = answer(tmp_path, PRESENT[0], step.script(Change("", actions=("replace",))), rpm=rpm)
+    assert (output.status, "installs" in output.stdout) == (status, status == 0)
+
+
+def offered(version: str) -> str:
+    """yum 3.4 breaks a row after a long name."""
+    return f"installed=\noffered=Available Packages docker-engine.x86_64      3:{version}   docker-ce-stable \n"
+
+
+def test_the_newest_docker_is_judged_and_then_installed_by_its_version() -> None:
+    step = docker.install(site())
+    assert "docker-engine-25.0.5-1.el7" in step.script(planned(step, offered("25.0.5-1.el7")))
+    with pytest.raises(StepFailed, match="ContainerConfig"):
+        step.plan(offered("26.1.4-1.el7"))
+    with pytest.raises(StepFailed, match=r"could not determine the newest.*No matching"):
+        step.plan("installed=\noffered=Error: No matching Packages to list\n")
+    assert docker.install(site(slave="{containerizers: mesos}")).plan(offered("26.1.4-1.el7"))
+    assert docker.install(site(), site().hosts[0]).plan(offered("26.1.4-1.el7"))
+
+
+# the order
+
+
+def may_replace(described: Site, name: str) -> CheckOutcome:
+    *_, package = mesos.install(described)
+    (precondition,) = package.preconditions(name, Change("", gate=UPGRADE))
+    return precondition.probe()
+
+
+def may_start(described: Site, name: str) -> CheckOutcome:
+    (member,) = (member for member in described.hosts if member.name == name)
+    is_slave = "mesos_slave" in member.roles
+    step = mesos.slave_service(described, member) if is_slave else mesos.master_service(described)
+    return step.preconditions(name, RESTART)[0].probe()
+
+
+OLD, NEW, AWAITING = host("0.28.0-1"), host("1.0.4-1"), host("1.0.4-1", runs="0.28.0")
+
+
+@pytest.mark.parametrize(
+    ("third_master", "allowed"),
+    [
+        (NEW, True),
+        (OLD, False),
+        (AWAITING, False),
+        (host("1.0.4-1", runs=""), False),
+        (host("?"), False),
+        (None, False),
+    ],
+)
+def test_slaves_wait_until_every_master_runs_the_new_version(
+    cluster: Cluster, third_master: str | None, allowed: bool
+) -> None:
+    cluster(NEW, NEW, third_master, OLD)
+    assert may_replace(site("1.0.4-1"), "node4").holds is allowed
+    cluster(NEW, NEW, third_master, AWAITING)
+    assert may_start(site("1.0.4-1"), "node4").holds is allowed
+
+
+def test_masters_continue_an_interrupted_upgrade(cluster: Cluster) -> None:
+    cluster(NEW, AWAITING, OLD, OLD)
+    described = site("1.0.4-1")
+    assert may_start(described, "node2").holds
+    assert may_replace(described, "node3").holds
+    assert may_start(described, "node4").holds, "the old slave may restart as it is"
+
+
+@pytest.mark.parametrize("slave", [OLD, AWAITING, host("1.0.4-1", runs=""), None])
+def test_the_next_hop_waits_for_the_last_slave(cluster: Cluster, slave: str | None) -> None:
+    cluster(NEW, NEW, NEW, slave)
+    outcome = may_replace(site("1.4.3-1"), "node1")
+    assert (outcome.holds, outcome.text.partition(":")[0]) == (False, "node4")
+
+
+def test_a_package_installed_by_hand_does_not_skip_a_hop(cluster: Cluster) -> None:
+    cluster(*[host("1.4.3-1", runs="0.28.0")] * 4)
+    assert "skips 1.0" in may_start(site("1.4.3-1"), "node1").text
+
+
+def test_an_upgrade_does_not_change_the_directory_of_flags(cluster: Cluster) -> None:
+    cluster(*[NEW] * 4)
+    assert may_replace(site("1.11.0-2.0.1.el7"), "node1").holds
+    assert "reads /etc/mesos-agent" in may_replace(site("1.11.0-1.el7"), "node1").text
+
+
+def test_a_host_that_is_down_does_not_block_an_ordinary_restart(cluster: Cluster) -> None:
+    cluster(OLD, OLD, None, OLD)
+    assert may_start(site(), "node1").holds
+    assert may_start(site(), "node4").holds
+
+
+@pytest.mark.parametrize(("slave", "allowed"), [(NEW, True), (AWAITING, False)])
+def test_marathon_loads_the_new_library_last(cluster: Cluster, slave: str, allowed: bool) -> None:
+    replaced = NEW + "daemon=marathon 0 0.28.0.so (deleted)\n"
+    cluster(replaced, replaced, replaced, slave)
+    described = site("1.0.4-1")
+    (precondition,) = marathon.service(described, described.hosts[0]).preconditions("node1", RESTART)
+    assert precondition.probe().holds is allowed
+
+
+def test_a_new_host_does_not_join_with_a_version_that_the_others_cannot_reach(cluster: Cluster) -> None:
+    cluster(OLD, OLD, OLD, "")
+    with pytest.raises(CheckFailed, match=r"node1: .* skips 1\.0"):
+        review_route(Hosts.of(site("1.4.3-1"), mode=Mode.APPLY), "mesos_slave")
+    hosts = Hosts.of(site("1.0.4-1"), mode=Mode.APPLY)
+    assert upgrades_daemons(review_route(hosts, "mesos_master"), "mesos_master")
+    assert not upgrades_daemons(review_route(hosts, "mesos_slave"), "mesos_slave")
+
+
+@pytest.mark.parametrize(
+    ("name", "others", "allowed"), [("node1", "1.1.1-1", False), ("node1", "1.1.7-1", True), ("node2", "1.1.1-1", True)]
+)
+def test_the_leader_of_marathon_is_upgraded_last(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch, name: str, others: str, allowed: bool
+) -> None:
+    cluster(OLD, *[host("0.28.0-1", marathon=others)] * 3)
+    monkeypatch.setattr(Instances, "ask", lambda *_, **__: SimpleNamespace(answering={name}, leader="node1"))
+    chapter = MarathonChapter(site(marathon="1.1.7-1"), Mode.APPLY)
+    monkeypatch.setattr(chapter, "hosts", partial(Hosts.of, chapter.site))
+    preconditions = chapter._package().preconditions(name, Change("", gate=UPGRADE))
+    assert [precondition.probe().holds for precondition in preconditions] == [True, allowed]
+
+
+# runbook check, and cluster_check
+
+DOCKER_26 = "package=Docker 26.1.4-1.el7 500\n"
+
+
+@pytest.mark.parametrize(
+    ("described", "position", "output", "severity", "evidence"),
+    [
+        (site(), 3, OLD + "package=Docker 1.11.1-1 500\n", None, ""),
+        (site(), 3, OLD + DOCKER_26, Severity.PROBLEM, "ContainerConfig"),
+        (site(), 3, OLD + offered("26.1.4-1.el7"), Severity.PROBLEM, "ContainerConfig"),
+        (site(), 3, OLD + "offered=\n", Severity.PROBLEM, "could not determine the newest"),
+        (site(more="docker: {version: 26.1.4-1}"), 3, "", Severity.PROBLEM, "ContainerConfig"),
+        (site(more="docker: {version: 25.0.5-1}"), 3, OLD + DOCKER_26, Severity.WARNING, "route: Docker 26.1.4"),
+        (site(), 3, "cgroup=2\n", Severity.PROBLEM, "cgroup v2"),
+        (site(), 0, "cgroup=2\n", None, ""),
+        (site(), 0, host("?"), Severity.PROBLEM, "rpm cannot read"),
+        (site("1.0.4-1"), 0, OLD, Severity.WARNING, "route: Mesos 0.28.0-1 -> 1.0.4-1"),
+        (site("1.4.3-1"), 0, OLD, Severity.PROBLEM, "route: Mesos 0.28.0-1 -> 1.0 "),
+        (site(marathon="1.4.13-1"), 0, "", Severity.PROBLEM, "needs Mesos 1.1"),
+        (site(), 0, "zookeeper_version=3.3.6.jar\n", Severity.PROBLEM, "ZooKeeper 3.3.6 is not supported"),
+        (site(more="zookeeper: {version: 3.4.6-169--1}"), 0, "zookeeper_version=3.4.6.2.4.0.0-169.jar\n", None, ""),
+        (site(more="zookeeper: {version: 3.4.6}"), 0, "zookeeper_version=3.8.4.jar\n", Severity.WARNING, "expected"),
+    ],
+)
+def test_preflight_judges_pinned_installed_and_newest_versions(
+    described: Site, position: int, output: str, severity: Severity | None, evidence: str
+) -> None:
+    member, versions = described.hosts[position], HostVersions.read(output)
+    hops = pending(Inventory(described, {member.name: versions}))
+    findings = review.review(described, member, output, versions, hops)
+    expected = [] if severity is None else [(severity, True)]
+    assert [(finding.severity, evidence in finding.evidence) for finding in findings] == expected
+
+
+def test_cluster_check_reports_unfit_versions_and_awaited_restarts(cluster: Cluster) -> None:
+    cluster(NEW, AWAITING, None, NEW + DOCKER_26)
+    findings = review.installed_findings(Inventory.ask(Hosts.of(site("1.0.4-1"))))
+    assert [(finding.subject, finding.cause) for finding in findings] == [
+        ("node2", "an upgrade is unfinished"),
+        ("node4", "the version of Docker is unfit"),
+    ]
+
+
+@pytest.mark.parametrize(
+    ("line", "name"),
+    [
+        ("Unable to create image: Unable to find 'ContainerConfig.Entrypoint'", "Docker is too new"),
+        ("Failed to initialize systemd: Failed to locate systemd cgroups hierarchy: does not exist", "no cgroup v1"),
+        ("Failed to create docker: Failed to find a mounted cgroups hierarchy for the 'cpu' subsystem", "no cgroup v1"),
+    ],
+)
+def test_logs_reveal_unfit_versions(line: str, name: str) -> None:
+    assert [logged.failure.name for logged in find_failures([line], KNOWN)] == [name]
+
+
+# images over data
+
+
+@pytest.mark.parametrize("shell", PRESENT)
+@pytest.mark.parametrize(
+    ("files", "release"),
+    [
+        ({"ib_logfile0": "MySQL 5.7.13"}, (MYSQL, "5.7.13")),
+        ({"ib_logfile0": "MariaDB 10.11.6"}, (MARIADB, "10.11.6")),
+        ({"#innodb_redo/#ib_redo9": "MySQL 8.0.36", "mysql_upgrade_history": '"version":"8.4.2"'}, (MYSQL, "8.4.2")),
+        ({"ib_logfile0": "ibbackup 160101 10:00:00"}, None),
+    ],
+)
+def test_the_data_of_mysql_names_its_version(
+    tmp_path: Path, shell: str, files: dict[str, str], release: data_version.Release | None
+) -> None:
+    (tmp_path / "#innodb_redo").mkdir()
+    for name, text in files.items():
+        (tmp_path / name).write_bytes(bytes(16) + text.encode().ljust(496, b"\0"))
+    variables = {"d": str(tmp_path), "image": "sha256:1"}
+    image = "echo MYSQL_ROOT_PASSWORD=heron; echo MYSQL_VERSION=8.4.3-1.el9"
+    output = answer(tmp_path, shell, data_version.PROBE, variables, docker=image).stdout
+    assert (data_version.of_data(output), data_version.of_environment(output)) == (release, (MYSQL, "8.4.3"))
+    assert "heron" not in output
+
+
+@pytest.mark.parametrize(
+    ("tag", "image", "cause"),
+    [
+        ("mysql:8", (MYSQL, "8.0.40"), None),
+        ("mysql:8", (MYSQL, "8.4.2"), "procedure"),
+        ("team/db:2024.1", None, "cannot be read"),
+        ("mariadb:10.11", None, "but mariadb:10.11 is MariaDB"),
+    ],
+)
+def test_an_image_over_the_data_of_mysql(tag: str, image: data_version.Release | None, cause: str | None) -> None:
+    refusal = data_version.refusal(tag, image, (MYSQL, "8.0.36"), has_data=True)
+    assert refusal is None if cause is None else refusal is not None and cause in refusal.cause
+
+
+def test_the_registry_is_not_downgraded_over_oci_manifests() -> None:
+    assert registry_notes("registry:2.8.2", "registry:3.0.0") == [
+        "from 3.0 on, stored manifests of schema 1 cannot be read"
+    ]
+    assert registry_notes("registry:latest", "registry:2.8.2") == []
+    with pytest.raises(StepFailed, match="cannot tell"):
+        registry_notes("registry:2", "registry:2.3.0")
+    running = {"Id": "1", "Name": "/registry", "Image": "sha256:2", "State": {"Running": True}}
+    running["HostConfig"] = {"RestartPolicy": {"Name": "always"}}
+    state = f"image=sha256:1 {{}}\ncontainer={json.dumps(running | {'Config': {'Image': 'registry:2.8.2'}})}\n"
+    with pytest.raises(StepFailed, match="downgrade"):
+        registry.container(registry_site()).plan(state)
