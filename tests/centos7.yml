@@ -122,6 +122,7 @@ programs:
   dmesg: {short: "CcDdEeFf:HhkLl:n:PrSs:TtuVwx", long: "", source: "util-linux v2.23, sys-utils/dmesg.c"}
   gzip: {short: "cdfhlLnNqrS:tvV123456789", long: "", source: "gzip 1.5, gzip(1) (no -k: 1.6)"}
   getconf: {short: "", long: "", source: "glibc 2.17, getconf(1)"}
+  getent: {short: "", long: "", source: "glibc 2.17, getent(1)"}
   hostname: {short: "sfdiIA", long: "short fqdn domain ip-address all-ip-addresses all-fqdns", source: "CentOS 7's hostname 3.13, hostname(1)"}
   modprobe: {short: "nrvqab", long: "dry-run show-depends first-time quiet remove", source: "kmod 20, tools/modprobe.c"}
   xfs_info: {short: "t:V", long: "", source: "xfsprogs 3.2, xfs_info(8)"}

@@ -66,6 +66,11 @@ def is_tunnelled(host: HostParameters) -> bool:
     return host.ssh.tunnel == "always" or (host.ssh.tunnel == "auto" and not Login.of(host).is_direct)
 
 
+def neighbours(host: HostParameters) -> list[HostParameters]:
+    """Return a few other hosts that are reached through SSH, behind the same gateway as `host`."""
+    return _table.neighbours(host)
+
+
 def through_ssh(address: str) -> bool:
     """Return whether connections to an address go through SSH. They then prove nothing about a firewall."""
     return _table.entrance(address) is not None
@@ -166,13 +171,17 @@ class _Table:
         """Return the tunnels that can replace that of a host: those of its neighbours, then that of its gateway."""
         via = Login.of(host).gateway
         with self._changing:
-            others = (other for other in self._tunnelled() if other.address != host.address)
-            neighbours = (other for other in others if Login.of(other).gateway == via)
-            tunnels = [self.tunnel(other) for other in islice(neighbours, NEIGHBOURS)]
+            tunnels = [self.tunnel(other) for other in self.neighbours(host)]
             if via is not None:
                 name = f"the gateway {via.address}"
                 tunnels.append(self._tunnels.setdefault((name, via), Tunnel(name, self._gateway(via).connection)))
             return tunnels
+
+    def neighbours(self, host: HostParameters) -> list[HostParameters]:
+        via = Login.of(host).gateway
+        with self._changing:
+            others = (other for other in self._tunnelled() if other.address != host.address)
+            return list(islice((other for other in others if Login.of(other).gateway == via), NEIGHBOURS))
 
     def _tunnelled(self) -> list[HostParameters]:
         """Return the hosts of the current site that are reached through SSH, those with an open tunnel first."""

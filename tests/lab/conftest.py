@@ -23,7 +23,7 @@ from runbook.steps import services
 
 ORDER = (
     *("test_lab", "test_core", "test_resume"),
-    *("test_rollout_nodes", "test_zookeeper_nodes", "test_mesos", "test_marathon", "test_docker_nodes"),
+    *("test_rollout_nodes", "test_bastion", "test_zookeeper_nodes", "test_mesos", "test_marathon", "test_docker_nodes"),
     *("test_mysql", "test_registry", "test_registry_web_nodes", "test_adopt_nodes", "test_drift"),
     "test_reviewed_plan",
     "test_upgrade",

@@ -53,7 +53,7 @@ from runbook.rollout import anchors
 from runbook.rollout.resuming import UPTIME
 from runbook.secrets import Secret
 from runbook.services.common import logs
-from runbook.services.common.addresses import connection_file
+from runbook.services.common.addresses import connection_file, lookup_script
 from runbook.services.common.configured import in_place
 from runbook.services.common.daemon import AllowUnitStart, BlockUnitStart, ConfiguredDaemon, PackagedDaemon
 from runbook.services.common.flag_directory import FlagDirectory
@@ -496,6 +496,7 @@ def collected() -> dict[str, str]:
         Piece("probe", question("docker ps"), short=True),
     ]
     made["frame"] = compose(pieces, MARKER, f"RUNBOOK_BACKUP=/x\n{exclusive_prologue(5)}")
+    made["address of a name"] = lookup_script("node1.example.org")
     made["sudo"] = SUDO_TEXT
     unique = {text: name for name, text in reversed(made.items())}
     return {name: text for text, name in reversed(unique.items())}

@@ -26,6 +26,7 @@ from runbook.remote.routed_kazoo import KazooClient
 from runbook.rollout.ensemble_lock import EnsembleLock
 from runbook.rollout.holder import Holder
 from runbook.secrets import Secret
+from runbook.services.common.addresses import ip_of
 from runbook.services.common.http import Endpoint, Timeouts
 from runbook.services.common.zookeeper_session import session
 from runbook.services.marathon.client import Marathon
@@ -202,6 +203,17 @@ def test_kazoo_leaves_names_to_the_route_and_begins_with_a_member_that_listens()
     client = KazooClient("a.invalid:1,b.invalid:2,c.invalid:3", first=["b.invalid:2"])
     members = client._connection._expand_client_hosts()
     assert (members[0], len(members)) == (("b.invalid", "b.invalid", 2), 3)
+
+
+def test_name_that_exists_only_behind_the_gateway_is_resolved_there(
+    fleet: Fleet, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def unknown(name: str) -> str:
+        raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
+
+    monkeypatch.setattr(socket, "gethostbyname", unknown)
+    fleet["node2"].program("getent", 'echo "127.0.1.1 STREAM $2"; echo "198.51.100.7 STREAM $2"')
+    assert ip_of(behind(fleet).hosts[0].model_copy(update={"address": "node1.invalid"})) == "198.51.100.7"
 
 
 # what failures mean

@@ -3,9 +3,18 @@
 from __future__ import annotations
 
 import ipaddress
+import re
 import socket
+import time
+from contextlib import closing, suppress
+from dataclasses import replace
+from functools import cache
 
-from runbook.errors import EndpointUnreachable
+from runbook.errors import EndpointUnreachable, HostUnreachable
+from runbook.remote import routes
+from runbook.remote.login import Login
+from runbook.remote.session import SshSession
+from runbook.remote.shell import Piece, quote
 from runbook.remote.step import Step
 from runbook.services.common.protection import url_file, with_digest
 from runbook.site import HostParameters, Site
@@ -24,7 +33,8 @@ def connection_file(site: Site) -> tuple[Step, ...]:
 def ip_of(host: HostParameters) -> str:
     """Return the IPv4 address that a host's daemons bind to and announce; their flag `--ip` accepts no host name.
 
-    Raises EndpointUnreachable if the parameters give a name that this machine cannot resolve.
+    A name that exists only behind a gateway is resolved there. Raises EndpointUnreachable if the parameters give a name
+    that cannot be resolved.
     """
     try:
         return str(ipaddress.IPv4Address(host.address))
@@ -33,7 +43,27 @@ def ip_of(host: HostParameters) -> str:
     try:
         return socket.gethostbyname(host.address)
     except OSError as error:
+        # Other hosts come first: a host may map its own name to a loopback address.
+        for resolver in (*routes.neighbours(host), host) if routes.is_tunnelled(host) else ():
+            with suppress(HostUnreachable, LookupError):
+                return _resolved_on(resolver.name, replace(Login.of(resolver), become=False), host.address)
         raise EndpointUnreachable(
             f"{host.name}: {host.address} cannot be resolved: {error.strerror}",
             "set its IPv4 address in the parameters, or make the name resolvable on this machine",
         ) from error
+
+
+def lookup_script(name: str) -> str:
+    """Return the sh text that prints the IPv4 addresses of a name, each at the start of a line (getent(1))."""
+    return f"getent ahostsv4 {quote(name)}"
+
+
+@cache
+def _resolved_on(resolver: str, login: Login, name: str) -> str:
+    """Return the address of `name` on a host. Raises LookupError if it has none but loopback, and HostUnreachable."""
+    with closing(SshSession(resolver, login)) as session:
+        output = session.execute([Piece("0", lookup_script(name))], time.monotonic() + 30).frames["0"].out
+    for address in re.findall(r"(?m)^[0-9.]+(?=\s)", output):
+        if not ipaddress.IPv4Address(address).is_loopback:
+            return str(address)
+    raise LookupError(name)

@@ -25,6 +25,7 @@ from kazoo.exceptions import NoNodeError
 from runbook.errors import ServiceError
 from runbook.findings import Finding, Findings
 from runbook.remote.checks import CheckOutcome
+from runbook.remote.routes import route_note
 from runbook.secrets import mask
 from runbook.services.common.http import Endpoint, Timeouts
 from runbook.services.common.protection import without_digest
@@ -460,7 +461,7 @@ def _reply(task: Task, text: str, names: Mapping[str, str]) -> tuple[str, _Reply
     if not task.get("ports"):
         return task["id"], _Reply(False, "it has no port")
     host, port = task["host"], task["ports"][0]
-    place = f"{names.get(host, host)}:{port}"
+    place = f"{names.get(host, host)}:{port}{route_note(host)}"
     content = b""
     deadline = time.monotonic() + PATIENCE.whole
     with Endpoint(f"http://{host}:{port}", timeouts=PATIENCE) as endpoint:

@@ -13,6 +13,7 @@ from runbook.remote.checks import CheckResult, check
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult
+from runbook.remote.routes import route_note
 from runbook.remote.targets import NOT_SELECTED
 from runbook.services.common.sections import if_available, skipped
 from runbook.services.marathon.recovery import KILL
@@ -159,9 +160,10 @@ class MySql(Chapter):
     def _clients(self) -> list[ClientAnswer]:
         """Query the server with each client. Raises NotReady if no task runs."""
         place, root, user = Placement.find(self.site), Account.root(self.site), Account.of_app(self.site)
+        here = f"from here{route_note(place.address)}"
         clients: tuple[tuple[str, str, Account, Callable[[Placement, Account], MySqlCatalog]], ...] = (
-            ("root, from here", "PyMySQL, from here", root, self._from_here),
-            (f"{user.user}, from here", "PyMySQL, from here", user, self._from_here),
+            (f"root, {here}", f"PyMySQL, {here}", root, self._from_here),
+            (f"{user.user}, {here}", f"PyMySQL, {here}", user, self._from_here),
             ("root, in the container", f"docker exec on {place.host}", root, self._in_container),
         )
         answers = []

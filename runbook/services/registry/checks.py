@@ -24,6 +24,7 @@ from runbook.remote.heartbeat import BEATING
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import Mode
 from runbook.remote.probes import values
+from runbook.remote.routes import route_note
 from runbook.remote.shell import decoded, facts, heredoc, quote
 from runbook.secrets import mask
 from runbook.services.registry import trust
@@ -97,7 +98,9 @@ def answers(site: Site, certificate: Certificate | None) -> CheckOutcome:
         if user and not registry.requires_login:
             text = f"{url} answers without asking for a user"
             return CheckOutcome(False, text, hint="run section 7.3: it gives the registry its htpasswd", final=True)
-    text = f"{url} answers" + (f" and accepts user {user}" if user else "")
+    text = f"{url} answers{route_note(site.having('registry')[0].address)}" + (
+        f" and accepts user {user}" if user else ""
+    )
     return CheckOutcome(
         True, text + (f"; its certificate expires {certificate.expires:%Y-%m-%d}" if certificate else "")
     )

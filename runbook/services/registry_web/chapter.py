@@ -9,7 +9,9 @@ from runbook.errors import ApplyFailed, CheckFailed, RegistryTooOld, RunbookErro
 from runbook.findings import Findings
 from runbook.remote.checks import CheckOutcome, CheckResult
 from runbook.remote.hosts import Hosts
+from runbook.remote.port_forward import forward_command, local_port
 from runbook.remote.results import ApplyResult
+from runbook.remote.routes import route_note, through_ssh
 from runbook.services.registry import Registry
 from runbook.services.registry.container import ContainerReport, inspect
 from runbook.services.registry_web import checks, diagnose, steps
@@ -61,7 +63,11 @@ class RegistryWeb(Chapter):
             address = steps.queried_address(report.environment, self.site.registry_web.variables)
             queried = f"{address[0]}:{address[1]}" if address and report.inspected else ""
             with web_ui(self.site, report.host) as endpoint:
-                rows.append((report.host.name, endpoint.url, report.image, report.mark, queried))
+                url = endpoint.url
+            if through_ssh(report.host.address):
+                port = self.site.registry_web.port
+                url = f"http://localhost:{local_port(port)} after {forward_command(report.host, port)}"
+            rows.append((report.host.name, url, report.image, report.mark, queried))
             if report.image:
                 self.versions(report.host.name, {"registry web UI": report.image})
         columns = ["host", "address", "image", "container", "queries the registry at"]
@@ -69,7 +75,7 @@ class RegistryWeb(Chapter):
 
     @section("8.2 answer", "The web UI answers")
     def answers(self) -> CheckResult:
-        """8.2, check: the web UI of each host answers this machine."""
+        """8.2, check: the web UI of each host answers this machine, directly or through SSH."""
         return self._check("the web UI answers", self._answers, START_DEADLINE)
 
     @section("8.2 list", "The web UI lists the registry")
@@ -116,7 +122,7 @@ class RegistryWeb(Chapter):
         answers = []
         for host in self._members:
             with web_ui(self.site, host) as endpoint:
-                answers.append(f"{endpoint.url} answers {endpoint.get('/').status}")
+                answers.append(f"{endpoint.url} answers {endpoint.get('/').status}{route_note(host.address)}")
         return CheckOutcome(True, "; ".join(answers))
 
     def _lists(self) -> CheckOutcome:

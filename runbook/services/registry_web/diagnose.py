@@ -15,7 +15,7 @@ import re
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 
-from runbook.errors import EndpointTimeout, EndpointUnreachable, RunbookError
+from runbook.errors import EndpointTimeout, EndpointUnreachable, RunbookError, TunnelFailed
 from runbook.findings import Finding, Findings
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts, Output
@@ -237,7 +237,9 @@ def _answer_fault(service: str, report: ServiceReport) -> Iterator[Finding]:
     error, host = report.error, report.container.host.name
     if error is None:
         return
-    if report.local.answered and type(error) in (EndpointUnreachable, EndpointTimeout):  # not TlsMismatch, a subclass
+    if isinstance(error, TunnelFailed):
+        yield Finding(host, f"SSH: no tunnel to the {service}", error.message, error.hint or "check SSH to this host")
+    elif report.local.answered and type(error) in (EndpointUnreachable, EndpointTimeout):  # not TlsMismatch
         hint = "open the port for this machine (open_ports), or run the notebook within that network"
         yield Finding(host, f"network: {service} unreachable from this machine", error.message, hint)
     else:
