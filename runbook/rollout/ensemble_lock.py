@@ -26,6 +26,7 @@ from kazoo.protocol.states import KazooState
 from kazoo.retry import RetryFailedError
 from kazoo.security import ACL, CREATOR_ALL_ACL
 
+from runbook.concurrency import poll
 from runbook.errors import ForwardingForbidden, LockHeld, LockUnavailable, TunnelFailed
 from runbook.remote import routes
 from runbook.remote.routed_kazoo import KazooClient, connection_errors
@@ -69,12 +70,24 @@ class EnsembleLock:
         """Whether the lock was taken in a session that has not been lost since."""
 
     def is_held(self) -> bool:
-        """Return whether the znode of this lock still exists in the ensemble."""
-        if self.client is None or not self.valid:
+        """Return whether the znode of this lock still exists in the ensemble. If a member is lost, ask another."""
+        if (exists := self._exists()) is None:
+            exists = poll(self._exists, until=lambda answer: answer is not None, seconds=PATIENCE, interval=0.1)
+        return bool(exists)
+
+    def _exists(self) -> bool | None:
+        """Ask the current member for the znode of this lock. Return None if it does not answer."""
+        client = self.client
+        if client is None or not self.valid:
             return False
         try:
-            return self.client.exists_async(self._node).get(timeout=PATIENCE) is not None
-        except (KazooException, KazooTimeoutError):
+            return client.exists_async(self._node).get(timeout=PATIENCE) is not None
+        except KazooTimeoutError:
+            client.leave_member()
+            return None
+        except ConnectionLoss:
+            return None
+        except KazooException:
             return False
 
     def take(self) -> str | None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import socket
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import dataclass
@@ -36,8 +37,10 @@ class Firewall:
         return self.lab.nodes[0]
 
     def dropping(self, node: Node) -> AbstractContextManager[None]:
-        """Drop the new connections of this machine to a node. The nodes see it as their default gateway."""
-        workstation = self.ask(node, "ip -4 route show default").split()[2]
+        """Drop the new connections of this machine to a node."""
+        with socket.socket(type=socket.SOCK_DGRAM) as probe:
+            probe.connect((node.address, 22))  # chooses the source address, and sends nothing
+            workstation = probe.getsockname()[0]
         return dropped(self.ask, node, f"-s {workstation} -p tcp --syn" + " ! --dport 22" * (node == self.bastion))
 
     def attempts(self) -> int:

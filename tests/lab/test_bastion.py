@@ -120,8 +120,9 @@ def test_refusals_of_the_real_sshd_are_told_apart(
 
 
 @pytest.mark.operations
+@pytest.mark.parametrize("asked", [True, False])
 def test_lock_survives_the_loss_of_the_host_that_carries_it(
-    lab: Lab, ask: Ask, operate: Operate, site_file: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    lab: Lab, ask: Ask, operate: Operate, site_file: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, asked: bool
 ) -> None:
     monkeypatch.setattr(ensemble_lock, "SESSION", 30.0)  # leaves a busy machine 10 s to reach another member
     site = Site.load(changed(site_file, tmp_path, ssh={"tunnel": "always"}))
@@ -131,9 +132,11 @@ def test_lock_survives_the_loss_of_the_host_that_carries_it(
         assert lock.client is not None
         session, (first, _) = lock.client.client_id, lock.client.hosts[0]
         (node,) = (node for node in lab.nodes if node.address == first)
+        states: list[str] = []
+        lock.client.add_listener(states.append)
         with dropped(ask, node, "-p tcp --dport 22"):
-            assert not lock.is_held()
+            assert asked or poll(lambda: "CONNECTED" in states, seconds=PATIENCE)
             assert poll(lock.is_held, seconds=PATIENCE)
-            assert lock.client.client_id == session
+            assert (lock.client.client_id, states) == (session, ["SUSPENDED", "CONNECTED"])
     finally:
         lock.release()

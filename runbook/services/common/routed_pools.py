@@ -15,7 +15,7 @@ from urllib3.exceptions import ConnectTimeoutError, LocationParseError, NewConne
 from runbook.remote.routes import open_connection
 
 
-class _Connection(HTTPConnection):
+class _PlainConnection(HTTPConnection):
     def _new_conn(self) -> socket.socket:
         assert isinstance(self.timeout, int | float)
         try:
@@ -28,12 +28,12 @@ class _Connection(HTTPConnection):
             raise NewConnectionError(self, str(error)) from error
 
 
-class _TlsConnection(_Connection, HTTPSConnection):
+class _TlsConnection(_PlainConnection, HTTPSConnection):
     pass
 
 
-class _Pool(urllib3.HTTPConnectionPool):
-    ConnectionCls = _Connection
+class _PlainPool(urllib3.HTTPConnectionPool):
+    ConnectionCls = _PlainConnection
 
 
 class _TlsPool(urllib3.HTTPSConnectionPool):
@@ -45,4 +45,4 @@ class RoutedPools(urllib3.PoolManager):
 
     def __init__(self, **options: Any) -> None:
         super().__init__(**options)
-        self.pool_classes_by_scheme = {"http": _Pool, "https": _TlsPool}
+        self.pool_classes_by_scheme = {"http": _PlainPool, "https": _TlsPool}
