@@ -119,8 +119,7 @@ def test_refusals_of_the_real_sshd_are_told_apart(
         assert len(Ensemble.ask(site).unknown) == len(lab.nodes)
 
 
-@pytest.mark.operations
-@pytest.mark.parametrize("asked", [True, False])
+@pytest.mark.parametrize("asked", [True, pytest.param(False, marks=pytest.mark.operations)])
 def test_lock_survives_the_loss_of_the_host_that_carries_it(
     lab: Lab, ask: Ask, operate: Operate, site_file: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, asked: bool
 ) -> None:
