@@ -108,6 +108,10 @@ screenshots: lab ## the pictures of the documentation, from the lab
 open: environment ## JupyterLab on copies of the notebooks, with a start page and a record
 	$(BIN)/runbook open $(SITE)
 
+.PHONY: notebooks
+notebooks: environment ## JupyterLab on the notebooks of this checkout themselves
+	$(BIN)/jupyter lab --notebook-dir=.
+
 .PHONY: test-operations
 test-operations: environment ## the tests of operations that take minutes on the lab
 	$(BIN)/pytest -m operations tests/lab

@@ -2,6 +2,8 @@
 
 import sys
 
+__version__ = "0.2.0"
+
 if "ipykernel.kernelapp" in sys.modules:  # imported by a notebook: none of its output may be lost
     from runbook import output
 

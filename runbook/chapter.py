@@ -25,6 +25,7 @@ from IPython.core.getipython import get_ipython
 from IPython.display import display
 
 from runbook import events, outcomes, output
+from runbook._released import OpensParameterFile, released_members
 from runbook.errors import (
     ApplyFailed,
     ChapterFailed,
@@ -133,7 +134,8 @@ def section(
     return decorate
 
 
-class Chapter:
+@released_members
+class Chapter(metaclass=OpensParameterFile):
     """One chapter on one site, in one mode. Notebooks create it with `open()`.
 
     Subclasses set `number` and `title` as in the document. `needs` names the roles without which the chapter has

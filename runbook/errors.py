@@ -11,7 +11,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
 
+from runbook._released import released_members
 
+
+@released_members
 class RunbookError(Exception):
     """Base class of all named errors.
 

@@ -10,6 +10,7 @@ from typing import ClassVar
 import pandas as pd
 from rich.console import Console, ConsoleOptions, RenderResult
 
+from runbook._released import released_members
 from runbook.views.marks import MARKS
 from runbook.views.tables import Table
 
@@ -28,6 +29,7 @@ class Severity(StrEnum):
         return MARKS[self].symbol
 
 
+@released_members
 @dataclass(frozen=True)
 class Finding:
     """Something wrong with the cluster: its subject (a host, or empty), its cause, the evidence, and how to fix it.

@@ -11,6 +11,8 @@ from typing import Any
 
 import click
 
+from runbook import __version__
+from runbook._released import checkout
 from runbook.errors import ParameterError, RunbookError
 from runbook.stdio import VISIBLE, robust_output
 
@@ -52,7 +54,7 @@ class Refused(click.ClickException):
 
 def _plugins() -> EntryPoints:
     """Return the commands that other distributions add by an entry point of the group `runbook.commands`."""
-    return entry_points(group="runbook.commands")
+    return checkout.with_lab(entry_points(group="runbook.commands"))
 
 
 class Commands(click.Group):
@@ -90,6 +92,6 @@ class Commands(click.Group):
 
 
 @click.group(cls=Commands, context_settings={"help_option_names": ["-h", "--help"]})
-@click.version_option(package_name="runbook")
+@click.version_option(__version__, package_name="runbook")
 def main() -> None:
     """Roll out, verify and operate a ZooKeeper, Mesos, Marathon, Docker and registry cluster."""

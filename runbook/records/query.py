@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from runbook._released import records
 from runbook.errors import RecordError
 from runbook.records import files, journal
 
@@ -19,7 +20,11 @@ if TYPE_CHECKING:
 
 _PLACE = {"record": "", "time": "TIMESTAMP", "chapter": "", "section": ""}
 TABLES: Mapping[str, Mapping[str, str]] = {
-    "records": {"record": "", "time": "TIMESTAMP", "site": "", "mode": "", "operator": "", "commit": ""},
+    "records": {
+        "record": "",
+        "time": "TIMESTAMP",
+        **dict.fromkeys(("site", "mode", "operator", "commit", "version"), ""),
+    },
     "chapters": {**_PLACE, "title": "", "outcome": "", "reason": "", "seconds": "DOUBLE"},
     "sections": {**_PLACE, "title": "", "outcome": "", "error": "", "seconds": "DOUBLE"},
     "steps": {**_PLACE, "host": "", "step": "", "status": "", "summary": "", "diff": "", "seconds": "DOUBLE"},
@@ -88,7 +93,12 @@ def _view(table: str, columns: Mapping[str, str]) -> str:
     """Return the SQL for the table of one kind of event. `table` and `columns` are not escaped."""
     event = _EVENTS.get(table, table.removesuffix("s"))
     fields = (
-        name if name == "record" else f"""(entry->>'{name}')::{kind or "VARCHAR"} AS "{name}" """
+        name if name == "record" else f"""{_value(name)}::{kind or "VARCHAR"} AS "{name}" """
         for name, kind in columns.items()
     )
     return f"CREATE TABLE {table} AS SELECT {', '.join(fields)} FROM events WHERE entry->>'event' = '{event}'"
+
+
+def _value(name: str) -> str:
+    """Return the SQL for a field of an entry, which older records may have under another name."""
+    return f"coalesce({', '.join(f'(entry->>{key!r})' for key in (name, *records.FORMER_FIELDS.get(name, ())))})"

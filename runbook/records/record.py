@@ -8,6 +8,7 @@ verification can and cannot detect.
 from __future__ import annotations
 
 import fcntl
+import json
 import os
 import re
 import secrets
@@ -17,6 +18,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
+from runbook import __version__
 from runbook.errors import RecordError
 from runbook.interactive import operator
 from runbook.paths import open_regular
@@ -116,12 +118,16 @@ def journal_of(directory: Path) -> Journal:
 def origin() -> dict[str, Any]:
     """Return the journal fields that identify the operator, the version of this package, and the process."""
     commit, dirty = source()
-    return {"operator": operator(), "commit": commit, "dirty": dirty, "process": ProcessIdentity.here().row()}
+    software = {"version": __version__, "commit": commit, "dirty": dirty}
+    return {"operator": operator(), **software, "process": ProcessIdentity.here().row()}
 
 
 def source() -> tuple[str | None, bool | None]:
-    """Return the git commit of this package, and whether any file differs from it; None for both outside git."""
+    """Return the git commit of this package, and whether any file differs from it; None for both if it is unknown."""
     here = Path(__file__)
+    if (stamp := here.with_name("commit.json")).is_file():  # setup.py writes it into a wheel
+        built = json.loads(stamp.read_bytes())
+        return built["commit"], built["dirty"]
 
     def git(*command: str) -> str:
         arguments = ["git", "--no-optional-locks", "-C", str(here.parent), *command]

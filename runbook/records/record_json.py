@@ -48,6 +48,7 @@ def derive(history: History, text: bytes, hashes: Mapping[str, str], previous: o
         **(_since_format_4(history) if history.format >= 4 else {}),
         "stopped": history.stopped,
         "operator": opened["operator"],
+        **{name: opened[name] for name in ("version",) if name in opened},
         "commit": opened["commit"],
         "dirty": opened["dirty"],
         **({"sources": sources} if sources else {}),

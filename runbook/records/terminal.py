@@ -43,6 +43,7 @@ def lines(history: History, selection: Selection = Selection()) -> Iterator[Text
     opened = history.opened
     yield Text.assemble(f"{opened['record']}: {opened['mode']} of {opened['site']}: ", _marked(history.outcome))
     commit = f" with commit {opened['commit'][:12]}" if opened["commit"] else ""
+    commit += f" (runbook {opened['version']})" if "version" in opened else ""
     yield Text(f"by {opened['operator']}{commit}, from {history.started} to {history.finished}", "dim")
     coverage = Coverage.of(history)
     yield from map(Text, (f"scope: {coverage}", *coverage.left_out(), *history.unfinished))

@@ -13,6 +13,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import Self
 
+from runbook._released import released_names
 from runbook.concurrency import run_concurrently
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused, RunbookError, StepFailed
 from runbook.events import emit
@@ -350,3 +351,6 @@ def _record() -> str:
     """Return the name of the record, under which backups are kept on the hosts."""
     directory = os.environ.get("RUNBOOK_RECORD")
     return Path(directory).name if directory else datetime.now(UTC).strftime("by-hand-%Y%m%dT%H%M%SZ")
+
+
+released_names(__name__)

@@ -17,6 +17,7 @@ import shlex
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 
+from runbook._released import released_names
 from runbook.errors import StepFailed
 
 # Each write of a program becomes a packet, which costs both sides about as much as the work of a probe. So the end line
@@ -261,3 +262,6 @@ def facts(text: str) -> Facts:
 def decoded(text: str) -> str:
     """Return the text that a probe printed in Base64. Bytes that are not UTF-8 are replaced."""
     return base64.b64decode(text).decode("utf-8", "replace")
+
+
+released_names(__name__)

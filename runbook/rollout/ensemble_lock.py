@@ -26,6 +26,7 @@ from kazoo.protocol.states import KazooState
 from kazoo.retry import RetryFailedError
 from kazoo.security import ACL, CREATOR_ALL_ACL
 
+from runbook._released import locks
 from runbook.concurrency import poll
 from runbook.errors import ForwardingForbidden, LockHeld, LockUnavailable, TunnelFailed
 from runbook.remote import routes
@@ -59,29 +60,33 @@ class EnsembleLock:
         self._site = site
         self._holder = holder
         self._note = note
-        self._path = znode(site, NODE)
-        self._place = f"ZooKeeper {site.zookeeper_hosts}, {self._path}"
+        self._path = znode(site, NODE)  # of the lock that is being taken, or was taken last
+        self._paths = tuple(dict.fromkeys((self._path, *locks.znodes(site.name, site.zookeeper.lock_path))))
         self._tick = site.zookeeper.tick_time / 1000
         # The minimum session timeout is two ticks (ZooKeeper Administrator's Guide, minSessionTimeout).
         self._session = max(SESSION, 2 * self._tick)
-        self._node = ""  # path of our own znode
+        self._nodes: list[str] = []  # our own znodes
         self.client: KazooClient | None = None
         self.valid = False
         """Whether the lock was taken in a session that has not been lost since."""
 
+    @property
+    def _place(self) -> str:
+        return f"ZooKeeper {self._site.zookeeper_hosts}, {self._path}"
+
     def is_held(self) -> bool:
-        """Return whether the znode of this lock still exists in the ensemble. If a member is lost, ask another."""
+        """Return whether the znodes of this lock still exist in the ensemble. If a member is lost, ask another."""
         if (exists := self._exists()) is None:
             exists = poll(self._exists, until=lambda answer: answer is not None, seconds=PATIENCE, interval=0.1)
         return bool(exists)
 
     def _exists(self) -> bool | None:
-        """Ask the current member for the znode of this lock. Return None if it does not answer."""
+        """Ask the current member for the znodes of this lock. Return None if it does not answer."""
         client = self.client
         if client is None or not self.valid:
             return False
         try:
-            return client.exists_async(self._node).get(timeout=PATIENCE) is not None
+            return all(client.exists_async(node).get(timeout=PATIENCE) for node in self._nodes)
         except KazooTimeoutError:
             client.leave_member()
             return None
@@ -97,6 +102,7 @@ class EnsembleLock:
         znode, or if the only route to it is a tunnel that SSH forbids.
         """
         self.release()
+        self._path = self._paths[0]
         members = self._site.zookeeper_hosts
         if not members:
             return "the parameters name no ensemble"
@@ -134,7 +140,7 @@ class EnsembleLock:
         try:
             client.start(PATIENCE)
             client.add_listener(self._watch)
-            self._wait_for_lock(client)
+            self._nodes = [self._wait_for_lock(client, path) for path in self._paths]
         except NOT_ANSWERING:
             raise
         except KazooException as error:
@@ -147,8 +153,9 @@ class EnsembleLock:
         if state == KazooState.LOST:  # the session has ended
             self.valid = False
 
-    def _wait_for_lock(self, client: KazooClient) -> None:
-        """Take the lock. If its holder may have been killed, wait until ZooKeeper ends the holder's session."""
+    def _wait_for_lock(self, client: KazooClient, path: str) -> str:
+        """Take a lock, and return our znode. If its holder may have been killed, wait for the end of its session."""
+        self._path = path
         self._remove_dead(client)
         patience, holder = PATIENCE, self._current(client)
         if holder is not None and not holder.running:
@@ -167,7 +174,7 @@ class EnsembleLock:
             if holder is not None and holder.running is False:
                 raise LockHeld(f"{self._place}: {_describe(holder)}", "run again when its session has ended") from None
             raise lock_held(self._site.name, holder, self._place) from None
-        self._node = f"{self._path}/{lock.node}"
+        return f"{self._path}/{lock.node}"
 
     def _remove_dead(self, client: KazooClient) -> None:
         """Remove znodes left by ended processes of this machine or by an earlier session of this process."""
@@ -175,7 +182,7 @@ class EnsembleLock:
             for node, holder in self._contenders(client):
                 if holder is not None and (holder == self._holder or holder.running is False):
                     client.delete(node)
-                    if holder != self._holder:
+                    if holder != self._holder and self._path == self._paths[0]:
                         self._note(f"{self._place}: {_describe(holder)}; the lock was removed")
 
     def _current(self, client: KazooClient) -> Holder | None:

@@ -151,8 +151,10 @@ class NotebookClient(PapermillNotebookClient):  # type: ignore[misc]
                 with _interruptible():
                     self.execute_cell(cell, index)
             except CellExecutionError as error:
-                exited = error.ename == "SystemExit"
-                reason = f"sys.exit({error.evalue})" if exited else f"{error.ename}: {error.evalue}"
+                # If the display of a result fails, ipykernel replies `NoneType`; only the output has the error.
+                shown = [(item.ename, item.evalue) for item in cell.outputs if item.output_type == "error"]
+                name, value = shown[-1] if shown and error.ename == "NoneType" else (error.ename, error.evalue)
+                reason = f"sys.exit({value})" if name == "SystemExit" else f"{name}: {value}"
                 self.nb_man.stopped(cell, index, reason)
                 break
             except CellTimeoutError as error:

@@ -15,6 +15,7 @@ from pathlib import Path
 
 import filelock
 
+from runbook._released.locks import SiteNameLock
 from runbook.concurrency import poll, run_concurrently
 from runbook.errors import LockHeld, RecordError
 from runbook.rollout.holder import Holder, lock_held
@@ -34,6 +35,7 @@ class LockFiles:
         self._holder = holder
         paths = lock_files(site)
         self.directory = paths[0].parent
+        self._by_name = SiteNameLock(self.directory.parent, site.name)
         self._files = [
             # Another thread may release the locks. A soft lock (a file that exists) would outlast a killed holder.
             filelock.FileLock(path, timeout=0, mode=0o666, thread_local=False, fallback_to_soft=False)
@@ -58,9 +60,19 @@ class LockFiles:
             with path.open("r+", encoding="utf-8") as opened:
                 opened.write(self._holder.data())
                 opened.truncate()
+        path = self._by_name.path
+        try:
+            self._by_name.take()
+        except BlockingIOError as held:
+            raise lock_held(self._site.name, read_holder(path), f"lock file {path}") from held
+        except OSError as error:
+            raise RecordError(
+                f"{path}: cannot lock the file: {error.strerror}", "remove it if no rollout runs"
+            ) from error
 
     def release(self) -> None:
         """Unlock the files. A second call does nothing."""
+        self._by_name.release()
         for file in reversed(self._files):
             if file.is_locked:
                 with contextlib.suppress(FileNotFoundError):  # removed meanwhile: it no longer locks anything

@@ -51,6 +51,10 @@ def sections_of(notebook: Path) -> tuple[str, ...]:
                 known[name] = inherited | _declared(node)
             case ast.Assign(targets=[ast.Name(id=name)], value=ast.Call(func=ast.Attribute(value=kind, attr="open"))):
                 known[name] = methods(kind)
+            case ast.Assign(targets=[ast.Name(id=name)], value=ast.Call(func=ast.Name(id=called))) if (
+                called in imported
+            ):
+                known[name] = methods(ast.Name(called))  # as the first notebooks open a chapter
             case ast.Call(func=ast.Attribute(value=ast.Name(id=name), attr=method), args=arguments) if name in known:
                 if method in known[name]:
                     numbers.append(known[name][method](node))

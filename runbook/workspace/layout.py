@@ -11,12 +11,12 @@ import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
-from importlib.metadata import version
 from pathlib import Path
 from typing import Any
 
 import jinja2
 
+from runbook import __version__
 from runbook.errors import COMMAND_LINE, ParameterError, RunbookError
 from runbook.hashing import sha256
 from runbook.site import Role, Site
@@ -86,7 +86,7 @@ def upgrade(directory: Path) -> list[str]:
     for name, content in ((ONCE, (FILES / ONCE).read_bytes()), (".gitignore", GITIGNORE.encode())):
         if not (directory / name).exists():
             _write(directory / name, content)
-    manifest = {"version": version("runbook"), "files": hashes}
+    manifest = {"version": __version__, "files": hashes}
     _write(directory / MANIFEST, f"{json.dumps(manifest, indent=2)}\n".encode())
     return notes
 

@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from enum import StrEnum, auto
 
+from runbook._released import released_members
 from runbook.findings import Finding
 from runbook.secrets import mask
 
@@ -29,6 +30,7 @@ class FailureKey(StrEnum):
     REGISTRY_STORAGE = auto()
 
 
+@released_members
 @dataclass(frozen=True)
 class KnownFailure:
     """A failure that log lines reveal: `pattern` matches them, `source` is where it is documented or was recorded.

@@ -11,3 +11,7 @@
 - `client`: the HTTP API, through all instances of a site.
 - `tables`: apps and tasks as DataFrames.
 """
+
+from runbook._released import released_names
+
+released_names(__name__)

@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterator, Mapping
 from datetime import timedelta
 
+from runbook._released import released_function
 from runbook.services.common.known_failures import FailureKey, KnownFailure
 from runbook.services.common.logs import Milestones
 from runbook.services.mesos.flags import DEFAULT_WORK_DIR, runs_docker
@@ -362,3 +363,6 @@ def duration(text: str) -> timedelta:
     if match is None or match[2] not in _UNITS:
         raise ValueError(f"{text!r} is not a duration such as 5mins ({', '.join(_UNITS)})")
     return float(match[1]) * _UNITS[match[2]]
+
+
+released_function(__name__)

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field, replace
 
 import pandas as pd
 
+from runbook._released import released_names
 from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
@@ -272,3 +273,6 @@ def _warnings(site: Site, flags: Mapping[str, str], ports: PortRanges) -> Iterat
         for name, value in parse_attributes(flags.get("attributes")).items():
             if not isinstance(value, str):
                 yield f"Marathon 1.1 reads its attribute {name} as empty: for constraints, use a text such as r1"
+
+
+released_names(__name__)

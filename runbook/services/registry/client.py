@@ -33,6 +33,7 @@ from urllib.parse import urlencode, urljoin, urlsplit
 
 from requests.utils import parse_header_links
 
+from runbook._released import released_members
 from runbook.concurrency import run_concurrently
 from runbook.errors import (
     CertificateRefused,
@@ -75,6 +76,7 @@ Item = TypeVar("Item")
 Result = TypeVar("Result")
 
 
+@released_members
 class Registry(HttpClient):
     """Client for one registry. Thread-safe.
 
@@ -101,7 +103,7 @@ class Registry(HttpClient):
         self._configs = _Cache[ImageConfig]()
 
     @classmethod
-    def of(cls, site: Site) -> Registry:
+    def of(cls, site: Site, *, timeouts: Timeouts | None = None) -> Registry:
         """Return a client for the registry of a site. Raises SecretError and CertificateRefused."""
         address = site.registry_address
         if address is None:
@@ -109,11 +111,11 @@ class Registry(HttpClient):
         routes.use(site)
         settings = site.registry
         if settings.security == "insecure" or settings.tls is None:
-            return cls(f"http://{address}")
+            return cls(f"http://{address}", timeouts=timeouts)
         auth = None
         if settings.user is not None and settings.password is not None:
             auth = settings.user, settings.password.resolve()
-        return cls(f"https://{address}", auth=auth, ca=settings.tls.ca)
+        return cls(f"https://{address}", auth=auth, ca=settings.tls.ca, timeouts=timeouts)
 
     def __repr__(self) -> str:
         return f"Registry({self.endpoint.url!r})"
@@ -152,9 +154,9 @@ class Registry(HttpClient):
         for answer in self._pages(first):
             yield _names(answer, "repositories")
 
-    def repositories(self) -> Iterator[str]:
+    def repositories(self, size: int = PAGE) -> Iterator[str]:
         """Yield the names of all repositories one by one (see `catalog`)."""
-        for names in self.catalog():
+        for names in self.catalog(size):
             yield from names
 
     def tags(self, repository: str, *, missing_ok: bool = False) -> list[str]:

@@ -17,6 +17,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Any
 
+from runbook._released import released_members
 from runbook.services.registry.names import digest_of, is_digest
 
 DOCKER_MANIFEST = "application/vnd.docker.distribution.manifest.v2+json"
@@ -67,6 +68,7 @@ class Descriptor:
         return cls(str(content.get("mediaType", "")), digest, size, "/".join(parts) or None, urls)
 
 
+@released_members
 @dataclass(frozen=True)
 class Manifest:
     """The manifest of an image, or an index of several manifests."""
@@ -131,16 +133,26 @@ class Manifest:
 
 
 @dataclass(frozen=True)
+class BuildStep:
+    """One step of the build of an image. An `empty` one left no layer."""
+
+    created: datetime | None
+    created_by: str
+    empty: bool
+
+
+@dataclass(frozen=True)
 class ImageConfig:
     """The configuration of an image, without its environment, which may contain secrets.
 
-    `commands` are the commands that created the layers, the lowest layer first.
+    `commands` are the commands that created the layers, the lowest layer first; `history` has all steps.
     """
 
     created: datetime | None = None
     architecture: str | None = None
     os: str | None = None
     commands: tuple[str, ...] = ()
+    history: tuple[BuildStep, ...] = field(default=(), kw_only=True, compare=False)
 
     @classmethod
     def parse(cls, raw: bytes) -> ImageConfig:
@@ -150,9 +162,11 @@ class ImageConfig:
         """
         with _malformed_as_value_error():
             content = json.loads(raw)
-            steps = [step for step in content.get("history") or () if not step.get("empty_layer")]
-            commands = tuple(str(step.get("created_by", "")) for step in steps)
-            return cls(_time(content.get("created")), content.get("architecture"), content.get("os"), commands)
+            history = tuple(
+                BuildStep(_time(step.get("created")), str(step.get("created_by", "")), bool(step.get("empty_layer")))
+                for step in content.get("history") or ()
+            )
+            return cls._of(content, history)
 
     @classmethod
     def of_schema1(cls, manifest: Manifest) -> ImageConfig:
@@ -160,8 +174,14 @@ class ImageConfig:
         with _malformed_as_value_error():
             steps = [json.loads(step["v1Compatibility"]) for step in reversed(json.loads(manifest.raw)["history"])]
             commands = tuple(" ".join(map(str, (s.get("container_config") or {}).get("Cmd") or ())) for s in steps)
-            last = steps[-1]
-            return cls(_time(last.get("created")), last.get("architecture"), last.get("os"), commands)
+            history = (BuildStep(_time(s.get("created")), text, False) for s, text in zip(steps, commands, strict=True))
+            return cls._of(steps[-1], tuple(history))
+
+    @classmethod
+    def _of(cls, content: _Json, history: tuple[BuildStep, ...]) -> ImageConfig:
+        commands = tuple(step.created_by for step in history if not step.empty)
+        created = _time(content.get("created"))
+        return cls(created, content.get("architecture"), content.get("os"), commands, history=history)
 
 
 def manifest_digest(raw: bytes, media_type: str, algorithm: str = "sha256") -> str:

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 import humanize
 import pandas as pd
 
+from runbook._released import released_argument, released_members
 from runbook.errors import DigestMismatch, NotFound, UnexpectedAnswer
 from runbook.services.common.typed_table import SPAN, TIME, Schema, typed_table
 from runbook.services.registry.client import Registry
@@ -54,6 +55,7 @@ LAYERS: Schema = {
 }
 
 
+@released_members
 @dataclass(frozen=True)
 class TaggedImage:
     """A tag and everything it refers to.
@@ -101,6 +103,8 @@ class TaggedImage:
         return ", ".join(dict.fromkeys(filter(None, names))) or None
 
 
+@released_argument("tagged", "images")
+@released_members
 @dataclass(frozen=True)
 class Survey:
     """Repositories and all their tags, as they were at the time `at` (seconds since 1970)."""
@@ -148,6 +152,7 @@ def _read_tag(registry: Registry, repository: str, tag: str) -> TaggedImage:
     return TaggedImage(repository, tag, own_digest, tuple(manifests), tuple(configs), problem, unreadable)
 
 
+@released_argument("found", "content")
 def repositories_table(content: Survey) -> pd.DataFrame:
     """Return the repositories, including those without tags, with the size and age of their images."""
     images: dict[str, list[TaggedImage]] = {name: [] for name in content.repositories}
@@ -164,6 +169,7 @@ def repositories_table(content: Survey) -> pd.DataFrame:
     )
 
 
+@released_argument("found", "content")
 def tags_table(content: Survey) -> pd.DataFrame:
     """Return the tags with their images. For an index, `layers` and `size` cover all images that it lists."""
     images = content.images
@@ -191,6 +197,7 @@ def tags_table(content: Survey) -> pd.DataFrame:
     )
 
 
+@released_argument("found", "content")
 def layers_table(content: Survey) -> pd.DataFrame:
     """Return the layers, the largest first, with the images that share them."""
     rows = [

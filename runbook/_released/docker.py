@@ -1,0 +1,29 @@
+"""Adapters for `runbook.services.docker` of the first release."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from runbook.errors import StepFailed
+from runbook.remote.hosts import Hosts
+from runbook.remote.results import ApplyResult
+from runbook.remote.shell import quote
+from runbook.remote.step import Step
+from runbook.services.docker.steps import apply_with_restarts
+
+
+def logs(hosts: Hosts, host: str, container_id: str, lines: int = 20) -> str:
+    """Return the last lines of a container's output. Raises StepFailed, and HostUnreachable."""
+    output = hosts.only(host).run(f"timeout 30 docker logs --tail {int(lines)} {quote(container_id)} 2>&1")[host]
+    if output.error is not None:
+        raise output.error
+    if not output.ok:
+        reason = output.stdout.strip().rpartition("\n")[2]
+        raise StepFailed(f"{host}: docker logs {container_id[:12]}: {reason}", "list the containers: docker ps -a")
+    return output.stdout
+
+
+def restart_gently(hosts: Hosts, steps: Sequence[Step] | Step, name: str = "", deadline: float = 0.0) -> ApplyResult:
+    """Apply steps that may restart Docker. `deadline` no longer applies: time limits now bound silence, not work."""
+    del deadline
+    return apply_with_restarts(hosts, (steps,) if isinstance(steps, Step) else tuple(steps), name)

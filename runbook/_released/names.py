@@ -1,0 +1,142 @@
+"""Every name of an earlier release that is not where it was.
+
+An entry is the successor, `module:name`. If that does not behave as the old name did, ` by ` and an adapter follow.
+"""
+
+from __future__ import annotations
+
+_DOCKER, _MARATHON, _MESOS, _MYSQL, _REGISTRY = (
+    f"runbook.services.{name}" for name in ("docker", "marathon", "mesos", "mysql", "registry")
+)
+
+
+def _moved(module: str, names: str) -> dict[str, str]:
+    return {name: f"{module}:{name}" for name in names.split()}
+
+
+NAMES: dict[str, dict[str, str]] = {
+    "runbook.lab": {
+        "Lab": "rehearsal.cluster:Lab by .lab:ReleasedLab",
+        "Node": "rehearsal.nodes:Node",
+        "NodeStatus": "rehearsal.cluster:NodeStatus by .lab:ReleasedNodeStatus",
+        "Output": "rehearsal.engine:Output",
+        "attach": "rehearsal.cluster:attach by .lab:attach",
+        "down": "rehearsal.cluster:down",
+        "status": "rehearsal.cluster:status",
+        "up": "rehearsal.cluster:up by .lab:up",
+    },
+    "runbook.remote.hosts": {"Session": "runbook.remote.session:SshSession"},
+    "runbook.remote.session": {"Session": "runbook.remote.session:SshSession"},
+    "runbook.remote.shell": {"Reader": "runbook.remote.shell:TranscriptReader"},
+    "runbook.remote.steps": {
+        **_moved("runbook.hashing", "sha256"),
+        **_moved("runbook.remote.diff", "before_after unified_diff"),
+        **_moved("runbook.remote.step", "ANYTHING STATE_DIR Change Step Upload artifact_path"),
+        **_moved("runbook.steps.command", "Command"),
+        **_moved("runbook.steps.files", "CONTENT_CAP Absent Directory EditedFile File Lines put_away"),
+        **_moved("runbook.steps.packages", "Package Rpm"),
+        **_moved("runbook.steps.services", "STEADY CommandService Service newer watched"),
+    },
+    _DOCKER: {
+        **_moved("runbook.chapters", "DockerHosts"),
+        **_moved(f"{_DOCKER}.client", "containers"),
+        **_moved(f"{_DOCKER}.diagnose", "explain"),
+        **_moved(f"{_DOCKER}.steps", "RESTART DockerService"),
+        "logs": f"{_DOCKER}.client:last_lines by .docker:logs",
+        "restart_gently": f"{_DOCKER}.steps:apply_with_restarts by .docker:restart_gently",
+    },
+    _MARATHON: {
+        **_moved(f"{_MARATHON}.apps", "App app_from_file app_id app_of"),
+        **_moved(f"{_MARATHON}.client", "InstanceView"),
+        **_moved(f"{_MARATHON}.diagnose", "explain"),
+        **_moved(f"{_MARATHON}.fit", "fit_table host_ports"),
+        **_moved(f"{_MARATHON}.tables", "apps_table tasks_table"),
+        "Change": f"{_MARATHON}.client:AppChange by .marathon:ReleasedChange",
+        "Difference": f"{_MARATHON}.apps:AppDifference by .marathon:ReleasedAppDifference",
+        "Event": f"{_MARATHON}.client:Marathon.events by .marathon:ReleasedEvent",
+        "Marathon": f"{_MARATHON}.client:Marathon by .marathon:ReleasedMarathon",
+        "Progress": f"{_MARATHON}.deployments:Progress by .marathon:ReleasedProgress",
+        "deployments_table": f"{_MARATHON}.client:Marathon.deployments by .marathon:deployments_table",
+        "differences": f"{_MARATHON}.apps:differences by .marathon:differences",
+        "follow": f"{_MARATHON}.deployments:follow by .marathon:follow",
+        "instances_table": f"{_MARATHON}.client:Marathon.views by .marathon:instances_table",
+        "queue_table": f"{_MARATHON}.client:Marathon.queue by .marathon:queue_table",
+    },
+    _MESOS: {
+        **_moved(f"{_MESOS}.client", "Masters State"),
+        **_moved(f"{_MESOS}.diagnose", "ELECTION REGISTRATION"),
+        **_moved(f"{_MESOS}.election", "Election read_election"),
+        **_moved(f"{_MESOS}.tables", "frameworks_table resources_table slaves_table"),
+        "Difference": f"{_MESOS}.slave_info:Incompatibility by .mesos:ReleasedIncompatibility",
+        "Finding": "runbook.findings:Finding by .mesos:ReleasedFinding",
+        "Machine": f"{_MESOS}.slave_info:Machine by .mesos:ReleasedMachine",
+        "MasterView": f"{_MESOS}.election:MasterView by .mesos:ReleasedMasterView",
+        "MesosMaster": f"{_MESOS}.client:MesosMaster by .mesos:ReleasedMaster",
+        "MesosSlave": f"{_MESOS}.client:MesosSlave by .mesos:ReleasedSlave",
+        "Ranges": "runbook.site.ports:PortRanges by .mesos:ReleasedRanges",
+        "SlaveInfo": f"{_MESOS}.slave_info:SlaveInfo by .mesos:ReleasedSlaveInfo",
+        "cluster_findings": "runbook.chapters:ClusterCheck by .mesos:cluster_findings",
+        "diagnose": "runbook.services.common.known_failures:find_failures by .mesos:diagnose",
+        "diagnoses_table": "runbook.findings:Findings by .mesos:diagnoses_table",
+        "fit_table": f"{_MARATHON}.fit:fit_table by .mesos:fit_table",
+        "foreign_listeners": "runbook.chapters:MesosSlaves.offers by .mesos:foreign_listeners",
+        "incompatible": f"{_MESOS}.slave_info:incompatibilities by .mesos:incompatible",
+        "masters_table": "runbook.chapters:MesosMasters.masters by .mesos:masters_table",
+        "metrics_table": f"{_MESOS}.tables:metrics_table by .mesos:metrics_table",
+        "milestones_table": "runbook.chapters:MesosMasters.election_lines by .mesos:milestones_table",
+        "slave_findings": f"{_MESOS}.diagnose:slave_warnings by .mesos:slave_findings",
+        "tasks_table": f"{_MESOS}.tables:tasks_table by .mesos:tasks_table",
+        "verdict": f"{_MESOS}.election:judge_masters by .mesos:verdict",
+        "works": f"{_MESOS}.election:judge_masters by .mesos:works",
+    },
+    f"{_MESOS}.masters": _moved("runbook.chapters", "MesosMasters"),
+    f"{_MESOS}.slaves": _moved("runbook.chapters", "MesosSlaves"),
+    _MYSQL: {
+        **_moved("runbook.chapters", "MySql"),
+        **_moved(f"{_MYSQL}.client", "Account"),
+        **_moved(f"{_MYSQL}.steps", "data_host mysql_app"),
+        "Catalog": f"{_MYSQL}.client:MySqlCatalog",
+        "Server": f"{_MYSQL}.client:MySqlServer",
+    },
+    _REGISTRY: {
+        "History": f"{_REGISTRY}.manifests:BuildStep",
+        "RegistryFacts": f"{_REGISTRY}:Registry.ping by .registry:ReleasedFacts",
+        "Tagged": f"{_REGISTRY}:TaggedImage by .registry:ReleasedTagged",
+        "history_table": f"{_REGISTRY}:ImageConfig by .registry:history_table",
+    },
+    "runbook.services.zookeeper": _moved("runbook.chapters", "ZooKeeper"),
+    "runbook.views.registry_console": _moved("runbook.chapters", "RegistryConsole"),
+}
+"""The old names of each module, which calls `released_names`."""
+
+MEMBERS: dict[str, dict[str, str]] = {
+    "Chapter": {"folder": "directory"},
+    "KnownFailure": {"remedy": "hint"},
+    "Finding": {"remedy": "hint"},
+    "Manifest": {"size": "len(raw) by .registry:manifest_size"},
+    "Registry": {
+        "address": "endpoint.address by .registry:address",
+        "asks_who": "requires_login",
+        "each": "map",
+        "facts": "ping by .registry:facts",
+        "image": "image_config",
+        "is_old": "catalog by .registry:is_old",
+        "known": "cached_manifest",
+        "members": "cached_manifest by .registry:members",
+        "page": "catalog by .registry:page",
+    },
+    "RegistryConsole": {
+        "act": "session.start by .registry:act",
+        "busy": "session.busy by .registry:busy",
+        "ending": "session.closed by .registry:ending",
+    },
+    "RunbookError": {"remedy": "hint"},
+    "Survey": {"tagged": "images"},
+    "TaggedImage": {
+        "images": "manifests by .registry:images",
+        "layers": "blobs by .registry:layers",
+        "manifest": "manifests by .registry:manifest",
+        "size": "blobs by .registry:size",
+    },
+}
+"""The old members of each class, which has the decorator `released_members`."""
