@@ -14,6 +14,7 @@ from runbook.errors import ParameterError, Problem, SecretError
 from runbook.secrets import SecretReference
 from runbook.site import files, rules
 from runbook.site.apps import DeclaredApps, apps_of, masked_app
+from runbook.site.effects import without_effect
 from runbook.site.errors import record_errors
 from runbook.site.limits import MOST_HOSTS
 from runbook.site.roles import ROLES, Role
@@ -146,6 +147,10 @@ class Site(SiteParameters):
             for role in roles
             if not self.having(role)
         ]
+
+    def without_effect(self) -> list[Problem]:
+        """Return a warning for each parameter of the file that has no effect with its other values."""
+        return sorted(without_effect(self, self._file))
 
     # apps. `apps` has all of them, also those of `app_files`, by key: the id without its leading slash.
 

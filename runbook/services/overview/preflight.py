@@ -31,12 +31,13 @@ class Preflight:
     """The result of preflight, shown as tables.
 
     `site`: the name of the site. `problems`: the problems with files and secrets. `checks`: for each check, one finding
-    per host.
+    per host. `unused`: the warnings about parameters without effect.
     """
 
     site: str
     problems: tuple[Problem, ...]
     checks: Mapping[str, Sequence[Finding]]
+    unused: tuple[Problem, ...] = ()
 
     @property
     def ok(self) -> bool:
@@ -67,18 +68,16 @@ class Preflight:
         """The table of all checks and, if there are any, the table of problems and warnings."""
         frame = self.frame.T.rename_axis("check") if len(self.frame) <= WIDEST else self.frame
         tables = [Table(frame, self.heading, states=tuple(frame.columns))]
-        state = f"{Severity.PROBLEM.symbol} {Severity.PROBLEM}"
-        rows = [
-            (state, "this machine", problem.place, f"{problem.field}: {problem.message}", problem.hint)
-            for problem in self.problems
-        ]
-        for severity in (Severity.PROBLEM, Severity.WARNING):
+        rows = []
+        for severity, local in ((Severity.PROBLEM, self.problems), (Severity.WARNING, self.unused)):
+            state = f"{severity.symbol} {severity}"
+            rows += [(state, "this machine", item.place, f"{item.field}: {item.message}", item.hint) for item in local]
             hosts: dict[tuple[str, str, str], list[str]] = {}
             for check, findings in self.checks.items():
                 for finding in findings:
                     if finding.severity is severity:
                         hosts.setdefault((check, finding.evidence, finding.hint), []).append(finding.subject)
-            rows += [(f"{severity.symbol} {severity}", ", ".join(names), *texts) for texts, names in hosts.items()]
+            rows += [(state, ", ".join(names), *texts) for texts, names in hosts.items()]
         if rows:
             frame = pd.DataFrame(rows, columns=["state", "where", "check", "evidence", "hint"])
             tables.append(Table(frame, "problems and warnings", states=("state",)))
@@ -88,7 +87,7 @@ class Preflight:
     def heading(self) -> str:
         """One line with the numbers of hosts, problems and warnings."""
         problems = len(self.problems) + len(self.having(Severity.PROBLEM))
-        warnings = len(self.having(Severity.WARNING))
+        warnings = len(self.unused) + len(self.having(Severity.WARNING))
         counts = plural(len(self.frame), "host"), plural(problems, "problem"), plural(warnings, "warning")
         return f"{self.site}: {', '.join(counts)}"
 
@@ -115,4 +114,5 @@ def run(site: Site, hosts: Hosts | None = None) -> Preflight:
     finally:
         if hosts is None:
             connected.close()
-    return Preflight(site.name, (*site.missing_files(), *site.missing_secrets()), evaluate(site, reports))
+    problems = (*site.missing_files(), *site.missing_secrets())
+    return Preflight(site.name, problems, evaluate(site, reports), tuple(site.without_effect()))

@@ -1,0 +1,49 @@
+"""Parameters that a file sets, but that have no effect with its other values.
+
+These are warnings and not refusals, because files of earlier releases may contain them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+
+from runbook.errors import Problem
+from runbook.site.roles import Role
+from runbook.site.schema import SiteParameters
+from runbook.site.source import ParameterFile
+
+_SECTIONS: Mapping[str, Role] = {
+    "zookeeper": "zookeeper",
+    "mesos": "mesos_master",
+    "mesos.slave": "mesos_slave",
+    "marathon": "marathon",
+    "mysql": "marathon",
+    "docker": "docker",
+    "registry": "registry",
+    "registry_web": "registry_web",
+}
+"""The role without which a section has no effect."""
+
+
+def without_effect(site: SiteParameters, file: ParameterFile) -> Iterator[Problem]:
+    """Yield a problem for each such parameter of a loaded site."""
+    for field, cause, remedy in _unused(site):
+        if file.gives(field):
+            yield file.problem(field, f"no effect, because {cause}", f"{remedy}, or remove it")
+    for position, host in enumerate(site.hosts):
+        location = ("hosts", position, "ssh", "become_password")
+        if host.ssh.become_password and host.ssh.become != "sudo" and location in file.lines:
+            yield file.problem(location, "no effect, because it does not use sudo", "set become: sudo, or remove it")
+
+
+def _unused(site: SiteParameters) -> Iterator[tuple[str, str, str]]:
+    """Yield each field that nothing reads, with the cause and what would give it an effect."""
+    for section, role in _SECTIONS.items():
+        if not site.having(role):
+            yield section, f"no host has the role {role}", f"give a host the role {role}"
+    if site.ssh.become_password and all(host.ssh.become != "sudo" for host in site.hosts):
+        yield "ssh.become_password", "no host uses sudo", "set ssh.become: sudo"
+    if site.registry.tls and site.registry.security != "tls":
+        yield "registry.tls", "the registry speaks plain HTTP", "set registry.security: tls"
+    if site.allowed_signers and max(site.approvers.values(), default=1) == 1:
+        yield "allowed_signers", "no gate needs a second approver", "set approvers: 2"
