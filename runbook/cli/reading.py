@@ -79,11 +79,17 @@ def list_records(outputs: Path, as_json: bool, text: str | None, **criteria: Any
     if as_json:
         import msgspec
 
-        click.echo(json.dumps(msgspec.to_builtins(rows), indent=2, ensure_ascii=False))
+        _print_json(msgspec.to_builtins(rows))
     else:
         longest = max((len(row.record) for row in rows), default=0)
         first = Column("record", min_width=longest)  # never shortened, however narrow the terminal
         print_table(_table((first, "mode", "outcome", "ran", *COUNTS, "operator"), map(_cells, rows)))
+
+
+def _print_json(data: object) -> None:
+    """Print JSON in which the control characters above 31, which `json` leaves as they are, are escaped too."""
+    text = json.dumps(data, indent=2, ensure_ascii=False, default=str)
+    click.echo(re.sub("[\x7f-\x9f]", lambda match: f"\\u{ord(match[0]):04x}", text))
 
 
 def _cells(row: RecordRow) -> tuple[object, ...]:
@@ -164,7 +170,7 @@ def query_records(sql: str, outputs: Path, as_json: bool) -> None:
     result = query.select(sql, records.all_of(outputs))
     if as_json:
         rows = [dict(zip(result.columns, row, strict=True)) for row in result.rows]
-        click.echo(json.dumps(rows, indent=2, ensure_ascii=False, default=str))
+        _print_json(rows)
         return
     print_table(_table([Column(Text(name)) for name in result.columns], result.rows))
 

@@ -137,11 +137,14 @@ def _file(name: str) -> str:
             content = file.read(LONGEST + 1)
         if len(content) > LONGEST:
             raise SecretError(f"the file is longer than {LONGEST} bytes", hint)
-        secret = decode(content).rstrip("\n")
+        text = decode(content)
     except OSError as error:
         raise SecretError(f"the file cannot be read: {error.strerror}", hint) from error
     except NotText as error:
         raise SecretError(f"the file is {error.message}", hint) from None
+    secret, _, rest = text.partition("\n")
+    if rest.strip():
+        return text  # `register` refuses several lines
     for end, character in (("begins", secret[:1]), ("ends", secret[-1:])):
         if character.isspace() or (character and not character.isprintable()):
             raise SecretError(

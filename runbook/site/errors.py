@@ -85,7 +85,7 @@ def _explanation(detail: ErrorDetails, location: Location, model: type[BaseModel
             return f"{shortened(value)} is out of range", detail["msg"].replace("Input should be", "write a number")
         case kind if kind in _EXPECTED:
             expected, hint = _EXPECTED[kind]
-            return type_mismatch(expected, value), hint
+            return type_mismatch(expected, value), "write a value, or remove the key" if value is None else hint
     return detail["msg"], "see parameters/README.md"
 
 

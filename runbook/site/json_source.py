@@ -42,6 +42,8 @@ def _syntax_error(error: json.JSONDecodeError) -> tuple[str, str]:
     if character := characters.lookalike(rest[:1]) or characters.lookalike(line, of='"'):
         message, hint = characters.describe_lookalike(character)
         return f"is not JSON: the line {message}", hint
+    if rest.startswith("```"):
+        return "is not JSON: the line is a fence of Markdown", "remove the line"
     if rest.startswith(("//", "/*", "#")):
         return "is not JSON: JSON has no comments", "remove the comment, or name the file *.yml and write # comments"
     if re.match(r",\s*[\]}]", before[-1:] + rest) or re.match(r",\s*[\]}]", rest):

@@ -148,6 +148,11 @@ def _syntax_error(problem: str) -> tuple[str, str]:
     """
     if r"'\t'" in problem:
         return "a tab is used for indentation", "indent with blanks"
+    if "'`'" in problem:
+        return (
+            "a value begins with `, or the line is a fence of Markdown",
+            "remove the fence, or put the value in quotes",
+        )
     if "undefined alias" in problem or "undefined tag handle" in problem:
         hint = "put the value in quotes; define the anchor of an alias above it"
         return "a value begins with * or !, which have a special meaning in YAML", hint
@@ -234,6 +239,7 @@ class _Builder:
         Its own keys take precedence, then those of the earlier mapping (yaml.org/type/merge.html).
         """
         entries = [(key, value) for key, value in node.value if _kind(key) != "merge"]
+        taken = {key.value for key, _ in entries if _is_text(key)}
         for key, merged in ((key, value) for key, value in node.value if _kind(key) == "merge"):
             for other in merged.value if isinstance(merged, SequenceNode) else [merged]:
                 self._count(other, depth + 1)
@@ -241,11 +247,12 @@ class _Builder:
                     self._file.lines[*location, "<<"] = key.start_mark.line + 1
                     self._file.refuse((*location, "<<"), "only mappings can be merged", "write `<<: *ANCHOR`")
                     continue
-                taken = {name.value for name, _ in entries if _is_text(name)}
-                for name, value in self._entries(other, location, depth + 1):
+                inherited = self._entries(other, location, depth + 1)
+                for name, value in inherited:
                     self._count(name, depth)
                     if not _is_text(name) or name.value not in taken:
                         entries.append((name, value))
+                taken.update(name.value for name, _ in inherited if _is_text(name))
         return entries
 
     def _text(self, node: ScalarNode, location: Location, in_brackets: bool) -> str:

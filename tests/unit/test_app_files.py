@@ -122,6 +122,7 @@ def test_problems_of_all_files_are_shown_together() -> None:
         ({"id": "mysql"}, "1: the section `mysql` already defines the app mysql"),
         ([WEB, WEB], "6: [1]: apps/x.json:2 already defines the app web"),
         ([WEB, {"id": "web/a"}], "2: [0]: /web cannot be both an app and the group of /web/a (apps/x.json:6)"),
+        ("```json\n{}\n```", "1: is not JSON: the line is a fence of Markdown"),
         ("", "1: is not JSON: the file is empty"),
         ('{"id": "a",\n// note\n}', "2: is not JSON: JSON has no comments"),
         ('{"id": "a"\n，"cpus": 1}', "2: is not JSON: the line contains '，' (U+FF0C"),

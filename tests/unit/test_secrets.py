@@ -177,7 +177,7 @@ class TestFile:
         file.touch(mode=0o600)
         return file
 
-    @pytest.mark.parametrize("content", [b"grey heron", b"grey heron\n", b"grey heron\r\n"])
+    @pytest.mark.parametrize("content", [b"grey heron", b"grey heron\n", b"grey heron\r\n", b"grey heron\n \n"])
     def test_is_its_content_without_the_last_newline(self, content: bytes, file: Path) -> None:
         file.write_bytes(content)
         assert SecretReference(f"file:{file}").resolve().reveal() == "grey heron"

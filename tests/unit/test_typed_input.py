@@ -189,6 +189,10 @@ def test_a_lookalike_is_named_with_its_line(clean: str, typed: str, line: int, c
     assert f"'{character}' (U+{ord(character):04X}, " in problem
 
 
+def test_a_fence_of_markdown_is_named() -> None:
+    assert "1: : a value begins with `, or the line is a fence" in refusal(lambda: parsed(f"```yaml\n{SITE}```\n"))
+
+
 def test_chinese_text_is_kept() -> None:
     site = parsed(
         SITE.replace("Anna", "张三（运维），“值班”") + "approvals: [{gate: kill-task, reason: “维护：周末”}]\n"
