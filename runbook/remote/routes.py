@@ -144,12 +144,16 @@ class _Table:
                 self._site = site
                 self._hosts |= hosts
 
-    def clear(self) -> None:
+    def close(self) -> None:
         with self._changing:
             for tunnel in self._tunnels.values():
                 tunnel.close()
             for gateway in self._gateways.values():
                 gateway.close()
+
+    def clear(self) -> None:
+        with self._changing:
+            self.close()
             self._site, self._hosts, self._tunnels, self._gateways, self.direct = None, {}, {}, {}, set()
 
     def entrance(self, address: str) -> HostParameters | None:
@@ -194,4 +198,4 @@ class _Table:
 
 
 _table = _Table()
-atexit.register(forget)
+atexit.register(_table.close)  # the routes stay: a thread that still runs must not connect directly

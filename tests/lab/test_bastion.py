@@ -58,6 +58,8 @@ def test_nine_chapters_are_verified(lab: Lab, ask: Ask, operate: Operate, behind
 @pytest.mark.operations
 def test_nine_chapters_are_rolled_out_on_new_nodes(lab: Lab, ask: Ask, behind: Path) -> None:
     lab.reset(*lab.nodes)
+    for node in lab.nodes:  # as in the fixture `rolled_out`, for the modules that share the cluster afterwards
+        ask(node, "mkdir /etc/mesos-master; echo 3secs > /etc/mesos-master/slave_ping_timeout")
     with firewalled(lab, ask):
         assert rollout(behind, "--mode", "apply", "--yes").steps("changed")
         assert not rollout(behind, "--mode", "apply", "--yes").steps("changed")

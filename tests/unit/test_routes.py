@@ -20,10 +20,11 @@ from fleet import Fleet, running
 import runbook
 from runbook.concurrency import poll
 from runbook.errors import EndpointUnreachable, ForwardingForbidden, LockUnavailable, TunnelFailed
+from runbook.operations.status import ClusterStatus
 from runbook.remote import routes
 from runbook.remote.presence import Presence, listening, presence_of
 from runbook.remote.routed_kazoo import KazooClient
-from runbook.rollout.ensemble_lock import EnsembleLock
+from runbook.rollout.ensemble_lock import EnsembleLock, accepts_connections
 from runbook.rollout.holder import Holder
 from runbook.secrets import Secret
 from runbook.services.common.addresses import ip_of
@@ -31,7 +32,7 @@ from runbook.services.common.http import Endpoint, Timeouts
 from runbook.services.common.zookeeper_session import session
 from runbook.services.marathon.client import Marathon
 from runbook.services.mysql.client import Account, MySqlServer
-from runbook.services.zookeeper.checks import EnsembleMember
+from runbook.services.zookeeper.checks import Ensemble, EnsembleMember
 from runbook.services.zookeeper.client import four_letter_word
 from runbook.site import Site
 
@@ -136,6 +137,16 @@ def test_parameter_chooses_the_route(
         assert four_letter_word(NODE1, port, "ruok", PATIENT) == "imok"
     assert (carriers(fleet, port), direct) == ((["node1"], []) if tunnelled else ([], [(NODE1, port)]))
     assert routes.route_note(NODE1) == (" (through SSH)" if tunnelled else "")
+
+
+@pytest.mark.parametrize("ask", [ClusterStatus.ask, Ensemble.ask, accepts_connections])
+def test_site_brings_its_routes_along(
+    fleet: Fleet, closed: int, direct: list[Any], ask: Callable[[Site], object]
+) -> None:
+    site = behind(fleet, port=closed)
+    routes.forget()
+    ask(site)
+    assert (fleet["node1"].connections, direct) == (1, [])
 
 
 def test_redirect_to_a_host_name_stays_in_the_tunnel(fleet: Fleet, direct: list[Any]) -> None:

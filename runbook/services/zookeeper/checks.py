@@ -19,6 +19,7 @@ from kazoo.protocol.states import ZnodeStat
 
 from runbook.concurrency import run_concurrently
 from runbook.errors import NotReady, ServiceError, UnexpectedAnswer
+from runbook.remote import routes
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.presence import Presence, presence_of
 from runbook.services.common.typed_table import shared_frame
@@ -112,6 +113,7 @@ class Ensemble:
     @classmethod
     def ask(cls, site: Site, config: ZooCfg | None = None) -> Ensemble:
         """Query all members of a site at once. `config` is their zoo.cfg, if it defines groups."""
+        routes.use(site)
         port = site.zookeeper.client_port
         members = run_concurrently(lambda host: EnsembleMember.ask(host, port), site.having("zookeeper"))
         return cls(tuple(members), config)
