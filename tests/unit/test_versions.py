@@ -319,6 +319,12 @@ def test_an_upgrade_does_not_change_the_directory_of_flags(cluster: Cluster) -> 
     assert "reads /etc/mesos-agent" in may_replace(site("1.11.0-1.el7"), "node1").text
 
 
+def test_no_slave_starts_on_cgroup_v2(cluster: Cluster) -> None:
+    cluster(OLD, OLD, OLD, "package=Mesos 0.28.0-1 500\ncgroup=2\n")
+    assert "cgroup v2" in may_start(site(), "node4").text
+    assert may_start(site(slave="{allow_cgroup_v2: true}"), "node4").holds
+
+
 def test_a_host_that_is_down_does_not_block_an_ordinary_restart(cluster: Cluster) -> None:
     cluster(OLD, OLD, None, OLD)
     assert may_start(site(), "node1").holds

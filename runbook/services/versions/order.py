@@ -15,9 +15,9 @@ from runbook.remote.checks import CheckOutcome, Precondition, check
 from runbook.remote.hosts import Hosts
 from runbook.remote.step import Change
 from runbook.services.common.versions import version_numbers
-from runbook.services.versions.inventory import EARLIER, PACKAGED, UNREADABLE, Inventory, package_of
+from runbook.services.versions.inventory import EARLIER, PACKAGED, UNREADABLE, HostVersions, Inventory, package_of
 from runbook.services.versions.routes import GUIDE, Hop, is_older, line, route
-from runbook.services.versions.table import Component, Refusal, conflict, unsupported
+from runbook.services.versions.table import CGROUP_V2, Component, Refusal, conflict, unsupported
 from runbook.site import Role, Site
 from runbook.steps.services import Guard, starts
 
@@ -83,6 +83,11 @@ def _too_old_for_marathon(inventory: Inventory, marathon: str) -> Iterator[tuple
             yield host.name, refusal
 
 
+def lacks_cgroups(site: Site, roles: Sequence[Role], versions: HostVersions) -> bool:
+    """Return whether a host with these roles has a slave that cannot start on its version of cgroups."""
+    return "mesos_slave" in roles and versions.cgroup_v2 and not site.mesos.slave.allow_cgroup_v2
+
+
 def _outcome(refusals: Iterator[tuple[str, Refusal]], otherwise: str) -> CheckOutcome:
     for host, refusal in refusals:
         return CheckOutcome(False, f"{host}: {refusal.cause}", hint=refusal.hint, final=True)
@@ -142,6 +147,8 @@ class UpgradeOrder:
         upgrades = self.role in own.outdated
         if self.role != "mesos_slave" and (upgrades or (self.role == "mesos_master" and self.role not in own.running)):
             inventory = self._ask("mesos_master", "mesos_slave", self.role)
+        if self.role not in own.running and lacks_cgroups(self.site, (self.role,), own):
+            return CheckOutcome(False, CGROUP_V2.cause, hint=CGROUP_V2.hint, final=True)
         target = own.installed.get(self._component)
         if target is None:
             return CheckOutcome(True, "the package is not installed yet")
@@ -173,8 +180,10 @@ def review_route(hosts: Hosts, role: Role) -> Inventory:
     """
     component, site = PACKAGED[role], hosts.site
     _, desired = package_of(site, component)
+    if desired is None:
+        return Inventory(site, {})
     selected = Inventory.ask(hosts.having(role).selected())
-    if desired is None or all(versions.installed.get(component) == desired for versions in selected.hosts.values()):
+    if all(versions.installed.get(component) == desired for versions in selected.hosts.values()):
         return selected
     inventory = Inventory.ask(hosts)
     if component in (hops := pending(inventory)):

@@ -10,7 +10,7 @@ from runbook.remote.shell import facts, quote
 from runbook.services.common.versions import version_numbers
 from runbook.services.versions import inventory
 from runbook.services.versions.inventory import PACKAGED, UNREADABLE, HostVersions, Inventory, package_of
-from runbook.services.versions.order import hop_refusals, pending
+from runbook.services.versions.order import hop_refusals, lacks_cgroups, pending
 from runbook.services.versions.routes import Hop, is_older, lost_storage, route
 from runbook.services.versions.table import CGROUP_V2, Component, Refusal, conflict, of_image, unsupported
 from runbook.site import HostParameters, Site
@@ -83,7 +83,7 @@ def _refusals(site: Site, host: HostParameters, output: str, own: Inventory) -> 
             hop = Hop(component, installed, target)
             refusals += filter(None, [lost_storage(hop, facts(output).get("driver", ""))])
         yield from ((component, refusal) for refusal in refusals)
-    if _lacks_cgroups(site, host, versions):
+    if lacks_cgroups(site, host.roles, versions):
         yield Component.MESOS, CGROUP_V2
     others = [pair for pair in _of_images(site, host) if pair[0] is not Component.MARIADB]
     if "zookeeper" in host.roles:
@@ -96,11 +96,6 @@ def _refusals(site: Site, host: HostParameters, output: str, own: Inventory) -> 
 def _unfit(site: Site, host: HostParameters, component: Component, version: str) -> Refusal | None:
     others = met_by_docker(site, host) if component is Component.DOCKER else {Component.MESOS: site.mesos.version}
     return unsupported(component, version) or conflict(component, version, others)
-
-
-def _lacks_cgroups(site: Site, host: HostParameters, versions: HostVersions) -> bool:
-    needs_v1 = "mesos_slave" in host.roles and not site.mesos.slave.allow_cgroup_v2
-    return needs_v1 and versions.cgroup_v2
 
 
 def _of_images(site: Site, host: HostParameters) -> list[tuple[Component, str]]:
