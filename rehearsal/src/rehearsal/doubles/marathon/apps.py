@@ -5,6 +5,7 @@ tasks and the deployments. Sources: `AppDefinition`, `AppUpdate` and `Container`
 """
 
 import json
+import posixpath
 import re
 from collections.abc import Collection
 from datetime import UTC, datetime, timedelta
@@ -114,6 +115,7 @@ def updated(before: Json | None, app_id: str, update: Json, *, posted: bool = Fa
     check_types(given)
     app = {"id": app_id, **(before or DEFAULTS), **{name: value for name, value in given.items() if name in DEFAULTS}}
     app["readinessChecks"] = [_filled(READINESS_CHECK, check) for check in app.get("readinessChecks", [])]
+    app["dependencies"] = _canonical(app["dependencies"], app_id)
     app["healthChecks"] = [_health_check(check) for check in app["healthChecks"]]
     app["upgradeStrategy"] = _filled(DEFAULTS["upgradeStrategy"], app["upgradeStrategy"])
     if "uris" in given and "fetch" in given:
@@ -165,6 +167,11 @@ def is_upgrade(before: Json, after: Json) -> bool:
     """Return whether the definitions differ in anything but `instances`, so that tasks must be replaced."""
     ignored = {"instances", "version", "versionInfo"}
     return {k: v for k, v in before.items() if k not in ignored} != {k: v for k, v in after.items() if k not in ignored}
+
+
+def _canonical(paths: list[str], base: str) -> list[str]:
+    """Return the set of absolute ids for paths that may be relative to the app `base` (`withCanonizedIds`)."""
+    return sorted({absolute(posixpath.normpath(posixpath.join(base, path))) for path in paths})
 
 
 def _filled(defaults: Json, given: Json) -> Json:
