@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import os
 import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -22,6 +23,8 @@ from runbook.site import Role
 from runbook.site.values import shortened
 
 KERNEL = "python3"
+APP_FILE = "app_files/"
+"""The beginning of the name of an app's file among the `sources`."""
 
 
 @dataclass(frozen=True)
@@ -101,12 +104,16 @@ def notebook_of(directory: Path, operation: str) -> Notebook:
     return notebooks[operation]
 
 
-def sources(site_file: Path, notebooks: Sequence[Notebook], parameters: Mapping[str, Any]) -> dict[str, Path]:
+def sources(
+    site_file: Path, notebooks: Sequence[Notebook], parameters: Mapping[str, Any], app_files: Sequence[Path] = ()
+) -> dict[str, Path]:
     """Return the files that determine what a rollout does, by their names in its record.
 
-    These are the parameter file, the notebooks, and the earlier parameter file among the `parameters` of an operation.
+    These are the parameter file, its `app_files`, the notebooks, and the earlier parameter file among the `parameters`
+    of an operation.
     """
     paths = {path.name: path for path in (site_file, *(notebook.path for notebook in notebooks))}
+    paths |= {f"{APP_FILE}{os.path.relpath(path, site_file.parent)}": path for path in app_files}
     if previous := parameters.get("previous"):
         path = upwards(str(previous))
         paths[f"previous/{path.name}"] = path  # it may have the name of the parameter file

@@ -13,7 +13,7 @@ from runbook.outcomes import Outcome, is_omitted, of_event
 from runbook.records import attempts, closing, record
 from runbook.records.history import ChapterHistory, History, SectionHistory
 from runbook.remote.modes import Mode
-from runbook.rollout.notebooks import Notebook, hashes, notebooks_in, operations_in, sources
+from runbook.rollout.notebooks import APP_FILE, Notebook, hashes, notebooks_in, operations_in, sources
 from runbook.rollout.scope import Completed, Scope
 from runbook.secrets import redact_data
 from runbook.site import Site
@@ -48,9 +48,12 @@ class Resumption:
         history = closing.resumable(directory)
         recorded = history.inputs["sources"]
         parameters = history.inputs["options"].get("parameters", {})
-        paths = sources(site_file, (*notebooks_in(notebooks), *operations_in(notebooks)), parameters)
+        paths = sources(
+            site_file, (*notebooks_in(notebooks), *operations_in(notebooks)), parameters, _app_files(site_file)
+        )
         present = hashes(paths)
-        changed = tuple(name for name, digest in recorded.items() if present.get(name) != digest)
+        compared = {name: None for name in present if name.startswith(APP_FILE)} | recorded  # a glob may match more now
+        changed = tuple(name for name, digest in compared.items() if present.get(name) != digest)
         if changed and not accept_changes:
             hint = "restore the file, or add --accept-changes to continue with it; all sections then run again"
             message = f"changed since {record.name_of(directory)} began"
@@ -127,6 +130,11 @@ class Resumption:
 def scope_of(history: History) -> Scope:
     """Return the scope with which a rollout was started."""
     return Scope.of_options({name: value for name, value in history.inputs["options"].items() if value})
+
+
+def _app_files(site_file: Path) -> tuple[Path, ...]:
+    """Return the files of a site's apps; none if the parameter file is gone, which is reported as a missing source."""
+    return Site.load(site_file).app_paths if site_file.is_file() else ()
 
 
 def _rebooted(site: Site, history: History) -> tuple[str, ...]:

@@ -39,6 +39,7 @@ from runbook.rollout.engine import RunbookEngine
 from runbook.rollout.fork_server import ForkServer
 from runbook.rollout.interval import Span
 from runbook.rollout.kernel import NotebookKernel
+from runbook.rollout.left_out import apps_left_out
 from runbook.rollout.masking import serialize
 from runbook.rollout.notebooks import KERNEL, Notebook, choose, hashes, needs, notebook_of, notebooks_in, sources
 from runbook.rollout.pulse import Pulse
@@ -49,6 +50,7 @@ from runbook.rollout.scope import EVERYTHING, Scope
 from runbook.rollout.supervision import Terms, supervising
 from runbook.secrets import redact_data, references
 from runbook.site import Site
+from runbook.site.app_chapters import own_apps
 from runbook.views.terminal import SafeConsole
 
 CELL_TIMEOUT = 3600
@@ -73,11 +75,15 @@ class Interrupted(KeyboardInterrupt):
 
 @dataclass(frozen=True)
 class Finished:
-    """The result of a rollout: the directory of its record, its history, and the exit status of the command."""
+    """The result of a rollout: the directory of its record, its history, and the exit status of the command.
+
+    `left_out` has a line for the own apps of each chapter that it did not reach.
+    """
 
     directory: Path
     history: History
     status: int
+    left_out: Sequence[str] = ()
 
     def lines(self) -> list[str]:
         """Return what the command prints: what was found, left out and foreseen, then outcome and directory."""
@@ -85,7 +91,7 @@ class Finished:
         failures = [f"{chapter.number} {chapter.outcome}: {reason}" for chapter, reason in history.failures]
         counts = ", ".join(f"{count} {name.replace('_', ' ')}" for name, count in history.counts.items())
         gates = gate_lines(self.directory, history) if history.mode is Mode.PLAN else ()
-        limits = [*history.unknown, *Coverage.of(history).lines(), *history.unfinished]
+        limits = [*history.unknown, *self.left_out, *Coverage.of(history).lines(), *history.unfinished]
         return [*history.differences, *failures, *limits, *gates, f"{history.outcome}: {counts}", str(self.directory)]
 
 
@@ -143,7 +149,9 @@ def rollout(
     if resumed is None:
         scope.refuse_unconcerned(site, map(needs, prepared.values()))
     approving.validate(prepared.values())
-    site.check_secrets({notebook.number for notebook in prepared})
+    numbers = {notebook.number for notebook in prepared}
+    deploys = not numbers.isdisjoint(own_apps(site).values())
+    site.check_secrets(numbers | {"4"} if deploys else numbers)  # the secrets of all apps count as those of chapter 4
     _register_secrets(site)
 
     console = console or SafeConsole(stderr=True)
@@ -160,7 +168,7 @@ def rollout(
     }
     if operation is not None:
         options |= {"operation": operation, "parameters": dict(parameters or {})}
-    paths = sources(upwards(site_file), list(in_scope), parameters or {})
+    paths = sources(upwards(site_file), list(in_scope), parameters or {}, site.app_paths)
     digests = hashes(paths)
     inputs: dict[str, Any] = {
         "site_file": str(upwards(site_file).absolute()),
@@ -189,7 +197,7 @@ def rollout(
         directory = resumed.directory if resumed else None
         recording = Recording.open(site, mode, outputs, show, resumed=directory, inputs=inputs)
         running = _Rollout(recording, mode, cell_timeout, console, scopes, resumed, server, approving, read_again)
-        return running.run(prepared, notes)
+        return running.run(prepared, notes, site if operation is None else None)
 
 
 @dataclass(frozen=True)
@@ -210,8 +218,10 @@ class _Rollout:
     def directory(self) -> Path:
         return self.recording.directory
 
-    def run(self, prepared: Mapping[Notebook, NotebookNode], notes: Sequence[str]) -> Finished:
-        """Run the notebooks and close the record, whatever happens."""
+    def run(
+        self, prepared: Mapping[Notebook, NotebookNode], notes: Sequence[str], site: Site | None = None
+    ) -> Finished:
+        """Run the notebooks and close the record, whatever happens. With `site`, name its apps that were left out."""
         try:
             for note in notes:
                 self.recording.note(note)
@@ -221,11 +231,19 @@ class _Rollout:
             ):
                 self.recording.show = lambda text: None  # the display shows new entries of the journal
                 status = self._run_until_stopped(prepared, listener, variables)
+            _hold_signals()
+            left_out = self._note_apps_left_out(site) if site else []
         finally:
             _hold_signals()  # closing the record must not be interrupted
             self.recording.close()
         history = self.recording.history
-        return Finished(self.directory, history, status or EXIT_STATUSES.get(history.outcome, 0))
+        return Finished(self.directory, history, status or EXIT_STATUSES.get(history.outcome, 0), left_out)
+
+    def _note_apps_left_out(self, site: Site) -> list[str]:
+        lines = apps_left_out(site, record.history_of(self.directory)) if own_apps(site) else []
+        for line in lines:
+            self.recording.note(line)
+        return lines
 
     def _supervising(self, listener: progress.ProgressServer) -> contextlib.AbstractContextManager[dict[str, str]]:
         """Answer the questions of the kernels: for their terms, for the lock, and at gates."""

@@ -25,8 +25,10 @@ ATTEMPTS = 5
 AFTERMATH = 90.0
 """Seconds after a request or a fault in which Marathon and Mesos still end tasks because of it."""
 STATEFUL = "mysql"
-CANARY = "runbook-canary"
-"""The app that a check starts and removes, to see that Marathon receives offers."""
+DEMONSTRATIONS = ("hello", "centos-marathon")
+"""The only apps whose tasks a rollout may end without a gate."""
+TEMPORARY = ("runbook-canary", "runbook-temporary", "runbook-temporary-docker")
+"""The apps that checks start and remove."""
 APP_GATES = ("change-app", "delete-app", "restart-stateful-app", "move-app-data")
 """The gates that are about all tasks of an app. Other gates must name each task or its container."""
 STOPS = {"mesos-slave": "registration of the slave"}
@@ -143,7 +145,7 @@ def ended_tasks(seen: Observations) -> Iterator[tuple[Task, str]]:
 def _cause_in(run: Run, task: Task) -> str:
     if run.command.mode != "apply" or not _ended_in(task, run.begin, run.end + AFTERMATH):
         return ""
-    if task.app == CANARY:
+    if task.app in TEMPORARY:
         return "the check that started it"
     for gate in run.having("gate", answer="approved"):
         shown = json.dumps([gate["question"], gate["table"]])
@@ -154,10 +156,10 @@ def _cause_in(run: Run, task: Task) -> str:
         replacement = gate["name"] == "drain-slave" and task.host in gate["hosts"] and task.first > gate["time"]
         if (named or of_app or (replacement and _names(shown, task.app))) and gate["time"] <= task.gone:
             return f"the gate {gate['name']}"
-    # An app without data gets the definition and the size in the parameters without a gate.
+    # A demonstration gets the definition and the size in the parameters without a gate.
     labels = [_label(event) for event in _changes(run) if event["host"] == "marathon"]
-    if not run.command.operation and task.app != STATEFUL and any(_names(label, task.app) for label in labels):
-        return "a recorded change of its stateless app"
+    if not run.command.operation and task.app in DEMONSTRATIONS and any(_names(label, task.app) for label in labels):
+        return "a recorded change of its demonstration app"
     return ""
 
 

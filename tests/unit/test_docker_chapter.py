@@ -10,7 +10,6 @@ from fake_marathon import marathon_site
 from fake_marathon import parameters as fake_parameters
 from opening import opener
 
-from runbook.errors import AppInvalid
 from runbook.remote.checks import CheckResult
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import Status, Verdict
@@ -53,11 +52,6 @@ def test_app_is_skipped_on_a_site_without_marathon(open_chapter: Open, mode: str
     summary = chapter.finish()
     assert summary.outcome == "ok"
     assert not any(section.checks for section in summary.chapter.sections)  # the record contains no claim
-
-
-def test_parameters_without_the_app_are_refused(open_chapter: Open) -> None:
-    with pytest.raises(AppInvalid, match=r"site\.yml declares no app centos-marathon\n.*its apps: shop; add it"):
-        open_chapter(UNREACHABLE + "apps: {shop: {cmd: serve}}\n", "apply")
 
 
 @pytest.mark.parametrize(("mode", "verdict"), [("plan", Verdict.NOT_EVALUATED), ("verify", Verdict.FAILS)])

@@ -71,6 +71,7 @@ NOT_SENT = {
     "while true; do (": "the document's app, which Mesos runs",
     "for name in ": "the command of MySQL's container, whose own shell reads it",
     "while sleep 10; do date": "the document's app, which Mesos runs",
+    "while date -u +%T; do": "the temporary app, which Mesos runs",
     "next: cd ": "a hint for the operator's own shell",
 }
 """The beginnings of strings that look like sh but are not sent in scripts."""

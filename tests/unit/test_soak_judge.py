@@ -137,6 +137,7 @@ VIOLATIONS = {
         "a drain scales down": ended(DRAIN, step("marathon", "tasks of /hello on node1")),
         "more than somebody scaled down": ended(YES, tasks=TWO, scalings=[Scaling(Scale("hello", 3), 4, 140)]),
         "somebody scaled up": ended(YES, scalings=[Scaling(Scale("hello", 9), 4, 140)]),
+        "an own app without a gate": ended(YES, step("marathon", "app /shop"), tasks=(task("shop.1"),)),
         "a fault of another slave": ended(YES, injections=[fault("frozen", "node2", "mesos-slave")]),
     },
     "approvals_were_given": {

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import replace
+from functools import cached_property
 from typing import ClassVar
 
 import pandas as pd
 
-from runbook.chapter import Chapter, section
+from runbook.chapter import section
 from runbook.errors import ApplyFailed, CheckFailed, ServiceError
 from runbook.findings import Findings
 from runbook.remote.checks import CheckOutcome, CheckResult
@@ -18,34 +19,38 @@ from runbook.remote.results import ApplyResult
 from runbook.remote.step import Step
 from runbook.services.common.sections import skipped
 from runbook.services.docker import checks, client, diagnose, steps, tables
-from runbook.services.marathon.apps import App, app_id, app_of
+from runbook.services.marathon import temporary
+from runbook.services.marathon.app_chapter import TITLE, ChapterWithApps
+from runbook.services.marathon.apps import app_id, app_of
 from runbook.services.marathon.deployments import DeployedApp
 from runbook.services.marathon.tables import tasks_of, tasks_table
 from runbook.services.mesos import forecast, slaves
 from runbook.services.mesos.flags import SLAVE
 from runbook.services.versions.order import review_route
 from runbook.site import HostParameters
+from runbook.site.app_chapters import CLOCK, demonstrates
 from runbook.steps.images import apply_images
 from runbook.views.tables import Table
 
 NO_MARATHON = "no host has the role marathon, so nothing starts the app"
+NO_IMAGE = "the temporary app needs a slave with Docker, and an image under `images` that has sh, date and sleep"
 
 
-class DockerHosts(Chapter):
+class DockerHosts(ChapterWithApps):
     """Chapter 5: the Docker hosts of a site. On a site without Marathon the document's app is skipped.
 
-    Raises AppInvalid, before any host is changed, if the parameters do not declare the document's app.
+    If the parameters do not declare that app, `apply` proves the claims of 5.3 with a temporary app.
     """
 
     number = "5"
     title = "Docker"
     needs = ("docker",)
 
-    APP: ClassVar = "centos-marathon"
+    APP: ClassVar = CLOCK
     """The document's app (5.3)."""
-
-    def _examine(self) -> None:
-        self._app: App = app_of(self.site, self.APP) if self._has_marathon else {}
+    OWN_APPS = "5.3 own"
+    DEPLOYS = "5.3"
+    TEMPORARY = temporary.CONTAINER
 
     @property
     def members(self) -> Hosts:
@@ -129,17 +134,22 @@ class DockerHosts(Chapter):
     # 5.3: the app
 
     @section("5.3", "Run it through Marathon")
-    def run(self) -> ApplyResult:
-        """5.3: deploy the document's app and wait until its instances run. Raises ApplyFailed."""
-        if self._has_marathon:
-            return DeployedApp(self.site, self._app).run(self.mode, self.members.approval)
-        return skipped(self.mode, DeployedApp.service, f"app {app_id(self.APP)}", NO_MARATHON)
+    def run(self) -> ApplyResult | CheckResult:
+        """5.3: deploy the document's app, or the temporary one, and wait until its instances run.
+
+        Raises ApplyFailed, CheckFailed and GateRefused.
+        """
+        if not self._has_marathon:
+            return skipped(self.mode, DeployedApp.service, f"app {app_id(self.APP)}", NO_MARATHON)
+        if self._name != self.APP:
+            return self._prove("Marathon runs a Docker app", self._run_stand_in)
+        return DeployedApp(self.site, app_of(self.site, self.APP), gated=True).run(self.mode, self.members.approval)
 
     @section("5.3 running", "Every instance has its container")
     def running(self) -> CheckResult:
         """5.3, check: the app has all its instances, and each runs in a container on its host."""
         return self._check_app(
-            f"every instance of {self.APP} runs in a container",
+            f"every instance of {self._name} runs in a container",
             lambda: checks.in_containers(self._instances, self._tasks(), client.containers(self.members)),
         )
 
@@ -154,16 +164,21 @@ class DockerHosts(Chapter):
         tasks = self._tasks_if_known()
         lines = self._last_lines(tasks_table([]) if tasks is None else tasks)
         unknown = ": unknown, because Marathon does not answer" if tasks is None else ""
-        return Table(lines, f"docker logs of {self.APP}{unknown}", logs=("last lines",))
+        return Table(lines, f"docker logs of {self._name}{unknown}", logs=("last lines",))
 
     @section("5.3 log", "They print the time")
     def times(self) -> CheckResult:
         """5.3, check: each container of the app prints the time, as in the document."""
         return self._check_app(
-            f"every container of {self.APP} prints the time",
+            f"every container of {self._name} prints the time",
             lambda: checks.print_time(self._instances, self._last_lines(self._tasks())),
             deadline=45.0,
         )
+
+    @section(OWN_APPS, TITLE)
+    def own_apps(self) -> ApplyResult:
+        """Roll out the own apps that need Docker, but no later chapter (`ChapterWithApps.own_apps`)."""
+        return super().own_apps()
 
     @section("5.3 findings", "Known failures")
     def findings(self) -> Findings:
@@ -177,12 +192,35 @@ class DockerHosts(Chapter):
         return bool(self.site.having("marathon"))
 
     @property
+    def _name(self) -> str:
+        """The app of 5.3: the document's, or the temporary one."""
+        return self.APP if demonstrates(self.site, self.APP) or not self._has_marathon else temporary.CONTAINER
+
+    @property
     def _instances(self) -> int:
-        return int(self._app.get("instances", 1))
+        return int(app_of(self.site, self.APP).get("instances", 1)) if self._name == self.APP else 1
+
+    def _run_stand_in(self) -> CheckOutcome:
+        if self._image_with_shell is None:
+            return CheckOutcome.not_evaluated(NO_IMAGE)
+        app = temporary.clock(self.site, self._image_with_shell)
+        self._temporary = self._temporary or temporary.TemporaryApp(self.site, app)
+        return self._temporary.start()
+
+    @cached_property
+    def _image_with_shell(self) -> str | None:
+        """An image of the slaves that can run the temporary app; that of MySQL only if no other can."""
+        slaves = self.members.having("mesos_slave")
+        if (host := next(iter(slaves), None)) is None:
+            return None
+        needed = [steps.needed_images(self.site, slave) for slave in slaves]
+        images = {key: image for key, image in needed[0].items() if all(key in others for others in needed)}
+        tags = (images[key].tag for key in sorted(images, key=lambda key: key == self.site.mysql.image))
+        return next((tag for tag in tags if temporary.can_run_clock(slaves.only(host.name), tag)), None)
 
     def _tasks(self) -> pd.DataFrame:
         """Return the app's tasks. Raises ServiceError if Marathon does not answer."""
-        return tasks_of(self.site, self.APP) if self._has_marathon else tasks_table([])
+        return tasks_of(self.site, self._name) if self._has_marathon else tasks_table([])
 
     def _tasks_if_known(self) -> pd.DataFrame | None:
         """Return the app's tasks, or None if Marathon does not answer; in apply mode its error is raised."""
@@ -199,9 +237,11 @@ class DockerHosts(Chapter):
 
     def _check_app(self, name: str, probe: Callable[[], CheckOutcome], deadline: float = 60.0) -> CheckResult:
         """Run a check of the app. On a site without Marathon it is neither evaluated nor recorded."""
-        if self._has_marathon:
+        if not self._has_marathon:
+            return CheckResult(name, CheckOutcome(False, NO_MARATHON, evaluated=False), 0.0)
+        if self._name == self.APP:
             return self._check(name, probe, deadline)
-        return CheckResult(name, CheckOutcome(False, NO_MARATHON, evaluated=False), 0.0)
+        return self._prove(name, lambda: probe() if (running := self._run_stand_in()).holds else running, deadline)
 
     def _diagnose(self, section: str, error: ApplyFailed | CheckFailed) -> Findings:
         return diagnose.explain(self.site, self.members)

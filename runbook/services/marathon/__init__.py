@@ -6,6 +6,9 @@
 - `apps`: definitions of apps, and how the desired one differs from the current one.
 - `app_data`: what a change of an app does to its data, and the gate that follows.
 - `deployments`: apps as steps, and the deployments that change them.
+- `own_apps`, `app_chapter`: the operator's apps in the order of their dependencies, and their section in a chapter.
+- `listing`, `room`: all apps from one request, and whether planned tasks fit on the slaves.
+- `temporary`: the apps that stand in for the document's demonstrations.
 - `diagnose`: why Marathon or an app does not run as it should.
 - `recovery`: tasks that crash or lose their host, and their replacements.
 - `client`: the HTTP API, through all instances of a site.

@@ -76,8 +76,30 @@ class AppTransition:
         """The gate that the data requires; None if the app has none, or if the change does not concern it."""
         if self.leaves_data or (self.shares_data and self._added > 0):
             return MOVE_DATA
-        concerned = self._ending or self.desired is None
+        concerned = self.ending or self.desired is None
         return RESTART_STATEFUL if concerned and (self._before or self._after) else None
+
+    @property
+    def starts(self) -> bool:
+        """Whether the change starts tasks."""
+        return self._instances > 0 and (self.restarts or self._added > 0)
+
+    @property
+    def ending(self) -> int:
+        """The number of tasks that end, whether they are replaced or not."""
+        return len(self._tasks) if self.restarts else max(len(self._tasks) - self._instances, 0)
+
+    @property
+    def cost(self) -> str:
+        """What happens to the tasks, such as `restarts 2 tasks, ends 1 task`."""
+        restarting = min(self.ending, self._instances) if self.restarts else 0
+        counts = {
+            "restarts": restarting,
+            "ends": self.ending - restarting,
+            "starts": self._instances - len(self._tasks),
+        }
+        parts = [f"{verb} {plural(count, 'task')}" for verb, count in counts.items() if count > 0]
+        return ", ".join(parts) or "affects no task"
 
     @property
     def leaves_data(self) -> bool:
@@ -86,19 +108,19 @@ class AppTransition:
             return False
         if self.relocates or self._before - self._after:
             return True
-        if self._starts and self._ending and any(volume.storage is Storage.ANONYMOUS for volume in self._before):
+        if self.starts and self.ending and any(volume.storage is Storage.ANONYMOUS for volume in self._before):
             return True
         target = tied_to(self.desired)
         retied = target != tied_to(self.current)
         if any(volume.is_per_host for volume in self._before):
-            return (self._starts or retied) and not (target and self._hosts == {target})
+            return (self.starts or retied) and not (target and self._hosts == {target})
         persistent = any(volume.storage is Storage.PERSISTENT for volume in self._before)
         return persistent and retied and bool(target) and self._hosts != {target}
 
     @property
     def shares_data(self) -> bool:
         """Whether the change may start a task on a volume that another task of the app uses at that time."""
-        if self.desired is None or not self._starts:
+        if self.desired is None or not self.starts:
             return False
         apart = ["hostname", "UNIQUE"] in [list(words[:2]) for words in self.desired.get("constraints") or ()]
         common = {(v.storage, v.name) for v in self._after if not v.is_per_task and not (apart and v.is_per_host)}
@@ -107,16 +129,16 @@ class AppTransition:
         strategy = self.desired.get("upgradeStrategy") or {}
         overlaps = any(strategy.get(name, 1) > 0 for name in ("minimumHealthCapacity", "maximumOverCapacity"))
         in_use = {(volume.storage, volume.name) for volume in self._before}
-        return overlaps and self.only is None and bool(self._ending) and bool(common & in_use)
+        return overlaps and self.only is None and bool(self.ending) and bool(common & in_use)
 
     def describe(self, names: Mapping[str, str]) -> str:
         """Return the data, its hosts, and what happens to it. `names` maps the addresses of hosts to their names."""
         hosts = ", ".join(sorted(names.get(host, host) for host in self._hosts)) or "a host that is not known"
         data = ", ".join(host_data(self.current))
         parts = [f"keeps data in {data} on {hosts}" if data else f"will keep data in {self._destination(names)}"]
-        if self._ending:
+        if self.ending:
             count = plural(len(self._tasks), "task")
-            parts.append(f"ending: {count if self._ending == len(self._tasks) else f'{self._ending} of its {count}'}")
+            parts.append(f"ending: {count if self.ending == len(self._tasks) else f'{self.ending} of its {count}'}")
         if self.leaves_data:
             parts.append(f"afterwards it uses {self._destination(names)}, and the data is not copied")
         if self.shares_data:
@@ -163,14 +185,6 @@ class AppTransition:
     @property
     def _added(self) -> int:
         return self._instances - int(self.current.get("instances", 1))
-
-    @property
-    def _starts(self) -> bool:
-        return self._instances > 0 and (self.restarts or self._added > 0)
-
-    @property
-    def _ending(self) -> int:
-        return len(self._tasks) if self.restarts else max(len(self._tasks) - self._instances, 0)
 
 
 def guarded(change: Change, site: Site, *transitions: AppTransition) -> Change:

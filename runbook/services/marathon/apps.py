@@ -22,33 +22,29 @@ Sources: Marathon's REST API documentation of 1.0 and of 1.5 (AppDefinition.json
 from __future__ import annotations
 
 import json
+import posixpath
 import re
-from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass, replace
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass
 from functools import cache
 from importlib.resources import files
 from pathlib import Path
 from typing import Any
 
 from runbook import secrets
-from runbook.errors import AppInvalid, ParameterError, Problem
-from runbook.paths import read_regular
+from runbook.errors import AppInvalid
 from runbook.secrets import MASK, Secret, SecretReference
 from runbook.services.common.versions import version_numbers
-from runbook.site import Site, environment_problems, with_absolute_references
-from runbook.site.yaml_source import LARGEST_FILE, ParameterFile
+from runbook.site import Site, app_fields, read_app
 
 App = dict[str, Any]
 """An app's definition in the form of Marathon's API.
 
-A value of `env` may be a reference to a secret, `{secret: "env:X"}`. If the app's `secrets` defines `name`,
-`{secret: "name"}` refers to Marathon's own secret store and is sent unchanged.
+A text, such as a value of `env`, may be a reference to a secret, `{secret: "env:X"}`.
+If the app's `secrets` defines `name`, `{secret: "name"}` refers to Marathon's own secret store and is sent unchanged.
 """
 
-STATE = frozenset(
-    {"version", "versionInfo", "deployments", "lastTaskFailure", "readinessCheckResults", "taskStats", "tasksStats"}
-    | {"tasks", "tasksStaged", "tasksRunning", "tasksHealthy", "tasksUnhealthy"}
-)
+STATE = app_fields.STATE
 """Fields that Marathon sets: they describe the state of an app and are not part of its definition."""
 
 
@@ -60,6 +56,7 @@ def app_of(site: Site, name: str) -> App:
 
     Raises AppInvalid if the parameters declare no such app.
     """
+    name = name.strip("/")
     if name not in site.apps:
         raise AppInvalid(
             f"{site.file} declares no app {name}", f"its apps: {', '.join(site.apps) or 'none'}; add it under `apps`"
@@ -70,36 +67,10 @@ def app_of(site: Site, name: str) -> App:
 def app_from_file(path: str | Path) -> App:
     """Return the app definition in a JSON file, such as the document's marathon-test.json (5.3).
 
-    Secrets under `env` must be references, as in the parameters. A relative `file:` is resolved from the directory of
-    the JSON file. Raises ParameterError if the file cannot be read or is not a valid definition.
+    It is validated like an app of the parameters. A relative `file:` is resolved from the directory of the JSON file.
+    Raises ParameterError if the file cannot be read, or is not the valid definition of one app.
     """
-    file = Path(path)
-    try:
-        text = read_regular(file, LARGEST_FILE).decode()
-        app = json.loads(text)
-    except OSError as error:
-        raise _problem(file, 0, "", f"cannot be read: {error.strerror}", "correct the path") from error
-    except (ValueError, RecursionError) as error:
-        raise _problem(file, getattr(error, "lineno", 0), "", f"is not JSON: {error}", "correct the file") from error
-    if not isinstance(app, dict) or not isinstance(app.get("id"), str):
-        raise _problem(file, 1, "id", "is not the definition of one app", 'write {"id": "name", …}')
-    problems = [
-        replace(problem, line=_line_of(problem.field, text))
-        for problem in environment_problems(app, ParameterFile(file))
-    ]
-    if problems:
-        raise ParameterError(problems)
-    return {**with_absolute_references(app, file.absolute().parent), "id": app_id(app["id"])}
-
-
-def _line_of(field: str, text: str) -> int:
-    """Return the line number in `text`, from 1, of the field `env.NAME`, `env` or `secrets`; 1 if it is not found."""
-    word = json.dumps(field.split(".", 2)[:2][-1], ensure_ascii=False)
-    return next((number for number, line in enumerate(text.splitlines(), 1) if word in line), 1)
-
-
-def _problem(file: Path, line: int, field: str, message: str, hint: str) -> ParameterError:
-    return ParameterError([Problem(file, line, field, message, hint)])
+    return read_app(path)
 
 
 def app_id(name: str) -> str:
@@ -144,6 +115,18 @@ def port_mappings_of(app: App) -> list[App] | None:
     """Return the port mappings of an app, or None. Marathon 1.5 moved them from `docker` to `container`."""
     mappings: list[App] | None = (app.get("container") or {}).get("portMappings") or docker_of(app).get("portMappings")
     return mappings
+
+
+def dependencies_of(app: App) -> list[str]:
+    """Return the absolute ids of an app's dependencies, sorted: `../db` of `/shop/web` is `/shop/db`.
+
+    Marathon 1.1 resolves a relative one from the app's own id (`withCanonizedIds` in AppDefinition.scala). Later
+    versions resolve it from the root, so requests contain only absolute ids. An id that begins with a name is read
+    from the root, because no app can be below another app.
+    """
+    names = app.get("dependencies") or ()
+    paths = (posixpath.join(app_id(app["id"]) if name.startswith(".") else "/", name) for name in names)
+    return sorted({app_id(posixpath.normpath(path)) for path in paths})
 
 
 def tied_to(app: App) -> str:
@@ -215,7 +198,7 @@ def differences(desired: App, current: App) -> list[AppDifference]:
 
     Raises SecretError if a reference in the desired definition cannot be resolved.
     """
-    new, old = _normalized({**desired, "env": _resolved(desired)}), _normalized(current)
+    new, old = _normalized(_resolved(desired, secrets.names_of_secrets(desired))), _normalized(current)
     if new["networks"] == ["host"]:
         new.get("container", {}).pop("portMappings", None)  # no effect on the host's network; some versions omit them
     else:
@@ -237,6 +220,11 @@ def _compare(field: str, current: Any, desired: Any) -> Iterator[AppDifference]:
         case str(), Secret():
             if Secret(current) != desired:
                 yield AppDifference(field, Secret(current), desired)
+        case list(), list() if _has_secret(desired):  # such as `args`: any current item may be an older secret
+            if len(current) != len(desired) or any(
+                any(_compare(field, *pair)) for pair in zip(current, desired, strict=True)
+            ):
+                yield AppDifference(field, Secret(json.dumps(current)), desired)
         case _ if current != desired:
             yield AppDifference(field, current, desired)
 
@@ -300,9 +288,11 @@ def update_of(desired: App, found: Iterable[AppDifference]) -> App:
     The body contains secrets in plain text: use it for the request only. Raises AppInvalid if a PUT cannot reset a
     field.
     """
+    fields = {difference.field.partition(".")[0] for difference in found}
+    if fields == {"instances"}:  # a whole definition may restart tasks: PUT and POST have different defaults for `uris`
+        return {"id": app_id(desired["id"]), "instances": desired["instances"]}
     given = {"fetch" if name == "uris" else name for name, value in desired.items() if value is not None}
-    omitted = {difference.field.partition(".")[0] for difference in found} - given
-    reset = {name: _OMITTED[name] for name in omitted if name in _OMITTED}
+    reset = {name: _OMITTED[name] for name in fields - given if name in _OMITTED}
     if stuck := sorted(name for name, value in reset.items() if value is None):
         # `cmd.orElse(app.cmd)`, `args.orElse(app.args)`, …: AppUpdate.scala, AppConversion.scala
         raise AppInvalid(
@@ -322,6 +312,8 @@ def body_of(app: App) -> App:
     for newer, older in (("fetch", "uris"), ("portDefinitions", "ports")):
         if newer in body and older in body:  # answers have both, but up to 1.4 a request with both is refused
             body.pop(older if body[newer] or not body[older] else newer)
+    if body.get("dependencies"):
+        body["dependencies"] = dependencies_of(app)
     return {**body, "id": app_id(body["id"])}
 
 
@@ -366,7 +358,7 @@ def _normalized(app: App) -> App:
         "env": app.get("env") or {},
         "constraints": sorted([word for word in c if word != ""] for c in app.get("constraints") or []),
         "healthChecks": [_health_check(check) for check in app.get("healthChecks") or []],
-        "dependencies": sorted(app_id(name) for name in app.get("dependencies") or []),
+        "dependencies": dependencies_of(app),
         "fetch": _fetch(app),
     }
     if networks == ["host"] and (ports := _ports(app)) is not None:
@@ -438,15 +430,18 @@ def _fetch(app: App) -> list[App]:
     return [{"uri": uri} for uri in app.get("uris") or []]
 
 
-def _resolved(app: App) -> App:
-    """Return the environment of an app with its references to secrets resolved."""
-    names = secrets.names_of_secrets(app)
-    return {
-        name: Secret(secrets.reveal(value))
-        if secrets.is_reference(value, names) or isinstance(value, SecretReference)
-        else value
-        for name, value in (app.get("env") or {}).items()
-    }
+def _resolved(value: Any, names: Collection[str]) -> Any:
+    """Return a definition with a `Secret` for each reference. `names` are those of Marathon's own secrets."""
+    if secrets.is_reference(value, names) or isinstance(value, SecretReference):
+        return Secret(secrets.reveal(value))
+    if isinstance(value, dict):
+        return {name: _resolved(item, names) for name, item in value.items()}
+    return [_resolved(item, names) for item in value] if isinstance(value, list) else value
+
+
+def _has_secret(value: Any) -> bool:
+    items = value.values() if isinstance(value, dict) else value if isinstance(value, list) else ()
+    return isinstance(value, Secret) or any(map(_has_secret, items))
 
 
 # fields that a version of Marathon does not have

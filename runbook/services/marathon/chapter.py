@@ -1,15 +1,16 @@
-"""Chapter 4: install Marathon, run the document's app on it, and prove that its tasks are replaced."""
+"""Chapter 4: install Marathon, prove with an app that its tasks run and are replaced, and roll out the own apps."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from functools import cached_property
 from pathlib import Path
 from typing import Any
 
 import pandas as pd
 from IPython.display import display
 
-from runbook.chapter import Chapter, section
+from runbook.chapter import section
 from runbook.errors import ApplyFailed, CheckFailed, DeploymentFailed, GateRefused, ServiceError, StepFailed
 from runbook.events import emit
 from runbook.findings import Findings
@@ -24,27 +25,34 @@ from runbook.remote.targets import NOT_SELECTED
 from runbook.services.common import logs
 from runbook.services.common.host_data import host_data
 from runbook.services.common.sections import if_available, skipped, unavailable
-from runbook.services.marathon import checks, steps
+from runbook.services.marathon import checks, steps, temporary
+from runbook.services.marathon.app_chapter import TITLE, ChapterWithApps
 from runbook.services.marathon.apps import App, app_from_file, app_id, app_of
 from runbook.services.marathon.checks import Instances, MarathonFramework, StoredState
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.deployments import AbsentApp, DeployedApp, ScaledApp
 from runbook.services.marathon.diagnose import KNOWN, REGISTRATION
+from runbook.services.marathon.own_apps import NAMED, undeclared
 from runbook.services.marathon.recovery import CrashDrill, HostLosses, as_reviewed
 from runbook.services.marathon.tables import apps_table, tasks_of, tasks_table
 from runbook.services.mesos.checks import Registrations
 from runbook.services.versions.inventory import Inventory
 from runbook.services.versions.order import UpgradeOrder, review_route, upgrades_daemons
 from runbook.services.versions.table import Component
-from runbook.site import HostParameters
+from runbook.site import HostParameters, app_chapters
 from runbook.steps import Rpm
 from runbook.views.distribution import Distribution
 from runbook.views.tables import Table, blank_missing
-from runbook.wording import plural
+from runbook.wording import first, plural
 
-HELLO = "hello"
-"""The document's app (4.3)."""
-GREETING = "Hello World"
+
+class _Demonstration(str):
+    """The default name in the sections of 4.3. Unlike a `"hello"` that a cell passes, it never means an own app."""
+
+
+HELLO: str = _Demonstration(app_chapters.HELLO)
+"""The document's app (4.3), or the temporary app if the parameters do not declare that."""
+GREETING = app_chapters.GREETING
 """What the document's app answers."""
 
 
@@ -58,12 +66,20 @@ def _about(part: str = "") -> Callable[..., str]:
     return number
 
 
-class MarathonChapter(Chapter):
-    """Chapter 4: the Marathon of a site, and its apps."""
+class MarathonChapter(ChapterWithApps):
+    """Chapter 4: the Marathon of a site, and its apps.
+
+    Called without a name, the sections of 4.3 demonstrate Marathon with the document's app `hello`. If the parameters
+    do not declare it, they are checks with a temporary app, which only `apply` evaluates.
+    """
 
     number = "4"
     title = "Marathon"
     needs = ("marathon",)
+
+    OWN_APPS = "4.3 own"
+    DEPLOYS = "4.3"
+    TEMPORARY = temporary.COMMAND
 
     _pending: frozenset[str] = frozenset()
     """The apps that this plan would change. Their future tasks are not known."""
@@ -166,16 +182,19 @@ class MarathonChapter(Chapter):
     # 4.3
 
     @section(_about(), "Run the app {name}")
-    def deploy(self, name: str = HELLO) -> ApplyResult:
+    def deploy(self, name: str = HELLO) -> ApplyResult | CheckResult:
         """4.3: create or change an app that the parameters define, and wait until its instances run.
 
-        If the app `hello` exists, its number of instances is kept: `scale` sets it later. Any other app gets the number
-        in its definition; without one, operators may scale it freely. An app with data outside its sandbox is restarted
-        only behind the gate `restart-stateful-app`, and moved only behind `move-app-data`.
+        If the document's app exists, its number of instances is kept: `scale` sets it later. Any other app gets the
+        number in its definition; without one, operators may scale it freely. Its tasks end only behind the gate
+        `change-app`. An app with data outside its sandbox is restarted only behind the gate `restart-stateful-app`, and
+        moved only behind `move-app-data`.
 
         Raises GateRefused; ApplyFailed, with an explanation, if the deployment does not succeed; and AppLocked,
         AppInvalid, … if Marathon refuses the change.
         """
+        if self._is_temporary(name):
+            return self._prove("Marathon runs an app", self._stand_in.start)
         return self._deploy(app_of(self.site, name))
 
     @section(_about(), "Run the app of {path}")
@@ -183,22 +202,30 @@ class MarathonChapter(Chapter):
         """4.3 and 5.3: like `deploy`, for an app in a JSON file, as in the document's `curl -d@marathon-test.json`."""
         return self._deploy(app_from_file(path))
 
+    @section(OWN_APPS, TITLE)
+    def own_apps(self) -> ApplyResult:
+        """Roll out the own apps that need no later chapter (`ChapterWithApps.own_apps`)."""
+        return super().own_apps()
+
     @section("4.3 apps", "The apps")
     def apps(self) -> Table:
         """4.3: all apps, as in Marathon's web UI. Apps that are not in the parameters are marked, but not as drift."""
         try:
             with Marathon.of(self.site) as marathon:
-                frame = apps_table(marathon.apps())
+                apps = [app for app in marathon.apps() if not temporary.is_temporary(app)]
         except ServiceError as error:
             return unavailable(self.mode, error)
-        declared = frame["app"].isin([app_id(name) for name in (*self.site.apps, self.site.mysql.app)])
-        frame["parameters"] = declared.map({True: "✓", False: "⚠ not in the parameters"})
-        others = f", {(~declared).sum()} not in the parameters" if not declared.all() else ""
+        frame, foreign = apps_table(apps), undeclared(self.site, (app["id"] for app in apps))
+        frame["parameters"] = frame["app"].isin(foreign).map({False: "✓", True: "⚠ not in the parameters"})
+        if foreign:
+            emit(event="note", text=f"apps that no parameter names, and that are left alone: {first(foreign, NAMED)}")
+        others = f", {len(foreign)} not in the parameters" if foreign else ""
         return Table(blank_missing(frame), f"{plural(len(frame), 'app')}{others}", states=("parameters",))
 
     @section(_about("tasks"), "Where it runs")
     def tasks(self, name: str = HELLO) -> Table:
         """4.3: the host and port of each instance of an app."""
+        name = self._subject(name)
         frame = self._tasks(name)
         started = frame["started"].dt.strftime("%Y-%m-%d %H:%M:%S")
         shown = frame[["task", "host", "ports", "state"]].assign(**{"started (UTC)": started})
@@ -211,18 +238,22 @@ class MarathonChapter(Chapter):
         Without health checks, a deployment ends when Mesos reports TASK_RUNNING, possibly before the app listens. The
         check therefore waits up to 60 s for the answers.
         """
+        if self._is_temporary(name) and text == GREETING:
+            return self._prove(f"an app answers '{text}'", self._stand_in_answers)
         claim = f"{app_id(name)} answers '{text}'"
         return self._check(claim, lambda: checks.answers(self.site, name, text), deadline=60.0)
 
     @section(_about("scale"), "Scale to {instances} instances")
-    def scale(self, name: str = HELLO, instances: int = 4) -> ApplyResult:
+    def scale(self, name: str = HELLO, instances: int = 4) -> ApplyResult | CheckResult:
         """4.3: set the number of instances of an app, and wait until they run. Raises the errors of `deploy`."""
-        return self._run(ScaledApp(self.site, name, instances))
+        if self._is_temporary(name):
+            return self._prove(f"Marathon scales an app to {instances}", lambda: self._stand_in.start(instances))
+        return self._run(ScaledApp(self.site, name, instances, gated=True))
 
     @section(_about("distribution"), "How it is spread over the hosts")
     def distribution(self, name: str = HELLO) -> Distribution:
         """4.3: a picture of the instances on each host."""
-        hosts = [host.name for host in self.site.having("mesos_slave")]
+        name, hosts = self._subject(name), [host.name for host in self.site.having("mesos_slave")]
         return Distribution(app_id(name), self._tasks(name), hosts)
 
     @section(_about("crash"), "A task that crashes comes back")
@@ -231,8 +262,11 @@ class MarathonChapter(Chapter):
 
         The drill runs in apply mode only, behind the gate `kill-task`. If the gate is refused, the drill is recorded as
         skipped and the chapter continues. The result is that of a check, not of a change, because Marathon restores the
-        previous state. Raises CheckFailed if Marathon does not replace the task.
+        previous state. A task of the temporary app needs no gate. Raises CheckFailed if Marathon does not replace the
+        task.
         """
+        if self._is_temporary(name):
+            return self._crash_stand_in()
         if self.mode is Mode.PLAN:
             self._foresee_crash(name)
         if self.mode is not Mode.APPLY:
@@ -299,7 +333,8 @@ class MarathonChapter(Chapter):
         return *planned, *steps.settings(self.site, host), *steps.drift(self.site), service
 
     def _deploy(self, app: App) -> ApplyResult:
-        return self._run(DeployedApp(self.site, app, keep_instances=app["id"] == app_id(HELLO)))
+        is_hello = app["id"] == app_id(HELLO) and app_chapters.is_demonstration(HELLO, app)
+        return self._run(DeployedApp(self.site, app, keep_instances=is_hello, gated=True))
 
     def _run(self, step: DeployedApp | ScaledApp | AbsentApp) -> ApplyResult:
         """Run a step that changes an app. If the deployment fails, also display its findings as a table."""
@@ -312,6 +347,45 @@ class MarathonChapter(Chapter):
         if result.having(Status.WOULD_CHANGE):
             self._pending |= {step.name}
         return result
+
+    def _is_temporary(self, name: str) -> bool:
+        return isinstance(name, _Demonstration) and not app_chapters.demonstrates(self.site, name)
+
+    def _subject(self, name: str) -> str:
+        return temporary.COMMAND if self._is_temporary(name) else name
+
+    @property
+    def _stand_in(self) -> temporary.TemporaryApp:
+        self._temporary = self._temporary or temporary.TemporaryApp(self.site, temporary.greeter())
+        return self._temporary
+
+    def _stand_in_answers(self) -> CheckOutcome:
+        if not (running := self._stand_in.start()).holds:
+            return running
+        outcome = checks.answers(self.site, temporary.COMMAND, GREETING)
+        if outcome.holds or not self._slaves_without_nc:
+            return outcome
+        return CheckOutcome.not_evaluated(f"the app needs nc, which is missing on {first(self._slaves_without_nc, 20)}")
+
+    @cached_property
+    def _slaves_without_nc(self) -> list[str]:
+        return temporary.without_nc(self.hosts("mesos_slave"))
+
+    def _crash_stand_in(self) -> CheckResult:
+        killed: list[tuple[CrashDrill, int]] = []
+
+        def replaced() -> CheckOutcome:
+            if not killed:
+                if not (running := self._stand_in.start()).holds:
+                    return running
+                if (drill := self._drill(temporary.COMMAND)) is None:
+                    return CheckOutcome(False, f"no task of {temporary.COMMAND} is running")
+                killed.append((drill, drill.kill(self.hosts())))
+            ((drill, pid),) = killed
+            with Marathon.of(self.site) as marathon:
+                return drill.replaced(marathon.app(temporary.COMMAND), pid)
+
+        return self._prove("a task that crashes comes back", replaced, deadline=120.0)
 
     def _drill(self, name: str) -> CrashDrill | None:
         with Marathon.of(self.site) as marathon:

@@ -25,7 +25,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, Literal, NoReturn
+from typing import Any, Literal, NoReturn, Self
 from urllib.parse import quote
 
 from runbook.concurrency import run_concurrently
@@ -145,7 +145,7 @@ class Marathon(HttpClient):
         self._preferred = next(iter(self.instances))
 
     @classmethod
-    def of(cls, site: Site, hosts: Sequence[HostParameters] = (), *, timeouts: Timeouts = TIMEOUTS) -> Marathon:
+    def of(cls, site: Site, hosts: Sequence[HostParameters] = (), *, timeouts: Timeouts = TIMEOUTS) -> Self:
         """Return the client for the Marathon of a site; with `hosts`, for their instances only. Raises SecretError."""
         routes.use(site)
         return cls(

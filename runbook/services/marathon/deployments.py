@@ -4,7 +4,8 @@
 result (`runbook.steps.api`). In apply mode a step waits until the deployment has ended, even if nothing differed: an
 app has its desired state only when all its instances run, and another run may have started a deployment.
 
-A change that concerns data outside the sandbox gets a gate that names the data (`app_data`).
+A change that concerns data outside the sandbox gets a gate that names the data (`app_data`). In the chapters, any other
+change that ends tasks gets the gate `change-app`, unless the app is one of the document's demonstrations.
 
 Marathon never lets a deployment fail, but keeps trying until the deployment is cancelled. `follow` therefore has a
 deadline, after which it explains what prevents the deployment from ending.
@@ -35,6 +36,7 @@ from runbook.services.marathon.client import ELECTING, AppChange, Marathon
 from runbook.services.marathon.diagnose import explain_app, explain_lock, slaves_of
 from runbook.services.marathon.tables import is_instance, named_tasks, task_state
 from runbook.site import Site
+from runbook.site.app_chapters import is_demonstration
 from runbook.steps.api import ApiStep, State, run
 from runbook.wording import plural
 
@@ -60,6 +62,7 @@ class AppStep(ApiStep[Marathon, State]):
     """A step whose change is a deployment.
 
     `force` cancels another deployment that locks the app. `deadline`: seconds that the deployment may take.
+    `gated`: ending tasks of an app without data needs the gate `change-app`.
 
     `plan` returns its change through `guarded`. A step that does not is refused for an app that keeps data.
     """
@@ -69,6 +72,7 @@ class AppStep(ApiStep[Marathon, State]):
     site: Site
     force: bool = field(default=False, kw_only=True)
     deadline: float = field(default=DEADLINE, kw_only=True)
+    gated: bool = field(default=False, kw_only=True)
 
     @property
     @abstractmethod
@@ -87,9 +91,19 @@ class AppStep(ApiStep[Marathon, State]):
         """Return what the change does to the app `current`. By default, it replaces all tasks."""
         return AppTransition(current, current)
 
-    def guarded(self, change: Change, current: App) -> Change:
-        """Return `change` with the gate that the data of the app requires, if any. `current` includes its tasks."""
-        return guarded(change, self.site, self.transition(current))
+    def guarded(self, change: Change, current: App, *, only_scales: bool = False) -> Change:
+        """Return `change` with the gate that the app's data or tasks require, if any. `current` includes its tasks.
+
+        `only_scales`: nothing but the number of instances differs, apart from fields that Marathon ignores.
+        """
+        transition = self.transition(current)
+        change = guarded(change, self.site, transition)
+        transition = replace(transition, restarts=False) if only_scales else transition
+        demonstration = all(is_demonstration(self.name, app) for app in (current, transition.desired or {}))
+        if change.gate or not self.gated or not transition.ending or demonstration:
+            return change
+        consequence = f"{self.name}: {change.summary}; this {transition.cost}"
+        return replace(change, gate=CHANGE, consequence=consequence, evidence=named_tasks(current["tasks"], self.site))
 
     def preconditions(self, client: Marathon, change: Change) -> Sequence[Precondition]:
         """Refuse the change if it concerns data or tasks other than those that its gate names."""
@@ -153,7 +167,8 @@ class AppStep(ApiStep[Marathon, State]):
         try:
             follow(client, applied, deadline=self.deadline, slaves=lambda: slaves_of(self.site), report=report)
         except DeploymentFailed as error:
-            raise ApplyFailed(mask(error.message), error.hint) from error
+            hint = "; ".join(filter(None, [error.hint, previous_version(client, applied)]))
+            raise ApplyFailed(mask(error.message), mask(hint)) from error
 
     def _report(self, text: str, done: int, total: int) -> None:
         emit(event="progress", host=self.service, step=f"{self.label}: {text}", done=done, total=total)
@@ -203,7 +218,7 @@ class DeployedApp(AppStep[tuple[App | None, list[AppDifference]]]):
         if current is None:
             return self.foreseen()
         change = _change_of(differences)
-        return change and self.guarded(change, current)
+        return change and self.guarded(change, current, only_scales=only_scales(differences))
 
     def transition(self, current: App) -> AppTransition:
         desired = without_fields(self.app, ["instances"] if self.keep_instances else [])
@@ -291,6 +306,11 @@ class AbsentApp(NamedAppStep[App | None]):
     def verify(self, client: Marathon, change: Change | None, applied: AppChange | None) -> None:
         if applied is not None:
             super().verify(client, change, applied)
+
+
+def only_scales(differences: Sequence[AppDifference]) -> bool:
+    """Return whether nothing but the number of instances differs."""
+    return all(difference.field == "instances" for difference in differences)
 
 
 def _change_of(differences: Sequence[AppDifference]) -> Change | None:
@@ -390,6 +410,26 @@ def follow(
         message = f"{change.app_id}: the deployment did not end within {deadline:.0f} s: {state}"
         hint = "fix the cause and run it again, or cancel the deployment: Marathon keeps trying until then"
     raise DeploymentFailed(f"{message}\n{findings}", hint, result=findings)
+
+
+def previous_version(marathon: Marathon, change: AppChange) -> str:
+    """Return a hint that offers the version before a deployment that does not end; empty if there is none to offer.
+
+    It is never restored unasked: a rollback ends tasks too, and the new version may have changed data.
+    """
+    if change.outcome in ("created", "deleted") or change.version is None:
+        return ""
+    try:
+        runs = any(item["id"] == change.deployment for item in marathon.deployments())
+        previous = marathon.version_before(change.app_id, change.version) if runs else None
+    except ServiceError:
+        return ""  # the explanation has reported a Marathon that does not answer
+    if previous is None:
+        return ""
+    return (
+        f"to return to the previous version, {previous.get('version')}, roll the deployment back in `runbook board` or "
+        f"with `curl -X DELETE {marathon.url}/v2/deployments/{change.deployment}`, and restore its old parameters"
+    )
 
 
 def _progress_of(marathon: Marathon, change: AppChange) -> Progress:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -72,9 +72,13 @@ def fit_table(app: App, slaves: pd.DataFrame, tasks: Iterable[Task] = ()) -> pd.
     `slaves` is Mesos' `slaves_table`, best passed through `seen_by`. `tasks` are the current tasks of the app, needed
     to evaluate its constraints.
     """
-    needed = {name: float(app.get(name, default)) for name, default in (("cpus", 1.0), ("mem", 128.0), ("disk", 0.0))}
-    needed_ports, gpus = host_ports(app), float(app.get("gpus") or 0)
-    records = slaves.to_dict("records")
+    rows = fit_rows(app, slaves.to_dict("records"), tasks)
+    return typed_table(FIT, {column: [row[column] for row in rows] for column in FIT})
+
+
+def fit_rows(app: App, records: Sequence[Mapping[Any, Any]], tasks: Iterable[Task] = ()) -> list[dict[str, Any]]:
+    """Return the rows of `fit_table` for the rows of `slaves_table`."""
+    needed, needed_ports, gpus = resources_of(app), host_ports(app), float(app.get("gpus") or 0)
     attributes = {slave["id"]: _attributes(slave) for slave in records}
     occupied = [attributes.get(task.get("slaveId"), _of_host(task["host"])) for task in tasks]
     rows = []
@@ -109,7 +113,13 @@ def fit_table(app: App, slaves: pd.DataFrame, tasks: Iterable[Task] = ()) -> pd.
                 "unknown": "; ".join(unknown),
             }
         )
-    return typed_table(FIT, {column: [row[column] for row in rows] for column in FIT})
+    return rows
+
+
+def resources_of(app: App) -> dict[str, float]:
+    """Return the CPUs, and the memory and disk in MB, that one task needs."""
+    defaults = {"cpus": 1.0, "mem": 128.0, "disk": 0.0}
+    return {name: default if app.get(name) is None else float(app[name]) for name, default in defaults.items()}
 
 
 @dataclass(frozen=True)

@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from IPython.display import display
 
-from runbook.chapter import Chapter, section
+from runbook.chapter import section
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused, RunbookError
 from runbook.findings import Findings
 from runbook.remote.checks import CheckResult, check
@@ -16,6 +16,7 @@ from runbook.remote.results import ApplyResult
 from runbook.remote.routes import route_note
 from runbook.remote.targets import NOT_SELECTED
 from runbook.services.common.sections import if_available, skipped
+from runbook.services.marathon.app_chapter import TITLE, ChapterWithApps
 from runbook.services.marathon.recovery import KILL
 from runbook.services.mysql import checks, diagnose, steps, tables
 from runbook.services.mysql.checks import SYSTEM, ClientAnswer, Placement
@@ -31,7 +32,7 @@ from runbook.views.tables import Table
 __all__ = ["DURABILITY", "RECOVERY", "MySql"]
 
 
-class MySql(Chapter):
+class MySql(ChapterWithApps):
     """Chapter 6: MySQL on the host that holds its data.
 
     Raises ParameterError, before any host is changed, if the parameters declare no Marathon, no slave, or no image of
@@ -41,6 +42,9 @@ class MySql(Chapter):
     number = "6"
     title = "MySQL on Docker"
     needs = ("mesos_slave", "marathon")
+
+    OWN_APPS = "6.4 own"
+    DEPLOYS = "6.2"
 
     def _examine(self) -> None:
         self.site.image(self.site.mysql.image)
@@ -138,6 +142,11 @@ class MySql(Chapter):
                 self.mode, place.host, STEP, f"gate '{KILL}' was not approved: nothing was written or killed"
             )
         return test.perform(approved, self.directory.name)
+
+    @section(OWN_APPS, TITLE)
+    def own_apps(self) -> ApplyResult:
+        """Roll out the own apps that depend on MySQL, but on no later chapter (`ChapterWithApps.own_apps`)."""
+        return super().own_apps()
 
     @section("6.4 diagnosis", "Why it does not run or refuses clients")
     def diagnose(self) -> Findings:

@@ -7,7 +7,7 @@ from itertools import islice
 
 import pandas as pd
 
-from runbook.chapter import Chapter, section
+from runbook.chapter import section
 from runbook.errors import ApplyFailed, CheckFailed, RunbookError, ServiceError
 from runbook.findings import Finding, Findings
 from runbook.remote.checks import CheckOutcome, CheckResult
@@ -21,6 +21,7 @@ from runbook.services.common.sections import check_selected
 from runbook.services.docker.client import SETTINGS
 from runbook.services.docker.diagnose import LAST_START, of_daemon
 from runbook.services.docker.steps import one_at_a_time
+from runbook.services.marathon.app_chapter import TITLE, ChapterWithApps
 from runbook.services.registry import checks, diagnose, steps, trust
 from runbook.services.registry.certificate import Certificate
 from runbook.services.registry.client import Registry
@@ -47,7 +48,7 @@ LISTED = 500
 """Maximum number of repositories in the chapter's tables: reading them takes a request for each tag."""
 
 
-class RegistryChapter(Chapter):
+class RegistryChapter(ChapterWithApps):
     """Chapter 7: the registry of a site, and the Docker hosts that trust it.
 
     Raises ParameterError when opened if Docker would refuse the registry's certificate.
@@ -56,6 +57,9 @@ class RegistryChapter(Chapter):
     number = "7"
     title = "Docker registry"
     needs = ("registry",)
+
+    OWN_APPS = "7.5 own"
+    DEPLOYS = "7.3"
 
     _surveyed: tuple[Survey, str] | None = None  # the content last read, and the number of repositories as text
 
@@ -232,6 +236,11 @@ class RegistryChapter(Chapter):
         self._surveyed = None
         with Registry.of(self.site) as registry:
             return api.run(DeleteImage(repository, tag), registry, self.mode, self.hosts().approval)
+
+    @section(OWN_APPS, TITLE)
+    def own_apps(self) -> ApplyResult:
+        """Roll out the own apps whose images are in this registry (`ChapterWithApps.own_apps`)."""
+        return super().own_apps()
 
     # the parts
 

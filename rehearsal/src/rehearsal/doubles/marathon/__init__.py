@@ -17,8 +17,8 @@ Differences from 1.1.1 that it does not report:
 
 - It accepts what 1.1.1 refuses: a port given twice, empty or other resource roles, `type` MESOS with `docker`, the
   network USER, protocols other than tcp and udp, ill-named port definitions, an app below an app, bad label selectors.
-- Answers have no text form of tasks, no headers against caching, a relative `Location`, and dependencies as they were
-  given. Globs in ids and sets in label selectors are not supported.
+- Answers have no text form of tasks, no headers against caching, and a relative `Location`. Dependencies are made
+  absolute, but order nothing. Globs in ids and sets in label selectors are not supported.
 - There are no events for added or removed health checks and for the registration of the scheduler. Only the root group
   exists.
 - Not served: PUT of several apps, schemas, plugins, artifacts and subscriptions below `/v2`, `/logging`, `/status`,

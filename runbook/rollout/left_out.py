@@ -1,0 +1,25 @@
+"""The operator's apps that a rollout did not reach, so that its outcome is not taken for theirs."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+
+from runbook.records.history import History
+from runbook.remote.modes import Status
+from runbook.site import Site
+from runbook.site.app_chapters import own_apps
+from runbook.wording import first
+
+NAMED = 20
+"""Maximum number of apps that a line names."""
+
+
+def apps_left_out(site: Site, history: History) -> list[str]:
+    """Return a line for each chapter with own apps that have no result in a record, or only that they were skipped."""
+    steps = (step for section in history.sections for step in section.steps)
+    reached = {step["step"] for step in steps if step["status"] != Status.SKIPPED}
+    missing = defaultdict(list)
+    for key, chapter in own_apps(site).items():
+        if f"app /{key}" not in reached:
+            missing[chapter].append(f"/{key}")
+    return [f"apps of chapter {chapter} left out: {first(missing[chapter], NAMED)}" for chapter in sorted(missing)]

@@ -1,0 +1,130 @@
+"""What chapters 4 to 7 have in common: each ends with the operator's apps that can start after it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+from typing import ClassVar
+
+from runbook.chapter import Chapter
+from runbook.errors import DeploymentFailed, ServiceError
+from runbook.events import emit
+from runbook.records.summary import Summary
+from runbook.remote.checks import CheckOutcome, CheckResult
+from runbook.remote.modes import Mode, Status
+from runbook.remote.results import ApplyResult, StepResult
+from runbook.remote.targets import NOT_SELECTED
+from runbook.services.marathon.apps import app_id
+from runbook.services.marathon.deployments import DeployedApp
+from runbook.services.marathon.listing import AppListing
+from runbook.services.marathon.own_apps import AppRollout
+from runbook.services.marathon.temporary import NoLeftover, TemporaryApp, is_temporary
+from runbook.site.app_chapters import own_apps
+from runbook.steps.api import SILENT
+
+TITLE = "Own apps"
+
+
+class ChapterWithApps(Chapter):
+    """A chapter that rolls out its share of the site's apps (`runbook.site.app_chapters`).
+
+    A subclass declares `own_apps` as its section `OWN_APPS`. `DEPLOYS` is its section that starts a workload.
+    """
+
+    OWN_APPS: ClassVar[str]
+    DEPLOYS: ClassVar[str]
+    TEMPORARY: ClassVar[str | None] = None
+    """The id of the chapter's temporary app, if it has one."""
+
+    _temporary: TemporaryApp | None = None
+
+    def own_apps(self) -> ApplyResult:
+        """Plan, apply or verify the apps of this chapter, in the order of their dependencies.
+
+        A change that ends tasks needs the gate `change-app`, or that of the app's data. An app that fails stops those
+        that depend on it. Raises ApplyFailed and GateRefused after all other apps, and SecretError before any.
+        """
+        self._remove_temporary()
+        name = f"own apps of chapter {self.number}"
+        if not self.site.having("marathon"):
+            return ApplyResult(name, self.mode, ())
+        with AppListing.of(self.site) as listing:
+            rollout = AppRollout(self.site, self._own_keys, self.mode, self.hosts().approval, listing)
+            removed = self._remove_leftover(listing)
+            result = rollout.execute(name)
+        return replace(result, results=(*removed, *result))
+
+    def finish(self) -> Summary:
+        """End the chapter like `Chapter.finish`, after `own_apps` if the notebook has no cell for them.
+
+        Notebooks of earlier releases lack that cell. Outside a rollout, `finish` deploys nothing: in apply mode it
+        records the apps as skipped.
+        """
+        self._refuse_closed()
+        self._remove_temporary()
+        in_rollout = self._scope.span is not None
+        if self.OWN_APPS not in self._called and self._own_keys and (in_rollout or self.DEPLOYS in self._called):
+            if in_rollout or self.mode is not Mode.APPLY:
+                print(self.own_apps() or "")
+            else:
+                self._skip_own_apps()
+        return super().finish()
+
+    @property
+    def _own_keys(self) -> list[str]:
+        return [key for key, chapter in own_apps(self.site).items() if chapter == self.number]
+
+    def _skip_own_apps(self) -> None:
+        reason = "no cell rolls it out: add one that calls own_apps(), or use `runbook rollout`"
+        with self.section(self.OWN_APPS, TITLE):
+            for key in self._own_keys:
+                StepResult(DeployedApp.service, f"app {app_id(key)}", Status.SKIPPED, reason).record()
+                print(f"{app_id(key)}: {reason}")
+
+    # the temporary app
+
+    def _prove(self, claim: str, probe: Callable[[], CheckOutcome], deadline: float = 60.0) -> CheckResult:
+        """Check a claim whose `probe` needs the temporary app, which only an apply on all hosts may create.
+
+        If the claim does not hold, the app is removed before CheckFailed is raised.
+        """
+        if self.mode is not Mode.APPLY:
+            reason = f"only `apply` proves this, with the temporary app {self.TEMPORARY}, which it removes afterwards"
+            return self._check(claim, lambda: CheckOutcome.not_evaluated(reason))
+        if self._scope.hosts:
+            return self._check(claim, lambda: CheckOutcome.not_evaluated(f"{NOT_SELECTED}: it needs all slaves"))
+        try:
+            return self._check(claim, probe, deadline)
+        except BaseException:
+            self._remove_temporary()
+            raise
+
+    def _remove_temporary(self) -> None:
+        """Remove the temporary app. A failure is only a note: it must not hide the error that ends the chapter."""
+        temporary, self._temporary = self._temporary, None
+        if temporary is not None:
+            try:
+                temporary.remove()
+            except (ServiceError, DeploymentFailed) as error:
+                text = f"the temporary app {temporary.name} may still exist; the next apply removes it: {error.message}"
+                emit(event="note", text=text)
+
+    def _remove_leftover(self, listing: AppListing) -> tuple[StepResult, ...]:
+        if self.TEMPORARY is None or self._scope.hosts:
+            return ()
+        try:
+            app = listing.find(self.TEMPORARY)
+        except SILENT as error:
+            unknown = CheckOutcome.not_evaluated(error.message)
+            self._check("no temporary app is left behind", lambda: unknown)
+            return ()
+        if app is None or not is_temporary(app):
+            return ()
+        step = NoLeftover(self.site, self.TEMPORARY)
+        return step.run(self.mode).results
+
+    def _release(self) -> None:
+        try:
+            self._remove_temporary()
+        finally:
+            super()._release()

@@ -1,0 +1,40 @@
+"""All apps of Marathon from one request, for comparing many apps at once."""
+
+from __future__ import annotations
+
+from functools import cached_property
+
+from runbook.errors import ServiceError
+from runbook.services.marathon.apps import App, app_id
+from runbook.services.marathon.client import Json, Marathon
+
+
+class AppListing(Marathon):
+    """A client that answers `find`, `compare` and `info` from the state at its first request. Use it only to read.
+
+    If that request fails, later calls raise the same error at once.
+    """
+
+    def by_id(self) -> dict[str, App]:
+        """Return all apps with their tasks, by id. Raises ServiceError."""
+        if isinstance(self._listed, ServiceError):
+            raise self._listed.with_traceback(None)
+        return self._listed
+
+    def find(self, name: str) -> App | None:
+        return self.by_id().get(app_id(name))
+
+    def info(self) -> Json:
+        return self._info
+
+    @cached_property
+    def _listed(self) -> dict[str, App] | ServiceError:
+        try:
+            answer = self._send("GET", "/v2/apps", embed=["apps.tasks", "apps.counts", "apps.deployments"])
+            return {app["id"]: {"tasks": [], **app} for app in self._list(answer, "apps")}
+        except ServiceError as error:
+            return error
+
+    @cached_property
+    def _info(self) -> Json:
+        return super().info()

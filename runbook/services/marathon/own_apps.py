@@ -1,0 +1,196 @@
+"""Plan, apply and verify the operator's own apps, in the order of their dependencies.
+
+One listing shows which apps differ. Only those are read again, just before they are changed. Each app is a deployment
+of its own, so that its gate, its result and its failure concern that app alone.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from functools import partial
+
+from runbook.errors import ApplyFailed, CheckFailed, GateRefused, RunbookError, ServiceError, StepFailed
+from runbook.remote.checks import CheckOutcome, Precondition, check
+from runbook.remote.gates import Approval
+from runbook.remote.modes import Mode, Status
+from runbook.remote.results import ApplyResult, StepResult
+from runbook.remote.step import Change
+from runbook.rollout.scope import Scope
+from runbook.services.marathon.app_data import AppTransition
+from runbook.services.marathon.apps import App, AppDifference, app_id, app_of
+from runbook.services.marathon.client import Marathon
+from runbook.services.marathon.deployments import DeployedApp, only_scales
+from runbook.services.marathon.fit import slaves_of
+from runbook.services.marathon.listing import AppListing
+from runbook.services.marathon.room import Room
+from runbook.services.marathon.tables import apps_table
+from runbook.site import Site
+from runbook.steps import api
+from runbook.views.tables import blank_missing
+from runbook.wording import first, plural
+
+NAMED = 20
+"""Maximum number of apps that a line names."""
+_OF_ONE_APP = (ApplyFailed, CheckFailed, GateRefused, ServiceError, StepFailed)
+"""Errors after which other apps continue. A lost lock, or a journal that cannot be written, ends all."""
+
+
+@dataclass(frozen=True)
+class OwnApp(DeployedApp):
+    """An app of the operator. It is changed only while its dependencies run, and the summary names the cost.
+
+    With `room`, the summary also states whether the new tasks fit. Each plan then takes from that room.
+    """
+
+    gated: bool = field(default=True, kw_only=True)
+    room: Room | None = field(default=None, kw_only=True)
+
+    @property
+    def dependencies(self) -> list[str]:
+        """The ids of the apps that must run first, also by a dependency of the app's group."""
+        key = self.name[1:]
+        return [app_id(name) for name in (*self.site.app_needs(key), *self.site.undeclared_dependencies(key))]
+
+    def plan(self, state: tuple[App | None, list[AppDifference]]) -> Change | None:
+        change, (current, differences) = super().plan(state), state
+        if change is None:
+            return None
+        transition = AppTransition.creating(self.app) if current is None else self.transition(current)
+        transition = replace(transition, restarts=not only_scales(differences))
+        parts = [change.summary, transition.cost]
+        if self.room is not None and transition.desired is not None and transition.starts:
+            parts.append(self.room.take(transition.desired, current, restarts=transition.restarts))
+        return replace(change, summary="; ".join(parts))
+
+    def validate(self, state: tuple[App | None, list[AppDifference]]) -> None:
+        """Also raise StepFailed for a dependency that neither the parameters nor Marathon have."""
+        super().validate(state)
+        for name in self.site.undeclared_dependencies(self.name[1:]):
+            with Marathon.of(self.site) as marathon:
+                if (outcome := dependency_runs(marathon, name)).final:
+                    raise StepFailed(f"{self.name} cannot start: {outcome.text}", outcome.hint)
+
+    def preconditions(self, client: Marathon, change: Change) -> Sequence[Precondition]:
+        probes = ((name, partial(dependency_runs, client, name)) for name in self.dependencies)
+        waits = (Precondition(f"{name} runs before {self.name}", probe) for name, probe in probes)
+        return *waits, *super().preconditions(client, change)
+
+
+def is_complete(app: App) -> bool:
+    """Return whether all instances of a listed app run, and are healthy if it has health checks."""
+    return bool(app.get("tasksHealthy" if app.get("healthChecks") else "tasksRunning", 0) >= app["instances"])
+
+
+def dependency_runs(marathon: Marathon, name: str) -> CheckOutcome:
+    """Check that an app, or each app of a group, has all its instances and no deployment. Raises ServiceError."""
+    app = marathon.find(name)
+    apps = [app] if app else [member for member in marathon.apps() if member["id"].startswith(f"{name}/")]
+    if not apps:
+        hint = "roll out the chapter of that app first, add it to the parameters, or remove the dependency"
+        return CheckOutcome(False, f"Marathon has no app or group {name}", hint=hint, final=True)
+    if waiting := [member for member in apps if member["deployments"] or not is_complete(member)]:
+        return CheckOutcome(False, _counts(waiting), hint=f"find out why {name} does not run, and run it again")
+    return CheckOutcome(True, _counts(apps))
+
+
+class AppRollout:
+    """One run over the apps with these keys, which are in the order of their dependencies.
+
+    Creating it raises SecretError if a secret of an app cannot be resolved, before any app is changed.
+    """
+
+    def __init__(self, site: Site, keys: Iterable[str], mode: Mode, approval: Approval, listing: AppListing) -> None:
+        self._site, self._mode, self._approval, self._listing = site, mode, approval, listing
+        room = Room(lambda: slaves_of(site)) if mode is Mode.PLAN else None
+        self._steps = [OwnApp(site, app_of(site, key), room=room) for key in keys]
+        self._errors: dict[str, RunbookError] = {}
+        self._stopped: set[str] = set()  # the apps that failed or were refused, and those that depend on them
+
+    def execute(self, name: str) -> ApplyResult:
+        """Record one result for each app, and return them under `name`. Verify mode also checks that the apps run.
+
+        An app that fails, or whose gate is refused, stops those that depend on it; the others continue. Afterwards
+        ApplyFailed is raised, or GateRefused if only gates were refused. In apply mode, ServiceError is raised at once
+        if Marathon does not answer.
+        """
+        result = ApplyResult(name, self._mode, tuple(map(self._result_of, self._steps)))
+        if self._mode is Mode.VERIFY and result.having(Status.OK, Status.WOULD_CHANGE):
+            self._check_instances()
+        if self._errors:
+            raise self._failure(result)
+        return result
+
+    def _result_of(self, step: OwnApp) -> StepResult:
+        if stopped := sorted(self._stopped.intersection(step.dependencies)):
+            self._stopped.add(step.name)
+            reason = f"it depends on {', '.join(stopped)}, whose change was not made or failed"
+            return StepResult(step.service, step.label, Status.SKIPPED, reason).record()
+        try:
+            (result,) = self._run(step)
+        except _OF_ONE_APP as error:
+            if isinstance(error, api.SILENT):
+                raise
+            self._errors[step.name] = error
+            self._stopped.add(step.name)
+            if isinstance(recorded := getattr(error, "result", None), ApplyResult):
+                return recorded.results[0]
+            return StepResult(step.service, step.label, Status.FAILED, str(error))  # `api.run` has recorded it
+        return result
+
+    def _run(self, step: OwnApp) -> ApplyResult:
+        if self._mode is Mode.APPLY and self._needs_work(step):
+            return step.run(self._mode, self._approval)
+        # An apply that has nothing to change or to wait for records what `verify` would.
+        return api.run(step, self._listing, Mode.PLAN if self._mode is Mode.PLAN else Mode.VERIFY, self._approval)
+
+    def _needs_work(self, step: OwnApp) -> bool:
+        if Scope.of_environment().hosts:
+            return False  # the step is skipped
+        try:
+            current, differences = self._listing.compare(step.app)
+        except ServiceError:
+            return True  # the step waits for an election, or records the error
+        return current is None or bool(differences or current["deployments"]) or not is_complete(current)
+
+    def _check_instances(self) -> None:
+        """Check the apps that exist: a missing one is drift already. Only a repeated attempt makes a request."""
+        listings = [self._listing.by_id()]
+
+        def probe() -> CheckOutcome:
+            if listings:
+                return self._instances_run(listings.pop())
+            with Marathon.of(self._site) as marathon:
+                return self._instances_run({app["id"]: app for app in marathon.apps()})
+
+        if any(step.name in listings[0] for step in self._steps):
+            check("the own apps in Marathon run all their instances", probe, mode=self._mode, interval=2.0)
+
+    def _instances_run(self, listed: Mapping[str, App]) -> CheckOutcome:
+        apps = [listed[step.name] for step in self._steps if step.name in listed]
+        if short := [app for app in apps if not is_complete(app)]:
+            hint = "run in mode apply: it waits for the instances, and explains what keeps them from running"
+            return CheckOutcome(False, _counts(short), blank_missing(apps_table(short)), hint)
+        instances = sum(app["instances"] for app in apps)
+        return CheckOutcome(True, f"{plural(len(apps), 'app')} with {plural(instances, 'instance')}")
+
+    def _failure(self, result: ApplyResult) -> ApplyFailed | GateRefused:
+        lines = [f"{name} ({self._site.app_origin(name[1:])}): {error}" for name, error in self._errors.items()]
+        if dependent := sorted(self._stopped - self._errors.keys()):
+            lines.append(f"left as they are, because they depend on that: {first(dependent, NAMED)}")
+        kind = GateRefused if all(isinstance(error, GateRefused) for error in self._errors.values()) else ApplyFailed
+        return kind("\n".join(lines), "then rerun the chapter; apps that are up to date are left alone", result=result)
+
+
+def undeclared(site: Site, apps: Iterable[str]) -> list[str]:
+    """Return those of the ids `apps` that no parameter names."""
+    return sorted(set(apps) - {app_id(name) for name in (*site.apps, site.mysql.app)})
+
+
+def _counts(apps: Sequence[App]) -> str:
+    def count(app: App) -> str:
+        healthy = f", {app.get('tasksHealthy', 0)} healthy" if app.get("healthChecks") else ""
+        deploying = ", deploying" if app["deployments"] else ""
+        return f"{app['id']} ({app.get('tasksRunning', 0)} of {app['instances']} running{healthy}{deploying})"
+
+    return first([count(app) for app in apps], NAMED)

@@ -1,0 +1,147 @@
+"""Temporary apps, with which chapters 4 and 5 prove their claims on a site without the document's apps.
+
+Such an app belongs to the checks that use it: creating and removing it is not a change of the cluster. Its id and
+its label identify one that a killed run left behind.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from typing import Any
+
+from runbook.errors import DeploymentFailed
+from runbook.remote.changing import begin_change
+from runbook.remote.checks import CheckOutcome
+from runbook.remote.hosts import Hosts
+from runbook.remote.shell import quote
+from runbook.remote.step import Change
+from runbook.services.marathon.apps import App
+from runbook.services.marathon.client import AppChange, Marathon
+from runbook.services.marathon.deployments import AbsentApp, follow
+from runbook.services.marathon.fit import slaves_of
+from runbook.services.marathon.room import DOES_NOT_FIT, Room
+from runbook.site import Site
+from runbook.site.app_chapters import GREETING
+from runbook.wording import plural
+
+COMMAND = "/runbook-temporary"
+"""The id of the temporary app of chapter 4."""
+CONTAINER = "/runbook-temporary-docker"
+"""The id of the temporary app of chapter 5."""
+LABELS = {"runbook": "temporary"}
+REMOVAL = 60.0
+"""Seconds that the removal may take."""
+
+_SMALL: App = {"cpus": 0.01, "mem": 32, "instances": 1, "labels": LABELS}
+
+
+def greeter() -> App:
+    """Return an app that answers like the document's `hello`. On a host without `nc` it only runs."""
+    command = f'while true; do ( echo "HTTP/1.0 200 Ok"; echo; echo "{GREETING}" ) | nc -l $PORT || sleep 1; done'
+    return {"id": COMMAND, "cmd": command, **_SMALL}
+
+
+def clock(site: Site, image: str) -> App:
+    """Return an app that prints the time in a container, like the document's, on the slaves that have Docker."""
+    slaves = site.having("mesos_slave")
+    addresses = [re.escape(host.address) for host in slaves if "docker" in host.roles]
+    return {
+        "id": CONTAINER,
+        "cmd": "while date -u +%T; do sleep 10; done",
+        "container": {"type": "DOCKER", "docker": {"image": image}},
+        "constraints": [["hostname", "LIKE", "|".join(addresses)]] if len(addresses) < len(slaves) else [],
+        **_SMALL,
+    }
+
+
+def without_nc(hosts: Hosts) -> list[str]:
+    """Return the hosts that are known to lack `nc`, which a minimal CentOS does not have."""
+    return [host for host, output in hosts.run("command -v nc").items() if output.error is None and not output.ok]
+
+
+def can_run_clock(hosts: Hosts, image: str) -> bool:
+    """Return whether an image has the programs that `clock` needs. As in Mesos, its entry point is replaced."""
+    outputs = hosts.run(f"docker run --rm --entrypoint /bin/sh {quote(image)} -c 'date; sleep 0'")
+    return all(output.ok for output in outputs.values())
+
+
+def is_temporary(app: Mapping[str, Any]) -> bool:
+    """Return whether an app of Marathon is a temporary app of the runbook."""
+    return app["id"] in (COMMAND, CONTAINER) and LABELS.items() <= (app.get("labels") or {}).items()
+
+
+@dataclass
+class TemporaryApp:
+    """An app with the definition `app` that exists from `start` until `remove`."""
+
+    site: Site
+    app: App
+    instances: int = field(default=0, init=False)
+    """The number of instances that `start` has seen running."""
+    _requested: bool = field(default=False, init=False)
+
+    @property
+    def name(self) -> str:
+        return str(self.app["id"])
+
+    def start(self, instances: int | None = None) -> CheckOutcome:
+        """Create or scale the app, and check that its instances run. By default it keeps their number.
+
+        Not evaluated if the slaves have no room, or if another app has the id. Raises ServiceError.
+        """
+        instances = (self.instances or 1) if instances is None else instances
+        if instances != self.instances:
+            with Marathon.of(self.site) as marathon:
+                if obstacle := self._deploy(marathon, {**self.app, "instances": instances}):
+                    return obstacle
+            self.instances = instances
+        return CheckOutcome(True, f"the temporary app {self.name} runs {plural(instances, 'instance')}")
+
+    def remove(self) -> None:
+        """Delete the app if `start` has requested it, and wait until its tasks have ended.
+
+        Raises ServiceError and DeploymentFailed.
+        """
+        if self._requested:
+            with Marathon.of(self.site) as marathon:
+                _remove(marathon, marathon.find(self.name))
+            self._requested, self.instances = False, 0
+
+    def _deploy(self, marathon: Marathon, desired: App) -> CheckOutcome | None:
+        """Return why the instances do not run; None once they do."""
+        current = marathon.find(self.name)
+        if current is not None and not is_temporary(current):
+            return CheckOutcome.not_evaluated(f"the id of the temporary app, {self.name}, belongs to another app")
+        begin_change("marathon", f"temporary app {self.name}")
+        try:
+            if not self._requested:  # tasks that a killed run has left would prove nothing
+                _remove(marathon, current)
+                current = None
+            fit = Room(lambda: slaves_of(self.site)).take(desired, current, restarts=False)
+            if fit.startswith(DOES_NOT_FIT):
+                return CheckOutcome.not_evaluated(f"the temporary app {self.name} {fit}")
+            self._requested = True  # before the request: its answer may get lost
+            follow(marathon, marathon.put(desired, force=True), slaves=lambda: slaves_of(self.site))
+        except DeploymentFailed as error:
+            return CheckOutcome(False, error.message, hint="fix the cause and run it again", final=True)
+        return None
+
+
+def _remove(marathon: Marathon, app: App | None) -> None:
+    if app is not None and is_temporary(app):
+        follow(marathon, marathon.delete(app["id"], force=True), deadline=REMOVAL)
+
+
+@dataclass(frozen=True)
+class NoLeftover(AbsentApp):
+    """No temporary app with this id. Deleting one needs no gate; any other app with the id is left alone."""
+
+    def plan(self, state: App | None) -> Change | None:
+        if state is None or not is_temporary(state):
+            return None
+        return replace(self.foreseen(), summary="delete the temporary app that an earlier run left behind")
+
+    def request(self, client: Marathon) -> AppChange:
+        return client.delete(self.name, force=True)

@@ -1,0 +1,435 @@
+"""The operator's own apps with a Marathon on the loopback: chapters, order, gates, failures, drift, and requests."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+from typing import Any, NoReturn
+from unittest.mock import patch
+
+import pandas as pd
+import pytest
+import tenacity
+from fake_marathon import FakeMarathon, marathon_site, parameters
+from marathon_answers import VERSION, task
+
+from runbook.errors import (
+    ApplyFailed,
+    ChapterFailed,
+    CheckFailed,
+    DriftFound,
+    EndpointUnreachable,
+    GateRefused,
+    ParameterError,
+)
+from runbook.records import closing, journal, record
+from runbook.records.history import History
+from runbook.remote.hosts import Hosts, Output
+from runbook.remote.modes import Status, Verdict
+from runbook.rollout import scope
+from runbook.rollout.interval import Span
+from runbook.rollout.left_out import apps_left_out
+from runbook.rollout.notebooks import hashes, sources
+from runbook.rollout.resuming import Resumption
+from runbook.services.docker.chapter import DockerHosts
+from runbook.services.marathon import temporary
+from runbook.services.marathon.apps import body_of, differences, update_of
+from runbook.services.marathon.chapter import MarathonChapter
+from runbook.services.marathon.room import Room
+from runbook.services.mesos.tables import slaves_table
+from runbook.site import Site
+from runbook.site.app_chapters import own_apps
+
+Json = dict[str, Any]
+SHA = "0" * 64
+
+
+def app(*dependencies: str, image: str = "", **fields: Any) -> Json:
+    container = {"container": {"type": "DOCKER", "docker": {"image": image}}} if image else {}
+    return {"cmd": "serve", "cpus": 0.1, "mem": 16, "dependencies": list(dependencies), **container, **fields}
+
+
+SHOP = {"shop/web": app("/shop/api"), "shop/api": app("../db"), "shop/db": app(), "other": app()}
+
+
+def slaves(*memories: float) -> pd.DataFrame:
+    """Return idle slaves with this much memory."""
+    resources = ({"cpus": 4.0, "mem": mem, "disk": 100.0, "ports": "[9000-9009]"} for mem in memories)
+    listed = [
+        {"id": f"S-node{number}", "hostname": f"node{number}", "active": True, "resources": offered}
+        for number, offered in enumerate(resources, 1)
+    ]
+    return slaves_table({"slaves": listed, "frameworks": []})
+
+
+class Cluster:
+    """A fake Marathon, and the chapters of a site with it."""
+
+    def __init__(self, directory: Path, port: int, fake: FakeMarathon) -> None:
+        self.file, self.port, self.fake = directory / "site.yml", port, fake
+
+    def open(
+        self, mode: str, apps: Json | None, *, yes: bool = False, kind: Any = MarathonChapter, more: str = ""
+    ) -> Any:
+        self.file.write_text(parameters(self.port) + ("" if apps is None else f"apps: {json.dumps(apps)}\n") + more)
+        self.fake.asked.clear()
+        self.chapter = kind.open(self.file, mode, yes)
+        return self.chapter
+
+    def has(self, apps: Json) -> None:
+        for name, definition in apps.items():
+            self.fake.put(body_of({"id": name, **definition}))
+
+    def recorded(self, kind: str) -> list[Any]:
+        return [entry for entry in journal.read(self.chapter.directory / journal.NAME) if entry["event"] == kind]
+
+    @property
+    def statuses(self) -> dict[str, str]:
+        return {event["step"].removeprefix("app "): event["status"] for event in self.recorded("step")}
+
+    @property
+    def changes(self) -> list[str]:
+        return [request for request in self.fake.asked if not request.startswith("GET")]
+
+
+@pytest.fixture
+def cluster(working_directory: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Cluster]:
+    """Nothing is polled, every script succeeds, and there is one slave with 100 MB."""
+    monkeypatch.setattr(tenacity, "stop_after_delay", lambda _: tenacity.stop_after_attempt(1))
+    monkeypatch.setattr(Hosts, "run", lambda self, *_, **__: {host.name: Output("", "", 0) for host in self})
+    monkeypatch.setattr("runbook.services.marathon.own_apps.slaves_of", lambda site: slaves(100))
+    monkeypatch.setattr(temporary, "slaves_of", lambda site: slaves(1000))
+    monkeypatch.setattr(DockerHosts, "_diagnose", lambda *_: None)
+    with marathon_site() as (site, fake):
+        running = Cluster(working_directory, site.marathon.http_port, fake)
+        yield running
+        running.chapter.close()
+
+
+# which chapter
+
+
+@pytest.mark.parametrize(
+    ("roles", "chapters"),
+    [
+        (", docker, registry", "command 4 image 5 after-image 5 after-mysql 6 private 7 after-private 7"),
+        (", docker", "command 4 image 5 after-image 5 after-mysql 6 private 5 after-private 5"),
+        ("", "command 4 image 4 after-image 4 after-mysql 6 private 4 after-private 4"),
+    ],
+)
+def test_an_app_belongs_to_the_first_chapter_after_which_it_can_start(roles: str, chapters: str) -> None:
+    apps = {"command": app(), "image": app(image="x:1"), "private": app(image="127.0.0.1:5000/x:1")}
+    apps |= {f"after-{name}": app(f"/{name}") for name in ("image", "mysql", "private")}
+    text = parameters(5).replace(", docker", roles) + "registry: {port: 5000}\n" * ("registry" in roles)
+    text += f"images: {{mysql: {{tag: 'mysql:5.7', file: m.tar, sha256: '{SHA}'}}}}\napps: {json.dumps(apps)}\n"
+    text = text if roles else text.replace("slave: {", "slave: {containerizers: mesos, ")
+    words = chapters.split()
+    assert own_apps(Site.parse(text, Path("site.yml"))) == dict(zip(words[::2], words[1::2], strict=True))
+
+
+def test_the_id_alone_makes_no_demonstration() -> None:
+    assert own_apps(Site.parse(parameters(5), Path("site.yml"))) == {}
+    apps = {"hello": app(), "centos-marathon": app(image="centos:7")}
+    site = Site.parse(parameters(5) + f"apps: {json.dumps(apps)}\n", Path("site.yml"))
+    assert own_apps(site) == {"hello": "4", "centos-marathon": "5"}
+
+
+# apply
+
+
+def test_apps_are_created_after_their_dependencies_and_only_once(cluster: Cluster) -> None:
+    cluster.has({"foreign": app()})
+    cluster.open("apply", SHOP).own_apps()
+    assert [name for name in cluster.fake.apps if "shop" in name] == ["/shop/db", "/shop/api", "/shop/web"]
+    assert cluster.changes == ["POST /v2/apps"] * 4
+    chapter = cluster.open("apply", SHOP)
+    assert chapter.own_apps().counts == {Status.OK: 4}
+    assert cluster.fake.asked == ["GET /v2/apps"]
+    chapter.apps()
+    assert cluster.recorded("note")[-1]["text"].endswith("left alone: /foreign")
+
+
+def test_a_failed_app_stops_those_that_depend_on_it(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    put = cluster.fake.put
+
+    def put_without_db(definition: Json) -> None:
+        cluster.fake.runs = definition["id"] != "/shop/db"
+        put(definition)
+
+    monkeypatch.setattr(cluster.fake, "put", put_without_db)
+    with pytest.raises(ApplyFailed, match=r"(?s)/shop/db \(.*site.yml:7\).*did not end.*: /shop/api, /shop/web"):
+        cluster.open("apply", SHOP).own_apps()
+    assert cluster.statuses == {
+        "/shop/db": "failed",
+        "/shop/api": "skipped",
+        "/shop/web": "skipped",
+        "/other": "changed",
+    }
+    assert set(cluster.fake.apps) == {"/shop/db", "/other"}
+
+
+def test_the_dependencies_of_a_group_order_its_apps(cluster: Cluster) -> None:
+    front = {
+        "id": "front",
+        "dependencies": ["/shop/back"],
+        "apps": [{"id": "web", **app(image="x:1")}, {"id": "a", **app()}],
+    }
+    back = {"id": "back", "apps": [{"id": "db", **app(image="x:1")}]}
+    (cluster.file.parent / "shop.json").write_text(json.dumps({"id": "/shop", "groups": [front, back]}))
+    assert not cluster.open("apply", None, more="app_files: [shop.json]\n").own_apps().results
+    cluster.open("apply", None, kind=DockerHosts, more="app_files: [shop.json]\n").own_apps()
+    assert list(cluster.fake.apps) == ["/shop/back/db", "/shop/front/web", "/shop/front/a"]
+
+
+def test_a_dependency_of_an_earlier_chapter_must_run(cluster: Cluster) -> None:
+    apps = {"db": app(), "web": app("/db", image="x:1")}
+    with pytest.raises(ApplyFailed, match="Marathon has no app or group /db"):
+        cluster.open("apply", apps, kind=DockerHosts).own_apps()
+    cluster.fake.runs = False
+    cluster.has({"db": app()})
+    with pytest.raises(ApplyFailed, match=r"/db \(0 of 1 running\)"):
+        cluster.open("apply", apps, kind=DockerHosts).own_apps()
+    assert cluster.changes == []
+
+
+def test_a_plan_fails_for_a_dependency_that_exists_nowhere(cluster: Cluster) -> None:
+    chapter = cluster.open("plan", {"web": app("/theirs")})
+    chapter.own_apps()
+    with pytest.raises(ChapterFailed, match="/web cannot start: Marathon has no app or group /theirs"):
+        chapter.finish()
+    cluster.has({"theirs/db": app()})
+    assert cluster.open("plan", {"web": app("/theirs")}).own_apps().counts == {Status.WOULD_CHANGE: 1}
+
+
+def test_a_failed_change_offers_the_previous_version(cluster: Cluster) -> None:
+    cluster.has({"web": app()})
+    earlier = "2016-05-01T00:00:00.000Z"
+    cluster.fake.versions["/web"] = {earlier: {"id": "/web", "version": earlier}, VERSION: {"id": "/web"}}
+    cluster.fake.deployments = [{"id": "d1", "currentActions": [], "currentStep": 1, "totalSteps": 1}]
+    with pytest.raises(ApplyFailed, match=rf"previous version, {earlier}.*DELETE http://\S+/v2/deployments/d1"):
+        cluster.open("apply", {"web": app(cmd="broken")}, yes=True).own_apps()
+    assert cluster.changes == ["PUT /v2/apps/web?force=false"]
+
+
+# gates and cost
+
+
+@pytest.mark.parametrize(
+    ("fields", "cost"),
+    [
+        ({"env": {"A": "1"}}, "restarts 2 tasks"),
+        ({"instances": 1}, "ends 1 task"),
+        ({"instances": 3, "mem": 20}, "restarts 2 tasks, starts 1 task"),
+    ],
+)
+def test_ending_tasks_needs_a_gate_that_names_the_cost(cluster: Cluster, fields: Json, cost: str) -> None:
+    cluster.has({"db": app(instances=2)})
+    apps = {"db": app(instances=2) | fields, "web": app("/db")}
+    planned, _ = cluster.open("plan", apps).own_apps()
+    (expected,) = cluster.recorded("gate_expected")
+    assert cost in planned.summary
+    assert all(f"+{name}" in planned.diff for name in fields)
+    assert (expected["name"], len(expected["table"])) == ("change-app", 2)
+    assert expected["question"].endswith(cost)
+    with pytest.raises(GateRefused, match="change-app"):
+        cluster.open("apply", apps).own_apps()
+    assert (cluster.changes, cluster.statuses) == ([], {"/db": "skipped", "/web": "skipped"})
+    assert cluster.recorded("gate")[0]["plan"] == expected["plan"]
+    assert cluster.open("apply", apps, more="approvals: [change-app]\n").own_apps().counts == {Status.CHANGED: 2}
+
+
+def test_more_instances_need_no_gate_and_send_nothing_else(cluster: Cluster) -> None:
+    cluster.has({"web": app()})
+    (result,) = cluster.open("apply", {"web": app(instances=3, killSelection="OLDEST_FIRST")}).own_apps()
+    assert result.summary == "instances: 1 -> 3; starts 2 tasks"
+    desired = {"id": "/web", **app(instances=3)}
+    assert update_of(desired, differences(desired, desired | {"instances": 1})) == {"id": "/web", "instances": 3}
+
+
+def test_the_default_app_replaces_an_own_hello_only_behind_the_gate(cluster: Cluster) -> None:
+    cluster.has({"hello": app()})
+    with pytest.raises(GateRefused, match="restarts 1 task"):
+        cluster.open("apply", None).deploy()
+    assert cluster.changes == []
+
+
+def test_a_plan_adds_up_what_the_apps_need(cluster: Cluster) -> None:
+    one, two = cluster.open("plan", {"a": app(mem=60), "b": app(mem=30, instances=2)}).own_apps()
+    assert one.summary == "create; starts 1 task; fits"
+    assert two.summary.endswith("DOES NOT FIT: room for 1 of 2 instances (node1: mem: 30 needed, 10 of 100 free)")
+
+
+def test_a_restart_needs_room_beside_the_old_tasks_unless_they_end_first() -> None:
+    current = {"id": "/a", **app(mem=60), "tasks": [task(0, app="/a")]}
+    assert "no room for a new task beside the old ones" in Room(lambda: slaves(40)).take(current, current)
+    stops_first = current | {"upgradeStrategy": {"minimumHealthCapacity": 0}}
+    assert Room(lambda: slaves(40)).take(stops_first, current) == "fits"
+
+
+def test_room_counts_ports_and_constraints_and_may_be_unknown() -> None:
+    for limit in ({"constraints": [["hostname", "UNIQUE"]]}, {"ports": [9001], "requirePorts": True}):
+        assert "room for 2 of 3" in Room(lambda: slaves(100, 100)).take(app(instances=3, **limit))
+
+    def silent() -> NoReturn:
+        raise EndpointUnreachable("refused")
+
+    assert Room(silent).take(app()) == "unknown whether it fits: Mesos does not answer"
+
+
+# verify
+
+
+@pytest.mark.parametrize(("by_hand", "field"), [({"A": "2"}, "A"), ({"A": "1", "B": "1"}, "B"), ({}, "A")])
+def test_an_env_value_changed_by_hand_is_drift(cluster: Cluster, by_hand: Json, field: str) -> None:
+    cluster.has({"web": app(env=by_hand)})
+    apps = {"web": app(env={"A": "1"})}
+    chapter = cluster.open("verify", apps)
+    chapter.own_apps()
+    with pytest.raises(DriftFound, match=rf"app /web: env\.{field}: "):
+        chapter.finish()
+    cluster.open("apply", apps, yes=True).own_apps()
+    assert cluster.fake.apps["/web"]["env"] == {"A": "1"}
+
+
+def test_verify_fails_for_an_app_without_its_instances(cluster: Cluster) -> None:
+    cluster.fake.runs = False
+    cluster.has({"web": app()})
+    chapter = cluster.open("verify", {"web": app()})
+    chapter.own_apps()
+    with pytest.raises(ChapterFailed, match=r"/web \(0 of 1 running\)"):
+        chapter.finish()
+
+
+@pytest.mark.parametrize("mode", ["plan", "verify"])
+def test_many_apps_take_one_listing(cluster: Cluster, mode: str) -> None:
+    apps = {f"app{number}": app(killSelection="OLDEST_FIRST") for number in range(40)}
+    cluster.has({name: app(mem=16 + number % 2) for number, name in enumerate(apps)})
+    assert cluster.open(mode, apps).own_apps().counts == {Status.OK: 20, Status.WOULD_CHANGE: 20}
+    assert cluster.fake.asked == ["GET /v2/apps", "GET /v2/info"]
+
+
+def test_a_relative_dependency_is_compared_and_sent_as_marathon_stores_it() -> None:
+    desired = {"id": "/shop/web", **app("../db")}
+    assert differences(desired, desired | {"dependencies": ["/shop/db"]}) == []
+    assert body_of(desired)["dependencies"] == ["/shop/db"]
+
+
+@pytest.mark.parametrize("field", ["cmd", "args", "labels", "uris"])
+def test_a_secret_outside_env_is_compared_and_never_shown(field: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    def having(value: object) -> Json:
+        return {"id": "/web", field: {"cmd": value, "labels": {"key": value}}.get(field, ["first", value])}
+
+    monkeypatch.setenv("OWN_APP_VALUE", "current-own-value")
+    desired = having({"secret": "env:OWN_APP_VALUE"})
+    assert differences(desired, having("current-own-value")) == []
+    (difference,) = differences(desired, having("former-own-value"))
+    assert "own-value" not in f"{difference} {difference.diff}"
+
+
+# notebooks without the cell, and partial runs
+
+
+def test_verify_covers_the_apps_of_a_notebook_without_their_cell(cluster: Cluster) -> None:
+    chapter = cluster.open("verify", {"web": app()})
+    chapter.deploy()
+    with pytest.raises(DriftFound, match="app /web: create"):
+        chapter.finish()
+
+
+def test_only_a_rollout_deploys_apps_without_their_cell(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    chapter = cluster.open("apply", {"web": app()})
+    chapter.deploy()
+    chapter.finish()
+    assert (cluster.statuses, cluster.fake.apps) == ({"/web": "skipped"}, {})
+    monkeypatch.setenv(scope.VARIABLE, replace(scope.EVERYTHING, span=Span()).environment()[scope.VARIABLE])
+    cluster.open("apply", {"web": app()}).finish()
+    assert cluster.statuses == {"/web": "changed"}
+
+
+def test_apps_of_other_chapters_are_named_as_left_out(cluster: Cluster) -> None:
+    chapter = cluster.open("plan", {"db": app(), "web": app(image="x:1")})
+    chapter.own_apps()
+    assert apps_left_out(chapter.site, record.history_of(chapter.directory)) == ["apps of chapter 5 left out: /web"]
+
+
+def test_a_resumed_rollout_notices_edited_and_added_app_files(tmp_path: Path) -> None:
+    (tmp_path / "apps").mkdir()
+    (tmp_path / "apps" / "a.json").write_text(json.dumps({"id": "a", **app()}))
+    site_file = tmp_path / "site.yml"
+    site_file.write_text(parameters(5) + "app_files: [apps]\n")
+    recorded = hashes(sources(site_file, (), {}, Site.load(site_file).app_paths))
+    history = History(inputs={"sources": recorded, "options": {}})
+    for name in ("a", "b"):
+        (tmp_path / "apps" / f"{name}.json").write_text(json.dumps({"id": name, **app(mem=20)}))
+    with patch.object(closing, "resumable", return_value=history), pytest.raises(ParameterError) as refused:
+        Resumption.of(tmp_path, site_file, tmp_path)
+    assert [problem.file.name for problem in refused.value.problems] == ["a.json", "b.json"]
+
+
+# the temporary app
+
+
+def test_a_temporary_app_stands_in_for_an_own_hello(cluster: Cluster) -> None:
+    cluster.has({"hello": app()})
+    chapter = cluster.open("apply", {"hello": app()})
+    assert chapter.deploy().holds
+    assert chapter.scale(instances=4).holds
+    assert len(chapter.tasks().frame) == 4
+    assert chapter.finish().outcome == "ok"
+    assert list(cluster.fake.apps) == ["/hello"]
+    assert not [request for request in cluster.changes if "hello" in request]
+
+
+@pytest.mark.parametrize("mode", ["plan", "verify"])
+def test_only_apply_creates_a_temporary_app(cluster: Cluster, mode: str) -> None:
+    chapter = cluster.open(mode, {})
+    results = [chapter.deploy(), chapter.answers(), chapter.scale(), chapter.crash()]
+    chapter = cluster.open(mode, {}, kind=DockerHosts)
+    results += [chapter.run(), chapter.running(), chapter.times()]
+    assert {result.verdict for result in results} == {Verdict.NOT_EVALUATED}
+    assert cluster.fake.apps == {}
+
+
+def test_a_temporary_app_is_removed_after_a_failure(cluster: Cluster) -> None:
+    cluster.fake.runs = False
+    with pytest.raises(CheckFailed, match="did not end"):
+        cluster.open("apply", {}).deploy()
+    assert cluster.changes == ["POST /v2/apps?force=true", "DELETE /v2/apps/runbook-temporary?force=true"]
+
+
+def test_what_a_killed_run_left_is_drift_and_the_next_apply_removes_it(cluster: Cluster) -> None:
+    cluster.fake.put(temporary.greeter())
+    chapter = cluster.open("verify", {})
+    chapter.own_apps()
+    with pytest.raises(DriftFound, match="temporary app that an earlier run left behind"):
+        chapter.finish()
+    assert cluster.open("apply", None).own_apps().changed
+    assert cluster.fake.apps == {}
+
+
+def test_another_app_with_the_temporary_id_is_left_alone(cluster: Cluster) -> None:
+    cluster.has({temporary.COMMAND: app()})
+    chapter = cluster.open("apply", {})
+    assert chapter.deploy().verdict is Verdict.NOT_EVALUATED
+    chapter.own_apps()
+    chapter.finish()
+    assert cluster.changes == []
+
+
+def test_a_full_cluster_gets_no_temporary_app(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(temporary, "slaves_of", lambda site: slaves(8))
+    result = cluster.open("apply", {}).deploy()
+    assert (result.verdict, cluster.changes) == (Verdict.NOT_EVALUATED, [])
+    assert "mem: 32 needed" in result.outcome.text
+
+
+def test_the_temporary_container_needs_a_declared_image(cluster: Cluster) -> None:
+    assert cluster.open("apply", {}, kind=DockerHosts).run().verdict is Verdict.NOT_EVALUATED
+    images = f"images: {{base: {{tag: 'base:1', file: b.tar, sha256: '{SHA}'}}}}\n"
+    chapter = cluster.open("apply", {}, kind=DockerHosts, more=images)
+    assert chapter.run().holds
+    assert cluster.fake.apps[temporary.CONTAINER]["container"]["docker"]["image"] == "base:1"
+    chapter.close()
+    assert cluster.fake.apps == {}
