@@ -72,7 +72,7 @@ def read_app(path: str | Path) -> AppDefinition:
     apps = read_apps(path)
     if len(apps) != 1:
         hint = "name the file under `app_files` in the parameters" if apps else 'write {"id": "name", …}'
-        raise unreadable(Path(path), 1, f"is not the definition of one app: it has {len(apps)}", hint)
+        raise unreadable(Path(path), 1, f"is not the definition of one app, but a group or list of {len(apps)}", hint)
     ((key, definition),) = apps.items()
     return {"id": f"/{key}", **definition}
 

@@ -252,6 +252,7 @@ def test_the_default_app_replaces_an_own_hello_only_behind_the_gate(cluster: Clu
     cluster.has({"hello": app()})
     with pytest.raises(GateRefused, match="restarts 1 task"):
         cluster.open("apply", None).deploy()
+    assert cluster.open("apply", None).scale(instances=4).counts == {Status.SKIPPED: 1}
     assert cluster.changes == []
 
 

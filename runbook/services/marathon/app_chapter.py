@@ -6,6 +6,8 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import ClassVar
 
+from IPython.display import display
+
 from runbook.chapter import Chapter
 from runbook.errors import DeploymentFailed, ServiceError
 from runbook.events import emit
@@ -64,10 +66,10 @@ class ChapterWithApps(Chapter):
         self._remove_temporary()
         in_rollout = self._scope.span is not None
         if self.OWN_APPS not in self._called and self._own_keys and (in_rollout or self.DEPLOYS in self._called):
-            if in_rollout or self.mode is not Mode.APPLY:
-                print(self.own_apps() or "")
-            else:
+            if self.mode is Mode.APPLY and not in_rollout:
                 self._skip_own_apps()
+            elif result := self.own_apps():
+                display(result)
         return super().finish()
 
     @property

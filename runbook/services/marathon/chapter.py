@@ -29,7 +29,7 @@ from runbook.services.marathon import checks, steps, temporary
 from runbook.services.marathon.app_chapter import TITLE, ChapterWithApps
 from runbook.services.marathon.apps import App, app_from_file, app_id, app_of
 from runbook.services.marathon.checks import Instances, MarathonFramework, StoredState
-from runbook.services.marathon.client import Marathon
+from runbook.services.marathon.client import ELECTING, Marathon
 from runbook.services.marathon.deployments import AbsentApp, DeployedApp, ScaledApp
 from runbook.services.marathon.diagnose import KNOWN, REGISTRATION
 from runbook.services.marathon.own_apps import NAMED, undeclared
@@ -248,6 +248,9 @@ class MarathonChapter(ChapterWithApps):
         """4.3: set the number of instances of an app, and wait until they run. Raises the errors of `deploy`."""
         if self._is_temporary(name):
             return self._prove(f"Marathon scales an app to {instances}", lambda: self._stand_in.start(instances))
+        if self.mode is Mode.APPLY and isinstance(name, _Demonstration) and self._has_own_hello():
+            reason = "Marathon's app with this id is not the document's: pass its name to scale it"
+            return skipped(self.mode, ScaledApp.service, f"instances of {app_id(name)}", reason)
         return self._run(ScaledApp(self.site, name, instances, gated=True))
 
     @section(_about("distribution"), "How it is spread over the hosts")
@@ -350,6 +353,14 @@ class MarathonChapter(ChapterWithApps):
 
     def _is_temporary(self, name: str) -> bool:
         return isinstance(name, _Demonstration) and not app_chapters.demonstrates(self.site, name)
+
+    def _has_own_hello(self) -> bool:
+        try:
+            with Marathon.of(self.site) as marathon:
+                app = marathon.find(HELLO)
+        except ELECTING:
+            return False  # the step waits for a leader, and has a gate if it ends tasks
+        return app is not None and not app_chapters.is_demonstration(HELLO, app)
 
     def _subject(self, name: str) -> str:
         return temporary.COMMAND if self._is_temporary(name) else name

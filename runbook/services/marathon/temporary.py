@@ -78,7 +78,7 @@ class TemporaryApp:
 
     site: Site
     app: App
-    instances: int = field(default=0, init=False)
+    instances: int | None = field(default=None, init=False)
     """The number of instances that `start` has seen running."""
     _requested: bool = field(default=False, init=False)
 
@@ -107,7 +107,7 @@ class TemporaryApp:
         if self._requested:
             with Marathon.of(self.site) as marathon:
                 _remove(marathon, marathon.find(self.name))
-            self._requested, self.instances = False, 0
+            self._requested, self.instances = False, None
 
     def _deploy(self, marathon: Marathon, desired: App) -> CheckOutcome | None:
         """Return why the instances do not run; None once they do."""
