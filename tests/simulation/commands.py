@@ -38,14 +38,14 @@ from .seams import World
 NOTEBOOKS = Path(__file__).parents[2] / "notebooks"
 MODELLED = {
     "ZooKeeper": "connection_string identities server_lines start every_member_serves one_leader",
-    "MesosMasters": "quorum identities settings start one_leader every_master",
-    "MesosSlaves": "start registered leftovers",
+    "MesosMasters": "install quorum identities settings start one_leader every_master",
+    "MesosSlaves": "install start registered leftovers",
     "MySql": "prepare nothing_is_in_the_way deploy",
     "DrainSlaves": "drain",
     "ReturnSlaves": "bring_up",
     "ChangeMembers": "grow_ensemble masters marathon slaves shrink_ensemble complete",
 }
-"""The sections that run. The others install packages, show tables, or check what the model lacks."""
+"""The sections that run. The others show tables, or check what the model lacks."""
 TIME = "2016-01-01T00:00:00+00:00"
 
 

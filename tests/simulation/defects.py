@@ -19,6 +19,7 @@ from runbook.rollout.scope import Scope
 from runbook.services.marathon.deployments import AppStep
 from runbook.services.mesos.checks import MasterEnsemble
 from runbook.services.mesos.workload import MesosWorkload
+from runbook.services.versions import order
 from runbook.services.zookeeper.checks import Ensemble
 
 from . import search
@@ -88,6 +89,10 @@ def _no_earlier_hosts(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Hosts, "_watched", lambda hosts, steps, deadline: set())
 
 
+def _no_order(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(order, "_waiting", lambda inventory, role, mesos: ())
+
+
 def _runs(answers: bool) -> Presence:
     return Presence.PRESENT if answers else Presence.ABSENT
 
@@ -102,6 +107,7 @@ DEFECTS = {
     "a silent member counts as stopped": Defect(_silent_member, "1", "quorum"),
     "a silent master counts as stopped": Defect(_silent_master, "2", "quorum", rare=True),
     "a rerun does not look at earlier hosts": Defect(_no_earlier_hosts, "3", "rolling"),
+    "a slave is upgraded before the masters": Defect(_no_order, "23", "order"),
 }
 
 

@@ -14,7 +14,7 @@ from .simulation import Simulation
 Choose = Callable[[Sequence[Any]], Any]
 """Returns one of the alternatives: `random.Random.choice`, or a draw of Hypothesis."""
 
-SUBJECTS = (*"1111112222223366", "123", "drain", "drain", "members")
+SUBJECTS = (*"1111112222223366", "123", "23", "drain", "drain", "members")
 """What scenarios are about. The cheap ones are drawn more often."""
 
 _WITH_APPS = Parameters(marathons="1", mysql="1")
@@ -24,6 +24,7 @@ _SITES = {
     "3": [Parameters(marathons="1"), _WITH_APPS],
     "6": [_WITH_APPS],
     "123": [Parameters()],
+    "23": [Parameters(), Parameters(slaves="345")],
     "drain": [Parameters(marathons="1"), _WITH_APPS],
     "members": [Parameters(), Parameters(zookeepers="12345", masters="12345")],
 }
@@ -31,6 +32,7 @@ _EDITS = {
     "1": [Edit("sync_limit", 6), Edit("sync_limit", 6), Edit("sync_limit", 7), Edit("zookeepers", "12345")],
     "2": [Edit("cluster", "b"), Edit("cluster", "c"), *[Edit("masters", "12345")] * 2, Edit("masters", "123")],
     "3": [Edit("timeout", "6mins"), Edit("cpus", 3)],
+    "23": [Edit("mesos", "1.0.4-2.0.1")],
     "6": [Edit("mem", 2048), Edit("mysql", "2"), Edit("mysql", "1"), Edit("volume", "/srv/other")],
     "123": [Edit("sync_limit", 6), Edit("cluster", "b"), Edit("timeout", "6mins"), Edit("cpus", 3)],
 }
@@ -40,10 +42,12 @@ _BOUNDS = {
     "2": ["2", "2.2.3", "2.2.5", "2.2.6"],
     "3": ["3", "3.2"],
     "6": ["6", "6.1", "6.2", "6.3"],
+    "23": ["2", "3", "2.1", "2.2.6", "3.1", "3.2"],
     "123": ["1", "2", "3", "1.2", "2.2.6"],
 }
 _GATES = {
     "2": ["change-quorum"],
+    "23": ["upgrade"],
     "3": ["reset-slave-metadata"],
     "6": ["restart-stateful-app", "move-app-data"],
     "drain": ["drain-slave", "drain-slave interrupt-tasks"],

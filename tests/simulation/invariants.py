@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any
 
-from .model import MASTER, SLAVE, ZOOKEEPER, Cluster, Task
+from .model import FIRST_MESOS, MASTER, SLAVE, ZOOKEEPER, Cluster, Process, Task
 from .parameters import Parameters, nodes
 
 Entry = dict[str, Any]
@@ -89,6 +89,7 @@ class Judge:
         try:
             yield
         finally:
+            self._judge_upgrade(action, host, what, slaves.get(host))
             self._judge_zookeeper(action, bool(quorums))
             self._judge_masters(action, len(voting), needed, set(masters))
             if host in slaves and cluster.running(SLAVE).get(host) is not slaves[host]:
@@ -101,6 +102,14 @@ class Judge:
                 if task.killed or task.orphan or task.id not in cluster.tasks:
                     self._judge_end(action, task, apps[task.app][3] if task.app else 0)
             check_data(cluster)
+
+    def _judge_upgrade(self, action: str, host: str, what: str, slave_before: Process | None) -> None:
+        if what == "package mesos":
+            require(self._was_approved(host, gates={"upgrade"}), "approval", f"{action} was not approved")
+        slave = self.cluster.running(SLAVE).get(host)
+        if slave is not None and slave is not slave_before and slave.mesos != FIRST_MESOS:
+            older = [name for name, master in self.cluster.running(MASTER).items() if master.mesos == FIRST_MESOS]
+            require(not older, "order", f"{action} starts a slave that is newer than the masters {older}")
 
     def _judge_zookeeper(self, action: str, had_quorum: bool) -> None:
         quorums = list(self.cluster.quorums().values())

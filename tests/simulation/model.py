@@ -22,6 +22,8 @@ ZOOKEEPER, MASTER, SLAVE = "zookeeper", "mesos-master", "mesos-slave"
 ZOO_CFG, MYID, SNAPSHOTS = "/etc/zookeeper/conf/zoo.cfg", "/var/lib/zookeeper/myid", "/var/lib/zookeeper/version-2"
 QUORUM, LOG = "/etc/mesos-master/quorum", "/var/lib/mesos/replicated_log"
 RESOURCES = "/etc/mesos-slave/resources"
+PACKAGE, FIRST_MESOS = "/var/lib/rpm/mesos", "0.28.0-2.0.16.centos701406"
+"""The file in which the model keeps the installed version of Mesos, and the version of a host without that file."""
 SESSION = 10.0
 """Seconds until ZooKeeper removes the znodes of a process that has ended."""
 RESTART = 20.0
@@ -49,6 +51,10 @@ class Process:
     @property
     def quorum(self) -> int:
         return int(self.files[QUORUM])
+
+    @property
+    def mesos(self) -> str:
+        return self.files.get(PACKAGE, FIRST_MESOS)
 
 
 @dataclass

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, fields
 
-from .model import MASTER, RESOURCES, SLAVE, ZOO_CFG, ZOOKEEPER, Cluster, address_of
+from .model import FIRST_MESOS, MASTER, RESOURCES, SLAVE, ZOO_CFG, ZOOKEEPER, Cluster, address_of
 
 NODES = tuple(f"node{number}" for number in range(1, 7))
 MYSQL = "/mysql"
@@ -43,6 +43,7 @@ class Parameters:
     mysql: str = ""
     volume: str = "/srv/mysql"
     mem: int = 1024
+    mesos: str = FIRST_MESOS
 
     __repr__ = sparse_repr
 
@@ -68,7 +69,8 @@ class Parameters:
             "data_dir: /var/lib/zookeeper}",
             "open_ports: 1-65535",
             "marathon: {http_port: 8080}",
-            f"mesos: {{cluster: {self.cluster}, master: {{port: 5050, work_dir: /var/lib/mesos}}, slave: {{port: 5051, "
+            f"mesos: {{version: {self.mesos}, cluster: {self.cluster}, "
+            f"master: {{port: 5050, work_dir: /var/lib/mesos}}, slave: {{port: 5051, "
             f"cpus: {self.cpus}, mem: 16000, executor_registration_timeout: {self.timeout}, "
             f"containerizers: '{'docker,mesos' if self.mysql else 'mesos'}'}}}}",
         ]
@@ -109,6 +111,10 @@ class Parameters:
                     yield f"the slave on {name} offers other resources"
                 elif slaves[name].files["/etc/mesos-slave/executor_registration_timeout"] != f"{self.timeout}\n":
                     yield f"the slave on {name} runs with another time-out"
+        for chapter, daemon in (("2", MASTER), ("3", SLAVE)):
+            for name, process in cluster.running(daemon).items() if chapter in chapters else ():
+                if process.mesos != self.mesos:
+                    yield f"{daemon} on {name} runs {process.mesos}"
         if "6" in chapters:
             places = [(task.host, task.path) for task in cluster.tasks_of(MYSQL)]
             if places != [(f"node{self.mysql}", self.volume)]:

@@ -25,14 +25,29 @@ from runbook.services.mysql.steps import RetiredSecrets
 from runbook.steps import Absent, Command, CommandService, Directory, EditedFile, File, Package, Service
 from runbook.steps.images import Image
 from runbook.steps.labels import ContainerDirectory
+from runbook.steps.permissions import ClosedToOthers
 from runbook.steps.units import PackagedUnit, SafePaths
 
-from .model import LOG, MASTER, MYID, QUORUM, SLAVE, SNAPSHOTS, ZOO_CFG, ZOOKEEPER, Cluster, Host, Task
+from .model import (
+    FIRST_MESOS,
+    LOG,
+    MASTER,
+    MYID,
+    PACKAGE,
+    QUORUM,
+    SLAVE,
+    SNAPSHOTS,
+    ZOO_CFG,
+    ZOOKEEPER,
+    Cluster,
+    Host,
+    Task,
+)
 from .network import EPOCH, NotModelled
 
 SETTLED = (
-    *(AllowUnitStart, BlockUnitStart, ContainerDirectory, FlagDirectory, ForeignFlags, Image, Package, PackagedUnit),
-    *(RetiredSecrets, SlavePackaging, StrayDaemons, SafePaths),
+    *(AllowUnitStart, BlockUnitStart, ContainerDirectory, FlagDirectory, ForeignFlags, Image, PackagedUnit),
+    *(ClosedToOthers, RetiredSecrets, SlavePackaging, StrayDaemons, SafePaths),
 )
 """Steps about things that the model lacks. They never find a difference."""
 
@@ -52,6 +67,8 @@ def probe(cluster: Cluster, host: Host, step: Step) -> str:
     match step:
         case _ if isinstance(step, SETTLED):
             return ""
+        case Package():
+            return f"installed={host.files.get(PACKAGE, FIRST_MESOS)}\n"
         case File():
             return _file(host, step.path, step.mode.lstrip("0"))
         case EditedFile() | Absent() | ListFlag():
@@ -80,6 +97,8 @@ def perform(cluster: Cluster, host: Host, step: Step, change: Change) -> None:
                 cluster.remove(host, step.path)
             else:
                 cluster.write(host, step.path, change.content.decode())
+        case Package():
+            cluster.write(host, PACKAGE, step.version)
         case Directory():
             host.directories.add(step.path)
         case Service() | CommandService():
@@ -134,12 +153,26 @@ def _unit(cluster: Cluster, host: Host, name: str, watched: tuple[str, ...] = ()
     state = "ActiveState=active\nSubState=running" if process else "ActiveState=inactive\nSubState=dead"
     if name == SLAVE and host.restarts_at is not None:
         state = "ActiveState=activating\nSubState=auto-restart"
+    if PACKAGE in host.modified:
+        state += f"\ninstalled={_installed_at(host)}"
     if process and name == MASTER:
         state += f"\nscript=mesos-init-wrapper\nruns=--quorum={process.quorum}"
     return (
         f"LoadState=loaded\n{state}\nUnitFileState={'enabled' if name in host.enabled else 'disabled'}\n"
         f"MainPID={process.pid if process else 0}\n{_age(cluster, host, name, watched)}"
     )
+
+
+def _installed_at(host: Host) -> int:
+    return int(EPOCH + host.modified[PACKAGE]) if PACKAGE in host.modified else 0
+
+
+def _versions(cluster: Cluster, host: Host) -> Iterator[str]:
+    yield f"package=Mesos {host.files.get(PACKAGE, FIRST_MESOS)} {_installed_at(host)}\n"
+    yield f"hertz=1000\nnow={EPOCH + cluster.now}\nuptime={cluster.now}\n"
+    for role, daemon in (("mesos_master", MASTER), ("mesos_slave", SLAVE)):
+        if process := host.processes.get(daemon):
+            yield f"daemon={role} {round(process.started * 1000)} {process.mesos.partition('-')[0]}.so\n"
 
 
 def _member(cluster: Cluster, host: Host, watched: tuple[str, ...]) -> str:
@@ -170,8 +203,8 @@ def _executors(cluster: Cluster, host: Host) -> str:
 
 def answer(cluster: Cluster, host: Host, script: str) -> str:
     """Return the output of a read-only script."""
-    if "libmesos-" in script:  # the versions: the model has no packages
-        return ""
+    if "libmesos-" in script:
+        return "".join(_versions(cluster, host))
     if "currentEpoch" in script:
         return _member(cluster, host, (ZOO_CFG, MYID)) + "".join(_member_files(host))
     if end := re.search(r"\necho (end-\w+\n)$", script):  # the probes of several files
