@@ -95,6 +95,12 @@ def test_parameters_are_read_back_from_the_hosts_they_made(text: str) -> None:
         assert "work_dir" not in written
 
 
+@pytest.mark.parametrize("running", [[], [{"id": "/shop", "cmd": "./shop", "instances": 1, "cpus": 1, "mem": 64}]])
+def test_no_app_is_added_that_the_cluster_does_not_have(running: list[dict[str, Any]]) -> None:
+    _, site = accepted(read(Site.parse(DEFAULTS + IMAGES, PATH), running), PATH)
+    assert [f"/{name}" for name in site.apps] == [app["id"] for app in running]
+
+
 def causes(findings: list[Finding]) -> set[str]:
     return {finding.cause for finding in findings}
 

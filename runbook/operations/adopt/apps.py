@@ -11,13 +11,12 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from runbook.findings import Finding, Severity
+from runbook.findings import Finding
 from runbook.secrets import is_reference, mask, mask_data
 from runbook.services.common.host_data import Storage, data_volumes, host_data
 from runbook.services.marathon.apps import STATE, App, docker_of, hosts_of, image_of, port_mappings_of, tied_to
 from runbook.services.mysql.steps import DATA
 from runbook.site.rules import is_secret
-from runbook.site.schema import SiteParameters
 from runbook.steps.images import familiar
 
 MYSQL = "mysql"
@@ -71,21 +70,7 @@ def adopted(running: Sequence[App], slaves: Mapping[str, str]) -> AdoptedApps:
             result.findings.append(_readable(name, "a command, label or URL; the app is not in the parameters", hint))
             continue
         result.apps[name] = others | ({"env": environment} if environment else {})
-    if running:
-        _add_document_apps(result)
     return result
-
-
-def _add_document_apps(result: AdoptedApps) -> None:
-    """Add the document's example apps, which chapters 4 and 5 run, if the cluster does not have them."""
-    document: dict[str, App] = SiteParameters.model_fields["apps"].get_default(call_default_factory=True)
-    for name in document.keys() - result.apps.keys():
-        section = "4.3" if name == "hello" else "5.3"
-        hint = f"ignore it, or let chapter {section[0]} create the app"
-        result.findings.append(
-            Finding("", f"{section}: the document's app does not exist", name, hint, Severity.WARNING)
-        )
-        result.apps[name] = document[name]
 
 
 def reference(app: str, variable: str) -> str:

@@ -124,13 +124,16 @@ def needs_allow_even(members: int) -> bool:
 
 
 def without_defaults(data: Section) -> Section:
-    """Return the parameters without values that are None or equal the defaults, and without empty sections."""
+    """Return the parameters without values that are None or equal the defaults, and without empty sections.
+
+    An empty `apps` stays: its default is the two apps of the document, which a rollout would then deploy.
+    """
     kept = {}
     for name, value in data.items():
         default = SiteParameters.model_fields[name].get_default(call_default_factory=True)
         if isinstance(default, BaseModel):
             value = _without(value, default.model_dump(mode="json"))
-        if value not in (None, {}, [], default):
+        if value not in (None, {}, [], default) or (name == "apps" and not value):
             kept[name] = value
     return kept
 
