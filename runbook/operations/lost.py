@@ -18,7 +18,7 @@ from runbook.concurrency import run_concurrently
 from runbook.errors import HostUnreachable, NoLeader, ServiceError
 from runbook.operations.arguments import Validation
 from runbook.remote.checks import CheckOutcome
-from runbook.remote.connection import Gateway
+from runbook.remote.connection import Gateway, connect
 from runbook.remote.gate_request import GateRequest
 from runbook.remote.login import Login
 from runbook.remote.presence import Presence, listening
@@ -144,11 +144,22 @@ def _open_ports(host: HostParameters, others: set[int]) -> list[int]:
 
     def accepts(port: int) -> bool:
         if port == login.port and login.gateway is not None:
-            return _accepts_behind(login.gateway, host.address, port)
+            return _accepts_behind(login.gateway, login.address, port)
+        if port == login.port and (login.proxy or login.advertised) and _answers(login):
+            return True
         return listening(host.address, port, TIMEOUT) is Presence.PRESENT
 
     ports = sorted({login.port, *others})
     return [port for port, accepted in zip(ports, run_concurrently(accepts, ports), strict=True) if accepted]
+
+
+def _answers(login: Login) -> bool:
+    """Return whether an SSH server answers on a route that only `ssh.config` knows, even if it refuses the login."""
+    try:
+        connect(login, 3 * TIMEOUT).close()
+    except HostUnreachable as error:
+        return type(error) is not HostUnreachable
+    return True
 
 
 def _accepts_behind(login: Login, address: str, port: int) -> bool:

@@ -3,11 +3,16 @@
 from __future__ import annotations
 
 import re
+from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 
+from pydantic import BaseModel
+
 from runbook import outcomes
+from runbook._released.records import reworded
 from runbook.records.history import History, SectionHistory
+from runbook.site.schema import GATES, HostParameters, SiteParameters
 
 NOISE = re.compile(
     r"""
@@ -37,8 +42,15 @@ def compare(before: History, after: History) -> dict[str, list[str]]:
     """Return a line for each difference between two records, by section.
 
     Hosts with the same difference share a line. Sections that only one record contains are listed, not compared.
+    Another version may have reworded a title: its sections are matched by number. The texts of the first release differ
+    throughout, so against a later one its statuses and diffs are compared, but not its summaries and evidence.
     """
-    first, second = dict(_states(before)), dict(_states(after))
+    software = {(item.format, item.opened.get("version"), item.opened["commit"]) for item in (before, after)}
+    titles = _titles(before, after) if len(software) > 1 else {}
+    worded_alike = (before.format == 1) == (after.format == 1)
+    first, second = (dict(_states(history, titles, worded_alike)) for history in (before, after))
+    if not worded_alike:
+        first, second = (_as_today(first, second), second) if before.format == 1 else (first, _as_today(second, first))
     groups = [{subject.group for subject in states} for states in (first, second)]
     hosts_by_change: dict[tuple[str, str, str, str], list[str]] = {}
     for subject in dict.fromkeys([*first, *second]):
@@ -52,26 +64,50 @@ def compare(before: History, after: History) -> dict[str, list[str]]:
         where = ", ".join(filter(None, outcomes.in_order(hosts, after.hosts)))
         lines.setdefault(group, []).append(f"{where}: {_line(name, old, new)}" if where else _line(name, old, new))
     for history, others in ((before, after), (after, before)):
-        if alone := _only_in(history, others):
+        if alone := _only_in(history, others, titles):
             lines[f"only in {history.opened['record']}"] = alone
     return lines
 
 
-def _only_in(history: History, other: History) -> list[str]:
+def _titles(before: History, after: History) -> dict[str, str]:
+    """Return the title in `after` for each title in `before` whose number only one section has in each record."""
+    old: dict[tuple[str, str], set[str]] = defaultdict(set)
+    new: dict[tuple[str, str], set[str]] = defaultdict(set)
+    for history, titles in ((before, old), (after, new)):
+        for chapter in history.chapters:
+            for section in chapter.sections:
+                titles[chapter.number, section.number].add(_title(section, {}))
+    pairs = ((key[1], old[key], new[key]) for key in old)
+    # The actions of a console are numbered in the order in which someone took them.
+    return {min(a): min(b) for number, a, b in pairs if len(a) == len(b) == 1 and not number.startswith("action")}
+
+
+def _as_today(old: Mapping[Subject, str], new: Mapping[Subject, str]) -> dict[Subject, str]:
+    """Return the states of a record of the first release, with its steps and checks named as in a later one."""
+    names: dict[tuple[str, bool], tuple[set[str], set[str]]] = defaultdict(lambda: (set(), set()))
+    for side, states in enumerate((old, new)):
+        for subject in (subject for subject in states if subject.group not in ("parameters", VERSIONS)):
+            names[subject.group, subject.name.startswith(CHECK)][side].add(subject.name)
+    today = {(key[0], name): other for key, sides in names.items() for name, other in reworded(*sides).items()}
+    return {subject._replace(name=today.get(subject[:2], subject.name)): state for subject, state in old.items()}
+
+
+def _only_in(history: History, other: History, titles: Mapping[str, str]) -> list[str]:
     """Return the chapters that `other` lacks and, for chapters in both records, the sections that it lacks."""
-    chapters = {chapter.number: {_title(section) for section in chapter.sections} for chapter in other.chapters}
+    chapters = {chapter.number: {_title(section, titles) for section in chapter.sections} for chapter in other.chapters}
     lines = []
     for chapter in history.chapters:
         if chapter.number not in chapters:
             lines.append(f"chapter {chapter.number} {chapter.title}")
         else:
-            titles = map(_title, chapter.sections)
-            lines += [title for title in dict.fromkeys(titles) if title not in chapters[chapter.number]]
+            own = (_title(section, titles) for section in chapter.sections)
+            lines += [title for title in dict.fromkeys(own) if title not in chapters[chapter.number]]
     return lines
 
 
-def _title(section: SectionHistory) -> str:
-    return f"{section.number} {section.title}".strip() or "between the sections"
+def _title(section: SectionHistory, titles: Mapping[str, str]) -> str:
+    title = f"{section.number} {section.title}".strip() or "between the sections"
+    return titles.get(title, title)
 
 
 def _line(name: str, old: str, new: str) -> str:
@@ -80,32 +116,52 @@ def _line(name: str, old: str, new: str) -> str:
     return f"{name}: {first} → {second}{again}"
 
 
-def _states(history: History) -> Iterator[tuple[Subject, str]]:
+def _states(history: History, titles: Mapping[str, str], texts: bool) -> Iterator[tuple[Subject, str]]:
     """Yield what a record states about each subject: one line, then the difference that was found, without noise."""
     yield Subject("outcome", "outcome"), str(history.outcome)
-    for name, value in _values(history.opened["parameters"]):
+    for name, value in _values(_with_defaults(history.opened["parameters"])):
         yield Subject("parameters", name), value
     for host, versions in history.versions.items():
         for software, version in versions.items():
             yield Subject(VERSIONS, software, host), version
     for section in history.sections:
-        yield from _states_of(section)
+        yield from _states_of(section, _title(section, titles), texts)
 
 
-def _states_of(section: SectionHistory) -> Iterator[tuple[Subject, str]]:
-    group = _title(section)
+def _states_of(section: SectionHistory, group: str, texts: bool) -> Iterator[tuple[Subject, str]]:
     yield Subject(group, "outcome"), str(section.outcome)
     for step in section.steps:
-        state = f"{step['status']}: {step['summary']}" if step.get("summary") else step["status"]
+        state = f"{step['status']}: {step['summary']}" if texts and step.get("summary") else step["status"]
         yield Subject(group, step["step"], step["host"]), without_noise(f"{state}\n{step.get('diff', '')}")
     for check in section.checks:
-        state = f"{outcomes.verdict(check)}: {' '.join(check['evidence'].split())}"
+        state = (
+            f"{outcomes.verdict(check)}: {' '.join(check['evidence'].split())}" if texts else outcomes.verdict(check)
+        )
         yield Subject(group, f"{CHECK}{check['name']}"), without_noise(state)
 
 
 def without_noise(text: str) -> str:
     """Replace times, durations and ids, which differ in every record, by `…`."""
     return NOISE.sub("…", text)
+
+
+def _with_defaults(parameters: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the parameters of a record with the defaults of those that its version did not have yet."""
+
+    def filled(values: Any, model: type[BaseModel]) -> Any:
+        if not isinstance(values, Mapping):
+            return values
+        complete = {**model.model_construct().model_dump(mode="json", warnings=False), **values}
+        for name, field in model.model_fields.items():
+            if isinstance(field.default, BaseModel) and name in values:
+                complete[name] = filled(values[name], type(field.default))
+        return complete
+
+    return {
+        **filled(parameters, SiteParameters),
+        "approvers": dict.fromkeys(GATES, 1) | parameters.get("approvers", {}),
+        "hosts": [filled(host, HostParameters) for host in parameters["hosts"]],
+    }
 
 
 def _values(parameters: Any, place: str = "") -> Iterator[tuple[str, str]]:

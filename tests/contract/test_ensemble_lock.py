@@ -239,3 +239,10 @@ def test_the_lock_is_taken_once_the_ensemble_answers(tmp_path: Path) -> None:
         assert not lock.is_held()
         servers.enter_context(clusters.zookeeper(port))
         assert lock.renew()
+
+
+def test_the_znode_of_the_first_release_is_held_too(site: Site, tmp_path: Path) -> None:
+    with lock_on(tmp_path, site, US) as lock:
+        client = lock.ensemble.client
+        assert client is not None
+        assert not client.Lock(f"/runbook/lock-{site.name}").acquire(blocking=False)

@@ -31,15 +31,25 @@ def installed(tmp_path_factory: pytest.TempPathFactory) -> Path:
     names = [
         name
         for name in listed.stdout.decode().split("\0")
-        if name.startswith(("runbook/", "notebooks/", "parameters/", "outputs/", "pyproject", "README"))
+        if name.startswith(("runbook/", "notebooks/", "parameters/", "outputs/", "pyproject", "setup.py", "README"))
     ]
     archive = subprocess.run(["tar", "-c", *names], cwd=ROOT, capture_output=True, check=True)
     subprocess.run(["tar", "-x"], cwd=source, input=archive.stdout, check=True)
+    identity = ("-c", "user.name=t", "-c", "user.email=t@example.org", "-c", "commit.gpgsign=false")
+    for command in (("init",), ("add", "."), (*identity, "commit", "-m", "source")):
+        subprocess.run(["git", *command], cwd=source, capture_output=True, check=True)
+    (target / "commit").write_text(run("git", "rev-parse", "HEAD", cwd=source).stdout.strip())
     built = run(sys.executable, "-c", BUILD, str(target), cwd=source)
     assert built.returncode == 0, built.stderr
     with zipfile.ZipFile(target / built.stdout.splitlines()[-1]) as wheel:
         wheel.extractall(target)
     return target
+
+
+def test_a_wheel_knows_its_commit(installed: Path, tmp_path: Path) -> None:
+    program = "from runbook.records.record import source; print(*source())"
+    printed = run(sys.executable, "-c", program, cwd=tmp_path, PYTHONPATH=str(installed))
+    assert printed.stdout.split() == [(installed / "commit").read_text(), "False"], printed.stderr
 
 
 def test_working_directory_is_laid_out_and_checked(installed: Path, tmp_path: Path) -> None:
