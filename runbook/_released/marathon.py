@@ -11,13 +11,13 @@ from urllib.parse import quote
 
 import pandas as pd
 
-from runbook._released.tables import table
+from runbook._released.tables import table, widened
 from runbook.errors import ServiceError
 from runbook.secrets import Secret
 from runbook.services.common.http import Timeouts
 from runbook.services.common.protection import Protection
 from runbook.services.common.typed_table import TIME
-from runbook.services.marathon import apps, deployments
+from runbook.services.marathon import apps, deployments, tables
 from runbook.services.marathon.apps import App, AppDifference, app_id
 from runbook.services.marathon.client import TIMEOUTS, AppChange, InstanceView, Marathon
 from runbook.services.marathon.deployments import Progress
@@ -184,6 +184,36 @@ def follow(
         time.sleep(interval)
     remaining = max(0.0, deadline - (time.monotonic() - began))
     yield released(deployments.follow(marathon, change, deadline=remaining, interval=interval, slaves=slaves))
+
+
+def apps_table(apps: Iterable[Mapping[str, Any]]) -> pd.DataFrame:
+    apps = list(apps)
+    rows = (
+        {
+            "staged": app.get("tasksStaged"),
+            "unhealthy": app.get("tasksUnhealthy") if app.get("healthChecks") else None,
+            "version": seconds(app.get("version")),
+            "failed": seconds((app.get("lastTaskFailure") or {}).get("timestamp")),
+        }
+        for app in apps
+    )
+    types = {"staged": "Int64", "unhealthy": "Int64", "version": TIME, "failed": TIME}
+    return widened(tables.apps_table(apps), rows, " ".join(types), **types)
+
+
+def tasks_table(tasks: Iterable[Mapping[str, Any]]) -> pd.DataFrame:
+    def row(task: Mapping[str, Any]) -> dict[str, Any]:
+        failed = (result for result in task.get("healthCheckResults") or () if result and not result.get("alive"))
+        return {
+            "staged": seconds(task.get("stagedAt")),
+            "version": seconds(task.get("version")),
+            "slave_id": task.get("slaveId"),
+            "problem": next((result.get("lastFailureCause") for result in failed), None),
+        }
+
+    tasks = list(tasks)
+    columns = "staged version slave_id problem"
+    return widened(tables.tasks_table(tasks), map(row, tasks), columns, staged=TIME, version=TIME)
 
 
 def deployments_table(deployments: Iterable[Mapping[str, Any]]) -> pd.DataFrame:

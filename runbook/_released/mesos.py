@@ -11,7 +11,7 @@ from typing import Any, Literal
 import pandas as pd
 
 from runbook._released.marathon import basic
-from runbook._released.tables import table
+from runbook._released.tables import table, widened
 from runbook.errors import NoLeader, RunbookError
 from runbook.findings import Severity
 from runbook.services.common.http import Timeouts
@@ -20,7 +20,7 @@ from runbook.services.common.typed_table import SPAN, TIME
 from runbook.services.mesos import tables
 from runbook.services.mesos.client import MesosMaster, MesosSlave, State, _Daemon
 from runbook.services.mesos.diagnose import KNOWN, slave_warnings
-from runbook.services.mesos.election import Election, MasterRecord, MasterView, judge_masters
+from runbook.services.mesos.election import Election, MasterRecord, MasterView, address_of, judge_masters
 from runbook.services.mesos.slave_info import Incompatibility, Machine, SlaveInfo, incompatibilities
 from runbook.site.ports import PortRanges
 
@@ -231,8 +231,53 @@ def foreign_listeners(listening: str, ports: PortRanges, used: PortRanges) -> Re
 
 
 def tasks_table(state: State, *, slave_id: str | None = None) -> pd.DataFrame:
-    tasks = tables.tasks_table(state)
+    hosts = {slave["id"]: slave["hostname"] for slave in state["slaves"]}
+    orphans = {task["id"] for task in state.get("orphan_tasks", ())}
+
+    def row(task: Mapping[str, Any]) -> dict[str, Any]:
+        reports = task.get("statuses") or [{}]
+        running = (report.get("timestamp") for report in reports if report.get("state") == "TASK_RUNNING")
+        return {
+            **{"cpus": 0.0, "mem": 0.0, "disk": 0.0, "ports": "[]", **task.get("resources", {})},
+            "name": task.get("name"),
+            "host": hosts.get(task["slave_id"]),
+            "orphan": task["id"] in orphans,
+            "healthy": reports[-1].get("healthy"),
+            "image": (task.get("container") or {}).get("docker", {}).get("image"),
+            "running_since": next(running, None),
+            "updated": reports[-1].get("timestamp"),
+        }
+
+    rows = (row(task) for _, task in tables.listed_tasks(state))
+    types = dict.fromkeys(tables.SCALARS, "float64") | dict.fromkeys(("orphan", "healthy"), "boolean")
+    columns = "name host orphan healthy cpus mem disk ports image running_since updated"
+    tasks = widened(tables.tasks_table(state), rows, columns, running_since=TIME, updated=TIME, **types)
     return tasks if slave_id is None else tasks[tasks["slave_id"] == slave_id].reset_index(drop=True)
+
+
+def slaves_table(state: State) -> pd.DataFrame:
+    slaves = tables.slaves_table(state)
+    by_id = {slave["id"]: slave for slave in state["slaves"]}
+    rows = (
+        {"address": address_of(slave["pid"]), "ports_used": slave.get("used_resources", {}).get("ports", "[]")}
+        for slave in (by_id[key] for key in slaves["id"])
+    )
+    return widened(slaves, rows, "address ports_used")
+
+
+def frameworks_table(state: State) -> pd.DataFrame:
+    frameworks = tables.frameworks_table(state)
+    by_id = {item["id"]: item for item in (*state.get("completed_frameworks", ()), *state["frameworks"])}
+    rows = (
+        item
+        | {"role": item.get("role") or ", ".join(item.get("roles", ())) or None, "webui": item.get("webui_url") or None}
+        | {f"{name}_used": item.get("used_resources", {}).get(name, 0.0) for name in ("cpus", "mem")}
+        | {"unregistered": item.get("unregistered_time")}
+        for item in (by_id.get(key, {}) for key in frameworks["id"])
+    )
+    numbers = dict.fromkeys(("failover_timeout", "cpus_used", "mem_used"), "float64")
+    columns = "role user checkpoint failover_timeout unregistered cpus_used mem_used webui"
+    return widened(frameworks, rows, columns, checkpoint="boolean", unregistered=TIME, **numbers)
 
 
 def metrics_table(metrics: Mapping[str, float], *, everything: bool = False) -> pd.DataFrame:
@@ -248,7 +293,7 @@ def cluster_findings(state: State) -> Iterator[ReleasedFinding]:
         if not slave["active"]:
             what = f"the slave {slave['hostname']} ({slave['id']}) does not answer"
             yield ReleasedFinding("degraded", what, "start it within 75 s of its end, or its tasks are lost")
-    orphans = tables.tasks_table(state).query("orphan and live")["id"]
+    orphans = tasks_table(state).query("orphan and live")["id"]
     if len(orphans):
         what = f"{len(orphans)} tasks run without their framework: {', '.join(orphans[:5])}"
         yield ReleasedFinding("degraded", what, "wait until the framework registers again, or tear it down")

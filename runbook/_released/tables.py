@@ -15,3 +15,9 @@ def table(rows: Iterable[Mapping[str, Any]], columns: str, **types: str) -> pd.D
     rows = list(rows)
     schema = {name: types.get(name, "string") for name in columns.split()}
     return typed_table(schema, {name: [row.get(name) for row in rows] for name in schema})
+
+
+def widened(frame: pd.DataFrame, rows: Iterable[Mapping[str, Any]], columns: str, **types: str) -> pd.DataFrame:
+    """Return a table with the further columns that it once had. `rows` has one row for each of its own."""
+    former = table(rows, columns, **types)
+    return frame.assign(**{name: former[name].array for name in former.columns if name not in frame.columns})

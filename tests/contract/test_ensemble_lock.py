@@ -183,7 +183,7 @@ def test_an_acl_that_refuses_the_lock_is_named_with_ways_out(
         pass
     assert f"ZooKeeper {zookeeper}, {LOCK}: the lock cannot be taken: NoAuthError" in refused.value.message
     assert refused.value.message.endswith(":cdrwa, world:anyone:r")
-    assert [read_holder(path) for path in here.rglob("*.lock")] == [None, None]
+    assert [read_holder(path) for path in here.rglob("*.lock")] == [None, None, None]
     hint = str(refused.value.hint)
 
     assert "zookeeper.lock_digest" in hint
