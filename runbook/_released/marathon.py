@@ -208,7 +208,7 @@ def tasks_table(tasks: Iterable[Mapping[str, Any]]) -> pd.DataFrame:
             "staged": seconds(task.get("stagedAt")),
             "version": seconds(task.get("version")),
             "slave_id": task.get("slaveId"),
-            "problem": next((result.get("lastFailureCause") for result in failed), None),
+            "problem": "; ".join(result.get("lastFailureCause") or "no answer yet" for result in failed) or None,
         }
 
     tasks = list(tasks)

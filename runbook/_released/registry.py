@@ -42,7 +42,7 @@ def page(self: Registry, size: int = 100, after: str | None = None) -> tuple[lis
     """Return a page of the catalog, and `after` for the next one; None after the last."""
     pages = self.catalog(size, after)
     names = next(pages)
-    return names, names[-1] if names and next(pages, None) else None
+    return names, names[-1] if names and next(pages, []) else None
 
 
 def members(self: Registry, manifest: Manifest) -> tuple[Manifest, ...]:

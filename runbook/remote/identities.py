@@ -128,7 +128,8 @@ class _Agent(AgentSSH):
 def _with_certificates(key: paramiko.PKey, certificates: Sequence[PublicBlob]) -> Iterator[paramiko.PKey]:
     """Yield a key with each of its certificates, then without one."""
     if isinstance(key, AgentKey) and key.name.endswith(CERTIFICATE):
-        key.inner_key = None  # or paramiko sends the plain key under the type of the certificate
+        # Otherwise paramiko sends the plain key under the type of the certificate.
+        key.inner_key = None  # type: ignore[attr-defined]
         yield key
         return
     for certificate in (*(item for item in certificates if _plain(item.key_blob) == key.asbytes()), None):

@@ -56,8 +56,9 @@ class Login:
         if host.route is not None:
             login = cls._along(host.route, passphrase)
         else:
-            via = ssh.gateway
-            gateway = via and cls(via.address, via.user, via.port, via.key, ssh.known_hosts, passphrase=passphrase)
+            gateway = None
+            if via := ssh.gateway:
+                gateway = cls(via.address, via.user, via.port, via.key, ssh.known_hosts, passphrase=passphrase)
             login = cls(
                 host.address, ssh.user, ssh.port, ssh.key, ssh.known_hosts, gateway=gateway, passphrase=passphrase
             )

@@ -220,8 +220,10 @@ class SshConfig:
             if name == "host":
                 active = _host_matches(directive.words, options.final_name or options.alias)
             elif name == "match":
-                criteria = _criteria(directive)
-                active = all(self._holds(directive, *test, options) != negated for negated, *test in criteria)
+                active = all(
+                    self._holds(directive, criterion, argument, options) != negated
+                    for negated, criterion, argument in _criteria(directive)
+                )
             elif active and name == "include":
                 for file in directive.included:
                     self._apply(file, options)

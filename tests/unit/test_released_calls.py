@@ -58,13 +58,14 @@ def test_tables_of_the_state_take_their_former_arguments() -> None:
     assert mesos.fit_table(state, cpus=1000)["lacks"].str.startswith("cpus: 1000 wanted").all()
     assert mesos.fit_table(state)["fits"].all()
     assert mesos.slaves_table(state)["address"].tolist() == [item["pid"].partition("@")[2] for item in state["slaves"]]
-    assert mesos.frameworks_table(state)["cpus_used"].tolist() == [0.0]
+    assert mesos.frameworks_table(state)["cpus_used"].tolist() == [0.2, 0.0]
 
 
 def test_tables_of_marathon_have_their_former_columns() -> None:
-    app = json.loads((PAYLOADS / "marathon" / "1.1.1" / "app.json").read_bytes())["app"]
-    assert marathon.apps_table([app])["staged"].tolist() == [app["tasksStaged"]]
-    assert marathon.tasks_table(app["tasks"])["slave_id"].tolist() == [task["slaveId"] for task in app["tasks"]]
+    apps = json.loads((PAYLOADS / "marathon" / "1.1.1" / "apps.json").read_bytes())["apps"]
+    assert marathon.apps_table(apps)["staged"].tolist() == [app["tasksStaged"] for app in apps]
+    task = {"id": "a.1", "appId": "/a", "host": "h", "slaveId": "S1", "healthCheckResults": [{"alive": False}]}
+    assert marathon.tasks_table([task]).loc[0, ["slave_id", "problem"]].tolist() == ["S1", "no answer yet"]
 
 
 def test_logs_of_mesos_are_diagnosed() -> None:
