@@ -238,7 +238,11 @@ def tasks_table(state: State, *, slave_id: str | None = None) -> pd.DataFrame:
         reports = task.get("statuses") or [{}]
         running = (report.get("timestamp") for report in reports if report.get("state") == "TASK_RUNNING")
         return {
-            **{"cpus": 0.0, "mem": 0.0, "disk": 0.0, "ports": "[]", **task.get("resources", {})},
+            "cpus": 0.0,
+            "mem": 0.0,
+            "disk": 0.0,
+            "ports": "[]",
+            **task.get("resources", {}),
             "name": task.get("name"),
             "host": hosts.get(task["slave_id"]),
             "orphan": task["id"] in orphans,
