@@ -50,6 +50,9 @@ zookeeper:
   data_dir: /var/lib/zookeeper # (1.3) must contain myid; 2.2.1 writes it to conf_dir, where nothing reads it
   log_dir: /usr/hdp/2.4.0.0-169/zookeeper/logs # (1.2)
   pid_dir: /var/lib/zookeeper # the default of zkServer.sh is data_dir
+  artifact: zookeeper # if `artifacts` has this key, with apache-zookeeper-VERSION-bin.tar.gz, chapter 1 installs it in `home`
+  user: null # the user as which it runs; null: each member keeps its user, and a new one runs as root
+  start_at_boot: false # true: write and enable a systemd unit; running members are restarted by it, one at a time
   client_port: 2181 # (1.1)
   quorum_port: 2888 # (2.2.2)
   election_port: 3888 # (2.2.2)

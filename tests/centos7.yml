@@ -50,6 +50,7 @@ programs:
   # util-linux 2.23
   flock: {short: "+sexnouw:E:", long: "shared exclusive unlock nonblocking nb timeout= wait= conflict-exit-code= close", source: "util-linux v2.23, sys-utils/flock.c"}
   nsenter: {short: "+t:m::u::i::n::p::U::r::w::F", long: "target= mount? uts? ipc? net? pid? user? root? wd? no-fork", source: "util-linux v2.23, sys-utils/nsenter.c"}
+  runuser: {short: "c:fg:G:lmps:u:", long: "", source: "util-linux v2.23, login-utils/su-common.c"}
   logger: {short: "f:ip:st:u:dTn:P:", long: "id stderr file= priority= tag= socket= udp tcp server= port=", source: "util-linux v2.23, misc-utils/logger.c"}
 
   # systemd 219-19 (RHEL 7.2)
@@ -121,6 +122,8 @@ programs:
   iptables: {short: "C:D:I:s:d:j:", long: "", source: "iptables 1.4.21, iptables(8)"}
   dmesg: {short: "CcDdEeFf:HhkLl:n:PrSs:TtuVwx", long: "", source: "util-linux v2.23, sys-utils/dmesg.c"}
   gzip: {short: "cdfhlLnNqrS:tvV123456789", long: "", source: "gzip 1.5, gzip(1) (no -k: 1.6)"}
+  getent: {short: "s:i", long: "", source: "glibc 2.17, getent(1)"}
+  tar: {short: "xzf:C:", long: "strip-components= no-same-owner", source: "tar 1.26, tar(1)"}
   getconf: {short: "", long: "", source: "glibc 2.17, getconf(1)"}
   getent: {short: "", long: "", source: "glibc 2.17, getent(1)"}
   hostname: {short: "sfdiIA", long: "short fqdn domain ip-address all-ip-addresses all-fqdns", source: "CentOS 7's hostname 3.13, hostname(1)"}

@@ -7,18 +7,22 @@ from collections.abc import Collection, Iterator, Mapping
 
 from runbook.errors import Problem
 from runbook.hashing import file_sha256
+from runbook.site import zookeeper_archive
 from runbook.site.errors import did_you_mean
 from runbook.site.roles import Role
 from runbook.site.schema import ArtifactParameters, ImageParameters, SiteParameters
 from runbook.site.yaml_source import Location, ParameterFile
 
 UPLOADS: Mapping[str, tuple[Role, str]] = {
+    "zookeeper.artifact": ("zookeeper", "artifacts"),
     "marathon.artifact": ("marathon", "artifacts"),
     "registry.image": ("registry", "images"),
     "registry_web.image": ("registry_web", "images"),
     "mysql.image": ("docker", "images"),
 }
 """The fields that name a file to copy, each with the role that needs the file and the section that declares it."""
+OPTIONAL = ("zookeeper.artifact", "mysql.image")
+"""Those that need not be declared: the hosts may have ZooKeeper already, and a site need not run MySQL."""
 
 
 def undeclared(section: str, declared: Collection[str], name: str) -> tuple[str, str]:
@@ -40,10 +44,14 @@ def missing_files(site: SiteParameters, file: ParameterFile, roles: Collection[R
         name, declared = site.value(field), getattr(site, section)
         if role in present and name in declared:
             needed[section, name] = declared[name]
-        elif role in present and role != "docker":  # a site without an image of MySQL does not run MySQL
+        elif role in present and field not in OPTIONAL:
             yield file.problem(field, *undeclared(section, declared, name))
     for location, upload in needed.items():
-        yield from _wrong_upload(upload, location, file)
+        yield from (problems := list(_wrong_upload(upload, location, file)))
+        is_zookeeper = "zookeeper" in present and location == ("artifacts", site.zookeeper.artifact)
+        if is_zookeeper and not problems and (defect := zookeeper_archive.defect(upload.file)):
+            hint = "use apache-zookeeper-VERSION-bin.tar.gz, or zookeeper-VERSION.tar.gz of 3.4"
+            yield file.problem((*location, "file"), f"{upload.file} {defect}", hint)
     for field in ("mesos.ca", "marathon.ca"):
         if (ca := site.value(field)) is not None and not os.path.isfile(ca):
             yield file.problem(field, f"{ca} is not a file", "correct the path")

@@ -298,7 +298,8 @@ def uploads_are_declared(site: SiteParameters, file: ParameterFile) -> Iterator[
     """Check that each image or package that the file names is declared. Chapters check the default names."""
     for field, (_, section) in UPLOADS.items():
         name, declared = site.value(field), getattr(site, section)
-        if file.gives(field) and name not in declared:
+        by_default = field == "zookeeper.artifact" and name == "zookeeper"  # the hosts may have it already
+        if file.gives(field) and name not in declared and not by_default:
             yield field, *undeclared(section, declared, name)
 
 

@@ -206,7 +206,7 @@ class HostParameters(Parameters):
 
 
 class ZooKeeperParameters(Parameters):
-    """The ensemble that Hadoop's distribution installed (1, 2.2.1, 2.2.2)."""
+    """The ensemble, installed with Hadoop's distribution or from Apache's archive (1, 2.2.1, 2.2.2)."""
 
     version: Version | None = None  # the expected version (0.3); null: any
     home: HostPath = "/usr/hdp/2.4.0.0-169/zookeeper"  # the directory of bin/zkServer.sh (1.2)
@@ -215,6 +215,10 @@ class ZooKeeperParameters(Parameters):
     data_dir: LastingPath = "/var/lib/zookeeper"
     log_dir: HostPath = "/usr/hdp/2.4.0.0-169/zookeeper/logs"  # the directory of its logs (1.2)
     pid_dir: HostPath = "/var/lib/zookeeper"  # the directory of zookeeper_server.pid; zkServer.sh defaults to dataDir
+    # the key of Apache's archive under `artifacts`; if it is declared there, chapter 1 installs it in `home`
+    artifact: Slug = "zookeeper"
+    user: User | None = None  # the user as which it runs; null: each member keeps its user, and a new one runs as root
+    start_at_boot: Switch = False  # write and enable a systemd unit for it; false: leave how it starts as it is
     client_port: Port = 2181  # for clients (1.1)
     quorum_port: Port = 2888  # at which followers connect to the leader (2.2.2)
     election_port: Port = 3888  # for elections (2.2.2)

@@ -307,6 +307,15 @@ pid_of() {{
   case $pid in (''|*[!0-9]*) return 1;; esac
   ours "$pid" && echo "$pid"
 }}
+running_user() {{
+  _pid=$(pid_of) && _uid=$(awk '$1 == "Uid:" {{ print $3 }}' "/proc/$_pid/status") || return 1
+  _entry=$(getent passwd "$_uid") || _entry=$_uid
+  echo "${{_entry%%:*}}"
+}}
+as_user() {{
+  _user=$1; shift
+  if [ "$_user" = "$(id -un)" ]; then "$@"; else runuser -u "$_user" -- "$@"; fi
+}}
 """
 
 
@@ -320,7 +329,7 @@ await gone || {{ echo {name} did not stop within {timeout} s: process "$old" sti
 
 # If the pid file names another process, only its program is shown: its arguments may contain passwords.
 _START = """\
-( cd {directory} 2>/dev/null || cd /; exec env LC_ALL={locale} {start} ) || exit 1
+( cd {directory} 2>/dev/null || cd /; {start} ) || exit 1
 failed() {{
   echo {name} "$1" >&2
   pid=$(cat {pid_file} 2>/dev/null)
@@ -342,7 +351,7 @@ class CommandService(_Guarded):
     The service counts as running if the process in `pid_file` exists and has `process` in its command line: the number
     in a stale pid file may belong to another program, or to a container, by now. `start` and `stop` are lists of words.
     The daemon runs in `directory` (in / if that does not exist) and with `locale`, not with those of the script that
-    starts it.
+    starts it. It starts as `user`; with None, a restart keeps the user of the process.
     """
 
     name: str
@@ -357,6 +366,7 @@ class CommandService(_Guarded):
     directory: str = "/"
     locale: str = "en_US.UTF-8"
     """The default is the locale of the Mesos and Marathon units. On hosts that lack it, programs use the C locale."""
+    user: str | None = field(default=None, kw_only=True)
 
     def __post_init__(self) -> None:
         for path in (self.pid_file, *self.restart_if_newer):
@@ -370,12 +380,13 @@ class CommandService(_Guarded):
 
     @property
     def functions(self) -> str:
-        """The definition of the sh function `pid_of`, which prints the id of the running process, or fails."""
+        """The sh functions `as_user USER COMMAND…`, and `pid_of` and `running_user`, which fail without a process."""
         return HOST_PROCESSES + _PID_OF.format(process=quote(self.process), pid_file=quote(self.pid_file))
 
     def probe(self) -> str:
+        user = 'echo "running_user=$(running_user)"\n' if self.user else ""
         return (
-            f'{self.functions}pid=$(pid_of)\necho "pid=$pid"\n'
+            f'{self.functions}pid=$(pid_of)\necho "pid=$pid"\n{user}'
             f'if [ -n "$pid" ]; then\n{_PROBE_START}fi\n{watched(self.restart_if_newer)}'
         )
 
@@ -389,10 +400,11 @@ class CommandService(_Guarded):
             return {}
         started = int(present["ticks"]) / int(present["hertz"])
         changed = newer(self.name, state, started, pending, self.restart_if_newer)
-        return {"configuration": _outdated(changed)} if changed else {}
+        differences = {"configuration": _outdated(changed)} if changed else {}
+        return differences | ({"user": (present["running_user"], self.user)} if self.user else {})
 
     def change(self, differences: Differences) -> Change:
-        if "configuration" in differences:
+        if "state" not in differences:
             return Change("restart", before_after(differences), actions=("stop", "start"))
         action = "start" if self.running else "stop"
         return Change(action, before_after(differences), actions=(action,))
@@ -403,14 +415,27 @@ class CommandService(_Guarded):
             "pid_file": quote(self.pid_file),
             "timeout": self.timeout,
             "directory": quote(self.directory),
-            "locale": quote(self.locale),
-            "start": " ".join(map(quote, self.start)),
-            "stop": " ".join(map(quote, self.stop)),
+            "start": self._command("start"),
+            "stop": self._command("stop"),
         }
         actions = {"start": _START, "stop": _STOP}
         return (
             self.functions
             + _AWAIT.format(rounds=self.timeout * 5)
             + steady()
+            + self._prepare(change)
             + "".join(actions[action].format(**fields) for action in change.actions)
         )
+
+    def _prepare(self, change: Change) -> str:
+        """Return the sh text that runs before the daemon is stopped. It fails if the user cannot be assumed."""
+        return f'{self._choose_user()}(cd / && as_user "$user" true) || exit 1\n' if starts(change) else ""
+
+    def _choose_user(self) -> str:
+        return f"user={quote(self.user)}\n" if self.user else "user=$(running_user || id -un)\n"
+
+    def _command(self, action: str) -> str:
+        """Return the sh command for `start` or `stop`."""
+        if action == "stop":
+            return " ".join(map(quote, self.stop))
+        return f'as_user "$user" env LC_ALL={quote(self.locale)} {" ".join(map(quote, self.start))}'

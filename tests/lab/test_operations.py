@@ -51,8 +51,8 @@ def without_ssh(lab: Lab, ask: Ask) -> Iterator[Node]:
     ask(node, "systemctl start ssh.service")
 
 
-def test_healthy_cluster_has_no_findings(open_chapter: Open) -> None:
-    assert causes(open_chapter, "verify") == {}
+def test_healthy_cluster_lacks_only_a_start_of_zookeeper_at_boot(open_chapter: Open) -> None:
+    assert list(causes(open_chapter)) == ["a reboot would leave ZooKeeper down"]
 
 
 def test_stopped_slave_and_full_disk_are_drift(open_chapter: Open, without_slave: Node) -> None:

@@ -20,6 +20,7 @@ from urllib.parse import urlsplit
 import msgspec
 import pytest
 import urllib3
+from kazoo.exceptions import NoNodeError
 from kazoo.handlers.threading import KazooTimeoutError
 
 from runbook import chapter, concurrency
@@ -168,6 +169,9 @@ class _Kazoo:
     def get_children(self, path: str) -> list[str]:
         self._children = network.znodes(World.process.cluster, path)
         return list(self._children)
+
+    def delete(self, path: str) -> None:
+        raise NoNodeError(path)
 
     def get(self, path: str) -> tuple[bytes, None]:
         return self._children[path.rpartition("/")[2]], None

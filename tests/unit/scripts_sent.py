@@ -32,6 +32,7 @@ from runbook.hashing import sha256
 from runbook.operations.adopt import mistakes as adopt_mistakes
 from runbook.operations.adopt import survey as adopt_survey
 from runbook.operations.cluster_check import hosts as check_hosts
+from runbook.operations.cluster_check import zookeeper as check_zookeeper
 from runbook.operations.collect import gathering
 from runbook.operations.collect import sources as collect_sources
 from runbook.operations.drills import faults
@@ -95,9 +96,11 @@ from runbook.services.registry_web import diagnose as web_diagnose
 from runbook.services.registry_web import steps as web_steps
 from runbook.services.syslog import steps as syslog
 from runbook.services.versions.inventory import Inventory
+from runbook.services.zookeeper import boot as zookeeper_boot
 from runbook.services.zookeeper import report as zookeeper_report
 from runbook.services.zookeeper import steps as zookeeper
 from runbook.services.zookeeper.chapter import ZooKeeper
+from runbook.services.zookeeper.install import Installation, installation
 from runbook.site import Site
 from runbook.steps import Command, CommandService, Package, Rpm, Service
 from runbook.steps import files as steps
@@ -132,6 +135,9 @@ VARIANTS: Mapping[str, tuple[tuple[str, str], ...]] = {
         ("become: none", "become: sudo"),
         ("become_password: null", "become_password: env:RUNBOOK_SUDO"),
         ("version: null # null: the newest", "version: 1.11.1-1.el7.centos # null: the newest"),
+        ("start_at_boot: false", "start_at_boot: true"),
+        ("user: null # the user as which it runs", "user: zookeeper #"),
+        ("\nartifacts:\n", f"\nartifacts:\n  zookeeper: {{file: zookeeper.tar.gz, sha256: {'a' * 64}}}\n"),
         ("cluster: null", "cluster: it's a cluster"),
         ("libprocess_port: null", "libprocess_port: 9190"),
         ("http_port: 8080", "http_port: 8280"),
@@ -168,7 +174,9 @@ def steps_of(site: Site) -> Iterator[Step]:
     yield from syslog.steps(site)
     yield from connection_file(site)
     yield from zookeeper.settings(site)
-    yield zookeeper.service(site)
+    yield from installation(site)
+    yield zookeeper.MemberService("zookeeper", ("/opt/x", "up"), ("/opt/x", "down"), "/run/x.pid", "x.jar")
+    yield from zookeeper.with_unit(site, zookeeper.service(site))
     yield replace(zookeeper.service(site), running=False)
     yield from mesos_steps.install(site)
     yield mesos_steps.quorum(site)
@@ -272,8 +280,9 @@ CHANGES: Mapping[type[Step], tuple[Change, ...]] = {
         Change("", actions=("mesos-1-S0.x",)),
     ),
     mysql_steps.RetiredSecrets: (Change("remove"),),
+    Installation: (Change("install"),),
     ReportOnlyStep: (),
-    SafePaths: (Change("", actions=("mode of /etc/x", "owner of /etc/it's one")),),
+    SafePaths: (Change("", actions=("mode of /etc/x", "owner of /etc/it's one", "owner of /var/lib/zookeeper")),),
     ContainerDirectory: (Change("label it for containers"),),
     registry_steps.RestartIfFilesNewer: (Change("restart"),),
     garbage.RunGarbageCollector: (Change("remove"),),
@@ -367,7 +376,9 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
         "board.readers.docker_containers": ask(readers.docker_containers),
         "operations.adopt.mistakes.left_behind": ask(lambda hosts: list(adopt_mistakes.left_behind(site, hosts))),
         "operations.adopt.survey.survey": lambda: f"(\n{adopt_survey.HOST}\n)\n{adopt_survey.CONTAINERS}",
-        "operations.cluster_check.chapter.ClusterCheck._judged": lambda: check_hosts.question(site),
+        "operations.cluster_check.chapter.ClusterCheck._judged": lambda: (
+            check_zookeeper.QUESTION + check_hosts.question(site)
+        ),
         "operations.collect.chapter.CollectDiagnostics._gather_host": lambda: collecting(site),
         "operations.members.chapter.ChangeMembers._remove_slave": lambda: SLAVE_RUNS,
         "operations.members.chapter._answering": lambda: ":",
@@ -451,6 +462,7 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
         ),
         "services.syslog.steps.delivered.deliver": ask(lambda hosts: syslog.delivered(site, hosts)),
         "services.zookeeper.running.running_members": ask_in(ZooKeeper, "_running_members"),
+        "services.zookeeper.chapter.ZooKeeper._member_files": ask_in(ZooKeeper, "_member_files"),
         "services.zookeeper.chapter.ZooKeeper.logs": ask_in(ZooKeeper, "logs"),
         "services.zookeeper.chapter.ZooKeeper._find_causes": lambda: zookeeper_report.probe(site),
     }
@@ -487,6 +499,7 @@ def collected() -> dict[str, str]:
                 made[f"{name}: {what} of {type(step).__name__}: {step.label}"] = step.script(change)
         for where, make in questions(parameters).items():
             made[f"{name}: question of {where}"] = question(make())
+        made[f"{name}: ExecStartPre of ZooKeeper"] = zookeeper_boot.before_start(parameters)
         made[f"{name}: rotation"] = _rotation(parameters)
     upload = Upload(Path("/srv/an image.tar"), "0" * 64, artifact_path("0" * 64, "an image.tar"))
     made["placing"] = placing(upload, "/root/.cache/runbook/x")

@@ -165,6 +165,14 @@ def test_values_that_parameters_refuse_become_findings() -> None:
     ]
 
 
+def test_the_user_and_the_unit_of_zookeeper_are_read() -> None:
+    site = Site.parse(DEFAULTS + IMAGES, PATH)
+    changes = {host.name: {"hostname=": "zookeeper_user=zk\nstart_at_boot=yes\nhostname="} for host in site.hosts}
+    assert read(site, None, **changes).data["zookeeper"] == {"user": "zk", "start_at_boot": True}
+    changes["node1"] = {"hostname=": "zookeeper_user=root\nhostname="}
+    assert "zookeeper" not in read(site, None, **changes).data, "each member keeps its own"
+
+
 def test_members_in_a_dynamic_file_are_read() -> None:
     site = Site.parse(DEFAULTS + IMAGES, PATH)
     lines = "".join(f"server.{n}=198.51.100.1{n}:2888:3888:participant;2181\n" for n in (1, 2, 3))

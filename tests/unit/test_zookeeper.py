@@ -227,6 +227,14 @@ def test_a_member_is_stopped_only_if_a_quorum_remains(
     assert not outcome.final
 
 
+@pytest.mark.parametrize(("third", "spared"), [("follower", True), ("not serving", False), ("no answer", False)])
+def test_without_mntr_the_followers_count_that_serve(third: str, spared: bool) -> None:
+    leader, *others = ensemble("leader", "follower", third).members
+    members = Ensemble((replace(leader, followers=None, synced=None, refuses_mntr=True), *others))
+    assert (members.led().holds, "mntr" in members.led().text) == (True, True)
+    assert [members.can_spare(host).holds for host in ("node1", "node2")] == [spared, spared]
+
+
 def test_standalone_members_join_if_only_one_has_data() -> None:
     assert ensemble("standalone", "standalone", "no answer").can_spare("node1").holds
     one = Ensemble((EnsembleMember("node1", stats("standalone", 300)), EnsembleMember("node2", stats("standalone"))))

@@ -38,7 +38,7 @@ def run(site: Site, shell: str = "sh") -> str:
     return "".join(
         line
         for line in done.stdout.splitlines(keepends=True)
-        if not line.startswith(("runs=", "listen=", "pidprocess="))
+        if not line.startswith(("runs=", "neighbour=", "listen=", "pidprocess="))
     )
 
 
@@ -135,6 +135,18 @@ def test_a_port_that_another_process_uses(member: Member) -> None:
     finding = member.finding(member.changed(listen=ports, complaint="Address already in use"), *QUORUM)
     assert finding.cause == "another process uses its port"
     assert "pid 99 (python3 -m http.server 2181) listens at port 2181" in finding.evidence
+
+
+def test_a_zookeeper_in_a_container_is_not_the_member(member: Member) -> None:
+    finding = member.finding(member.changed(pidfile="8", pidprocess=JAVA, pidcontained="yes"), *QUORUM)
+    assert (finding.hint[:3], "in a container" in finding.evidence) == ("rm ", True)
+    finding = member.finding(member.changed(listen=f"2181 8 {JAVA}", contained="8"), *QUORUM)
+    assert (finding.cause, "in a container" in finding.evidence) == ("another process uses its port", True)
+
+
+def test_another_zookeeper_of_the_host_is_not_the_member(member: Member) -> None:
+    finding = member.finding(member.changed(neighbour="8 /opt/kafka/zk.cfg", listen=f"2181 8 {JAVA}"), *QUORUM)
+    assert (finding.cause, "/opt/kafka/zk.cfg" in finding.evidence) == ("another process uses its port", True)
 
 
 def test_a_zookeeper_with_another_zoo_cfg(member: Member) -> None:
@@ -284,6 +296,16 @@ def test_standalone_servers_are_no_quorum_to_copy_data_from(member: Member) -> N
     assert finding.hint.startswith("no quorum serves")
 
 
+def test_the_hint_moves_the_directory_with_the_damage(member: Member) -> None:
+    apart = {"txns": "/txns", "txns_at": "/txns"}
+    finding = member.finding(member.changed(file=SNAPSHOT, txnfile=file("log.1", 0), **apart), *QUORUM)
+    assert finding.evidence == "log.1 is empty (in /txns/version-2)"
+    assert ("mv /txns/version-2 " in finding.hint, member.data in finding.hint) == (True, False)
+    # ZooKeeper does not start from logs without a snapshot
+    finding = member.finding(member.changed(file=file("snapshot.0", 0), txnfile=file("log.1"), **apart), *QUORUM)
+    assert ("mv /txns/version-2 " in finding.hint, f"mv {member.data}/version-2 " in finding.hint) == (True, True)
+
+
 def test_one_intact_snapshot_is_enough(member: Member) -> None:
     report = member.changed(file=[file("snapshot.1", 0), SNAPSHOT, file("log.1")])
     assert member.finding(report, *QUORUM).cause == "ZooKeeper does not run"
@@ -369,6 +391,12 @@ def test_recorded_logs_explain_more_than_a_stale_pid_file(
         ("java.io.IOException: No space left on device", "the disk was full"),
         ("java.lang.UnsupportedClassVersionError: org/apache/zookeeper", "Java is too old for this ZooKeeper"),
         ("Error: Could not find or load main class org.apache.zookeeper.x", "Java does not find ZooKeeper's classes"),
+        # QuorumPeerConfig, QuorumPeerMain, ServerCnxnFactory and Learner of 3.8.4
+        ("java.lang.IllegalArgumentException: initLimit is not set", "zoo.cfg lacks a required setting"),
+        ("java.lang.IllegalArgumentException: Missing election port for server: 2", "a server line has wrong ports"),
+        ("Could not configure server because SASL configuration did not", "ZooKeeper cannot log in with its JAAS file"),
+        ("java.io.IOException: Cannot boot MetricsProvider org.x", "the metrics provider does not start"),
+        ("Not able to truncate the log 0x100000002", "its transaction log cannot be brought to the leader's state"),
         ("Invalid maximum heap size: -Xmx1Q", "Java refuses its options"),
         ("AdminServer$AdminServerException: Problem starting AdminServer", "the port of the AdminServer is in use"),
     ],

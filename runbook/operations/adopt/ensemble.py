@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 from runbook.operations.adopt.draft import ClusterHost, Draft, Section, needs_allow_even
 from runbook.operations.adopt.survey import HostSurvey
@@ -48,6 +48,8 @@ def zookeeper(draft: Draft) -> Section:
     }
     return {
         **directories,
+        "user": _user(asked.values()),
+        "start_at_boot": bool(asked) and all("start_at_boot" in survey.facts for survey in asked.values()),
         "client_port": setting("client_port", "clientPort", client_port),
         "quorum_port": quorum_port,
         "election_port": election_port,
@@ -57,6 +59,12 @@ def zookeeper(draft: Draft) -> Section:
         "sync_limit": setting("sync_limit", "syncLimit", 5),
         "allowed_settings": [*allowed, *foreign],
     }
+
+
+def _user(surveys: Iterable[HostSurvey]) -> str | None:
+    """Return the user of the running members. None if it is root, or if they differ: then each keeps its own."""
+    users = {survey.facts["zookeeper_user"] for survey in surveys if "zookeeper_user" in survey.facts}
+    return users.pop() if len(users) == 1 and "root" not in users else None
 
 
 def _members(draft: Draft, servers: Mapping[int, ServerLine]) -> int:

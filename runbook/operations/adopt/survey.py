@@ -24,6 +24,7 @@ from runbook.services.mesos import steps as mesos
 from runbook.services.mesos.flags import MASTER, SLAVE
 from runbook.services.registry.steps import FILES
 from runbook.services.zookeeper.config import PROCESS, SETTING
+from runbook.services.zookeeper.process import OWN_UNIT, UNIT
 from runbook.services.zookeeper.steps import RunningMember
 from runbook.site import Site
 from runbook.steps.images import ASK_DOCKER
@@ -51,13 +52,15 @@ done
 for f in /etc/rsyslog.conf /etc/rsyslog.d/*.conf; do
   grep -q '^[^#]*programname.*mesos' "$f" 2>/dev/null && echo "rules=$(base64 < "$f" | tr -d '\\n') $f"
 done
-for d in /usr/hdp/[0-9]*/zookeeper /opt/zookeeper* /usr/local/zookeeper* /usr/lib/zookeeper /usr/share/zookeeper; do
+for d in /usr/hdp/[0-9]*/zookeeper /opt/*zookeeper* /usr/local/*zookeeper* /usr/lib/zookeeper /usr/share/zookeeper; do
   [ -x "$d/bin/zkServer.sh" ] && echo "home=$d"
 done
 pid=$(host_processes {PROCESS} | tail -n 1)
+! grep -qsxF '{OWN_UNIT}' /etc/systemd/system/*.wants/{UNIT} || echo start_at_boot=yes
 cfg=/etc/zookeeper/conf/zoo.cfg
 if [ -n "$pid" ]; then
   echo "pid=$pid"; echo "command=$(command_of "$pid")"
+  getent passwd "$(awk '$1 == "Uid:" {{ print $3 }}' "/proc/$pid/status")" | sed 's/:.*//; s/^/zookeeper_user=/'
   cfg=$(command_of "$pid" | sed 's/.* //')
 fi
 if [ -r "$cfg" ]; then

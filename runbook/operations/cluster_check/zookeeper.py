@@ -16,13 +16,19 @@ from runbook.concurrency import run_concurrently
 from runbook.errors import RunbookError, ServiceError, UnexpectedAnswer
 from runbook.findings import Finding, Severity
 from runbook.operations.cluster_check.thresholds import Thresholds, share_of
+from runbook.remote.hosts import Output
+from runbook.remote.probes import values
 from runbook.services.marathon.checks import StoredState
 from runbook.services.zookeeper.client import ServerStats, four_letter_word, parse_mntr, parse_srvr
+from runbook.services.zookeeper.process import BOOT_STARTERS
 from runbook.site import HostParameters, Site
 from runbook.views.headroom import Gauge
 from runbook.wording import plural, size
 
 DIAGNOSE = "run the diagnosis of ZooKeeper (section 1.3)"
+
+QUESTION = f"{BOOT_STARTERS}boot_starters | sed 's/^/zookeeper_starter=/'\n"
+"""Prints what `after_reboot` evaluates."""
 
 
 @dataclass(frozen=True)
@@ -92,15 +98,25 @@ def judge(numbers: EnsembleNumbers, limits: Thresholds) -> Iterator[Finding | Ga
             yield Finding(name, "ZooKeeper does not serve", member.message, member.hint or DIAGNOSE)
     if serving:
         znodes = max(member.stats.znodes for member in serving.values())
-        ephemerals = max(member.ephemerals or 0 for member in serving.values())
+        ephemerals = [member.ephemerals for member in serving.values() if member.ephemerals is not None]
         yield from _count("znodes", znodes, limits.znodes, "delete unused znodes; members load them all at startup")
         hint = "look for a client that never closes its sessions: `dump` lists the znodes of each session"
-        yield from _count("ephemeral znodes", ephemerals, limits.ephemeral_znodes, hint)
+        if ephemerals:
+            yield from _count("ephemeral znodes", max(ephemerals), limits.ephemeral_znodes, hint)
     if isinstance(numbers.stored, StoredState):
         yield from _sizes(numbers.stored, limits)
     elif numbers.stored is not None and serving:
         hint = numbers.stored.hint or DIAGNOSE
         yield Finding("", "the znodes of Marathon cannot be read", numbers.stored.message, hint, Severity.WARNING)
+
+
+def after_reboot(site: Site, outputs: Mapping[str, Output]) -> Iterator[Finding]:
+    """Yield a warning for each member that nothing starts at boot. `outputs` include that of QUESTION, by host."""
+    hint = "run chapter 1" if site.zookeeper.start_at_boot else "set zookeeper.start_at_boot: true, and run chapter 1"
+    for host in site.having("zookeeper"):
+        if (output := outputs[host.name]).ok and not values(output.stdout, "zookeeper_starter"):
+            evidence = "no enabled unit or init script, rc.local or crontab starts it"
+            yield Finding(host.name, "a reboot would leave ZooKeeper down", evidence, hint, Severity.WARNING)
 
 
 def _clients(name: str, member: MemberNumbers, limits: Thresholds) -> Iterator[Finding | Gauge]:

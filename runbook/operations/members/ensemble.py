@@ -18,19 +18,20 @@ from kazoo.exceptions import ConnectionLoss, NoAuthError
 from runbook.errors import StepFailed
 from runbook.operations.lost import CLAIM, PATIENCE
 from runbook.operations.members import steps
-from runbook.operations.members.transition import EnsembleStage, Members, Transition
+from runbook.operations.members.transition import EnsembleStage, Members, Transition, check_restarts
 from runbook.operations.operation import Operation
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.diff import before_after
-from runbook.remote.hosts import Hosts
+from runbook.remote.hosts import UPLOAD_DEADLINE, Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.presence import Presence
 from runbook.remote.step import Change, Step
 from runbook.services.common.zookeeper_session import session
-from runbook.services.zookeeper.checks import Ensemble
+from runbook.services.zookeeper.checks import Ensemble, commits
 from runbook.services.zookeeper.config import ZooCfg, member_differences, server_lines, zoo_cfg_path
+from runbook.services.zookeeper.install import installation
 from runbook.services.zookeeper.running import RunningMember, ensemble_of, running_members
-from runbook.services.zookeeper.steps import MemberService, identity, service, settings
+from runbook.services.zookeeper.steps import MemberService, identity, service, settings, with_unit
 from runbook.site import HostParameters, Site
 from runbook.steps import Lines
 from runbook.steps.api import ApiStep
@@ -47,14 +48,15 @@ class EnsembleOperation(Operation):
 
     def _change_ensemble(self, selected: Callable[[EnsembleStage], object]) -> None:
         """Run the selected stages, starting with the one in progress according to the members' configuration."""
-        if not any(map(selected, self._transition.stages)):
+        if not self._transition.stages:
             return
         staying = self._staying_members()
         reached = max(self._position(name, member.config) for name, member in staying.items())
         dynamic = any(member.config.dynamic_file for member in staying.values())
-        for version in {member.stats.version for member in Ensemble.ask(self.site).members if member.stats}:
-            for stage in self._transition.stages[reached:]:
-                stage.check_id(version)
+        # Also for the stages of a later section: the sections in between change masters and slaves.
+        self._check_possible(self._transition.stages[reached:], staying, dynamic)
+        if not any(map(selected, self._transition.stages)):
+            return
         leaving = self._running_members(self._transition.alive(self._transition.leaving("zookeeper")))
         data = {name: steps.data_directories(self.site, name, member.config) for name, member in leaving.items()}
         for position, stage in enumerate(self._transition.stages, start=1):
@@ -70,6 +72,18 @@ class EnsembleOperation(Operation):
                 retired = steps.retired_member(site, self.hosts().record, directories, self._alive)
                 self._on([stage.leaving]).apply(retired)
 
+    def _check_possible(self, stages: list[EnsembleStage], staying: Mapping[str, RunningMember], dynamic: bool) -> None:
+        """Raise StepFailed if the running ZooKeeper cannot make these changes."""
+        if not stages:
+            return
+        if dynamic:
+            require_reconfig(staying)
+        for version in {member.stats.version for member in Ensemble.ask(self.site).members if member.stats}:
+            if not dynamic:
+                check_restarts(version)
+            for stage in stages:
+                stage.check_id(version)
+
     def _run_stage(self, stage: EnsembleStage, dynamic: bool) -> None:
         if self._lost_member(stage):
             self._await(CLAIM, self._transition.losses.do_not_run, PATIENCE)
@@ -79,6 +93,7 @@ class EnsembleOperation(Operation):
             self._reconfigure(stage)
         else:
             self._restart(stage)
+        self._await("the ensemble commits transactions", partial(commits, self._with(stage.after)))
 
     def _staying_members(self) -> dict[str, RunningMember]:
         joining = self._transition.joining("zookeeper")
@@ -118,9 +133,12 @@ class EnsembleOperation(Operation):
             if not (member.myid == str(host.myid) and self._lists(member.config, stage.after)):
                 for directory in steps.data_directories(site, host.name, member.config):
                     steps.require_empty(self._on([host]), directory)
+            if install := installation(site):
+                self._on([host]).apply(install, deadline=UPLOAD_DEADLINE)
             if dynamic:
                 self._on([host]).apply([Lines(zoo_cfg_path(site), _DYNAMIC)])
-            self._on([host]).apply([*identity(site, host), *settings(site, host), self._service(site, stage)])
+            daemon = with_unit(site, self._service(site, stage))
+            self._on([host]).apply([*identity(site, host), *settings(site, host), *daemon])
         self._await(f"{host.name} serves", lambda: _serves(site, host))
 
     def _restart(self, stage: EnsembleStage) -> None:
@@ -195,6 +213,17 @@ class EnsembleOperation(Operation):
     def _running_members(self, hosts: Members) -> dict[str, RunningMember]:
         outputs = self._on(hosts).run_checked(RunningMember.probe(self.site))
         return {host: RunningMember.parse(output) for host, output in outputs.items()}
+
+
+def require_reconfig(members: Mapping[str, RunningMember]) -> None:
+    """Raise StepFailed unless all members allow `reconfig`, which a dynamic file does not imply (QuorumPeerConfig)."""
+    enabled = {name: member.config.values.get("reconfigEnabled", "").lower() for name, member in members.items()}
+    if refusing := [name for name, value in enabled.items() if value != "true"]:
+        raise StepFailed(
+            f"{', '.join(refusing)}: zoo.cfg lacks reconfigEnabled=true, but the members are in a dynamic file, which "
+            "only `reconfig` changes; nothing was changed",
+            "set it on all members, add it to zookeeper.allowed_settings, and run chapter 1 with the previous file",
+        )
 
 
 def _can_spare(ensemble: Ensemble, host: HostParameters) -> CheckOutcome:

@@ -13,6 +13,7 @@ from runbook.remote.step import Step
 from runbook.services.mesos.flags import MASTER
 from runbook.services.mesos.guards import before_stop_of_master
 from runbook.services.mesos.steps import QUORUM_FILE, replicated_log
+from runbook.services.zookeeper import boot
 from runbook.services.zookeeper import steps as zookeeper
 from runbook.services.zookeeper.config import ZooCfg
 from runbook.site import Site
@@ -49,7 +50,8 @@ def retired_member(
     """
     stopped = replace(zookeeper.service(site, hosts=hosts), running=False)
     set_aside = (_set_aside(directory, record) for directory in directories or [zookeeper_data(site)])
-    return stopped, Absent(zookeeper.myid_path(site)), *set_aside
+    disabled = (boot.disabled(),) if site.zookeeper.start_at_boot else ()
+    return stopped, *disabled, Absent(zookeeper.myid_path(site)), *set_aside
 
 
 def fenced_master(site: Site, record: str) -> tuple[Step, ...]:

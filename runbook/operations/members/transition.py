@@ -11,6 +11,7 @@ import pandas as pd
 from runbook.errors import StepFailed
 from runbook.operations.arguments import Validation, previous_site, with_former_hosts
 from runbook.operations.lost import LostHosts
+from runbook.services.common.versions import version_numbers
 from runbook.services.mesos.steps import quorum_consequence
 from runbook.services.mysql.steps import data_host
 from runbook.site import HostParameters, Role, Site
@@ -21,6 +22,21 @@ REGISTRY_ROLES: tuple[Role, ...] = ("registry", "registry_web")
 """The roles that only a lost host may lose here. `move_registry` sets them up on another host."""
 LEADERLESS = "when the leader stops, no master leads for 10 to 12 s"
 """The session of the stopped leader must expire first (zk_session_timeout). Source: measured with Mesos 0.28.0."""
+
+
+def check_restarts(version: str) -> None:
+    """Raise StepFailed if the members of this version of ZooKeeper cannot be changed by rolling restarts.
+
+    Source: ZOOKEEPER-3829, fixed in 3.5.9 and 3.6.2.
+    """
+    numbers = version_numbers(version)
+    if (3, 5, 0) <= numbers < (3, 5, 9) or (3, 6, 0) <= numbers < (3, 6, 2):
+        raise StepFailed(
+            f"in ZooKeeper {version}, a change of members by restarts can leave a leader that commits nothing "
+            "(ZOOKEEPER-3829); nothing was changed",
+            "upgrade to 3.5.9, 3.6.2 or later; or set reconfigEnabled=true in zoo.cfg on all members, add it to "
+            "zookeeper.allowed_settings, and run chapter 1",
+        )
 
 
 @dataclass(frozen=True)

@@ -116,7 +116,7 @@ class PackagedDaemon(Service):
         started = started_at(facts(state))
         waiting = [path for changed, path in self.foreign_drop_ins(state) if started is not None and changed > started]
         consequence = f"the restart activates {', '.join(waiting)}, which the runbook did not write"
-        return _activating(change, [f"drop-in: {path}" for path in waiting], consequence)
+        return activating(change, [f"drop-in: {path}" for path in waiting], consequence)
 
     def foreign_drop_ins(self, state: str) -> list[tuple[float, str]]:
         """Return each foreign drop-in: the time of its last change (seconds since 1970) and its path."""
@@ -150,7 +150,7 @@ def started_at(state: Facts) -> float | None:
     return float(state["now"]) - float(state["uptime"]) + int(state["ticks"]) / int(state["hertz"])
 
 
-def _activating(change: Change, foreign: Iterable[object], consequence: str) -> Change:
+def activating(change: Change, foreign: Iterable[object], consequence: str) -> Change:
     """Add a gate to the change and list the `foreign` settings that its restart activates, if there are any."""
     lines = "".join(f"+foreign {item}\n" for item in foreign)
     if not lines:
@@ -193,7 +193,7 @@ class ConfiguredDaemon(PackagedDaemon):
             return change
         waiting = flags.waiting(self.allowed)
         consequence = f"the restart activates {plural(len(waiting), 'foreign flag')}: {', '.join(map(str, waiting))}"
-        return _activating(change, waiting, consequence)
+        return activating(change, waiting, consequence)
 
     def _runs_differently(self, present: Facts, state: str) -> dict[str, tuple[str, str]]:
         return Flags.read(self.flags, state).differences(self.allowed)

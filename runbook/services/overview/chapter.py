@@ -32,7 +32,9 @@ _VERSIONS = r"""
 echo "kernel=$(uname -r)"
 if [ -x {home}/bin/zkServer.sh ]; then
   v=$(cat {logs}/*zookeeper*.log 2>/dev/null | grep -a 'zookeeper.version=' | tail -n 1)
-  for j in {home}/zookeeper-[0-9]*.jar; do [ -e "$j" ] && echo "zookeeper_jar=${{j##*/zookeeper-}}"; done
+  for j in {home}/zookeeper-[0-9]*.jar {home}/lib/zookeeper-[0-9]*.jar; do
+    [ -e "$j" ] && echo "zookeeper_jar=${{j##*/zookeeper-}}"
+  done
   echo "ZooKeeper=${{v##*zookeeper.version=}}"
 fi
 command -v mesos-master >/dev/null 2>&1 && echo "mesos=$(mesos-master --version 2>/dev/null | head -n 1)"

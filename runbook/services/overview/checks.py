@@ -29,6 +29,7 @@ from runbook.services.versions.order import pending
 from runbook.services.versions.review import review
 from runbook.services.versions.routes import Hop
 from runbook.services.versions.table import Component
+from runbook.services.zookeeper.install import NO_JAVA, is_declared
 from runbook.services.zookeeper.report import moved
 from runbook.site import ROLES, HostParameters, Role, Site
 from runbook.steps.containers import Published, published, way_out
@@ -133,7 +134,7 @@ def _systemd(site: Site, report: HostReport) -> Finding:
         return report.warning("degraded", evidence, "see systemctl --failed")
     if state in ("running", "starting"):
         return report.ok(state)
-    if set(report.host.roles) == {"zookeeper"}:
+    if set(report.host.roles) == {"zookeeper"} and not site.zookeeper.start_at_boot:
         return report.ok("not needed")
     evidence = f"systemd does not manage this host ({state or 'no systemctl'}), but Mesos, Marathon and Docker need it"
     return report.problem(state or "none", evidence, "use a host that boots with systemd")
@@ -188,13 +189,16 @@ def _tools(site: Site, report: HostReport) -> Finding:
 
 
 def _zookeeper(site: Site, report: HostReport) -> Finding | None:
-    """Check that ZooKeeper is installed and writes its files to the directories in the parameters.
+    """Check that ZooKeeper is installed, or can be, and writes its files to the directories in the parameters.
 
     Return None if nothing is wrong.
     """
+    if "zookeeper" not in report.facts and is_declared(site):
+        return None if "zookeeper_java" in report.facts else report.problem("no java", *NO_JAVA)
     if "zookeeper" not in report.facts:
         evidence = f"no bin/zkServer.sh in {site.zookeeper.home}, where Hadoop's distribution installs it (section 1.1)"
-        return report.problem("no zkServer.sh", evidence, "correct zookeeper.home, or install ZooKeeper there")
+        hint = "correct zookeeper.home, or add Apache's archive under `artifacts` as `zookeeper`"
+        return report.problem("no zkServer.sh", evidence, hint)
     if not (differences := [*moved(site, report.output.stdout)]):
         return None
     _, evidences, hints = zip(*differences, strict=True)

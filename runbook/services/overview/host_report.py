@@ -15,6 +15,7 @@ from runbook.remote.routes import open_connection, through_ssh
 from runbook.remote.shell import Facts, facts, quote
 from runbook.remote.step import state_path
 from runbook.services.versions import review
+from runbook.services.zookeeper.process import JAVA
 from runbook.services.zookeeper.report import ENVIRONMENT
 from runbook.site import ROLES, HostParameters, Site
 from runbook.steps.containers import PUBLISHED
@@ -155,6 +156,7 @@ def question(site: Site, host: HostParameters) -> str:
     )
     if "zookeeper" in host.roles:
         text += ENVIRONMENT.format(conf=quote(site.zookeeper.conf_dir))
+        text += f"{JAVA}! has_java {quote(site.zookeeper.conf_dir)} || echo zookeeper_java=yes\n"
     if "docker" in host.roles:
         packages = " ".join(map(quote, dict.fromkeys((site.docker.package, *DOCKER_PACKAGES, *DOCKER_POLICIES))))
         text += _DOCKER_QUESTION.format(packages=packages, root=DOCKER_ROOT)

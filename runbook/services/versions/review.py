@@ -13,7 +13,7 @@ from runbook.services.versions.inventory import PACKAGED, UNREADABLE, HostVersio
 from runbook.services.versions.order import hop_refusals, lacks_cgroups, pending
 from runbook.services.versions.routes import Hop, is_older, lost_storage, route
 from runbook.services.versions.table import CGROUP_V2, Component, Refusal, conflict, of_image, unsupported
-from runbook.site import HostParameters, Site
+from runbook.site import HostParameters, Site, zookeeper_archive
 
 _ZOOKEEPER = """\
 for j in {home}/zookeeper-[0-9]*.jar {home}/lib/zookeeper-[0-9]*.jar; do
@@ -87,7 +87,9 @@ def _refusals(site: Site, host: HostParameters, output: str, own: Inventory) -> 
         yield Component.MESOS, CGROUP_V2
     others = [pair for pair in _of_images(site, host) if pair[0] is not Component.MARIADB]
     if "zookeeper" in host.roles:
-        others += [(Component.ZOOKEEPER, version) for version in (site.zookeeper.version, _jar(output)) if version]
+        others += [
+            (Component.ZOOKEEPER, version) for version in (site.zookeeper.version, _jar(site, output)) if version
+        ]
     for component, version in others:
         if refusal := unsupported(component, version):
             yield component, refusal
@@ -105,12 +107,15 @@ def _of_images(site: Site, host: HostParameters) -> list[tuple[Component, str]]:
     return [known for key in keys if key in site.images and (known := of_image(site.images[key].tag))]
 
 
-def _jar(output: str) -> str:
-    return re.sub(r"\.jar$", "", facts(output).get("zookeeper_version", ""))
+def _jar(site: Site, output: str) -> str:
+    """Return the version of the installed ZooKeeper, or else of the one that chapter 1 will install."""
+    installed = re.sub(r"\.jar$", "", facts(output).get("zookeeper_version", ""))
+    archive = site.artifacts.get(site.zookeeper.artifact)
+    return installed or (zookeeper_archive.version(archive.file) if archive else "")
 
 
 def _unexpected_zookeeper(site: Site, host: HostParameters, output: str) -> Iterator[Finding]:
-    expected, installed = site.zookeeper.version, _jar(output)
+    expected, installed = site.zookeeper.version, _jar(site, output)
     if "zookeeper" not in host.roles or not expected or not version_numbers(expected):
         return
     if not installed or is_older(installed, expected) or is_older(expected, installed):

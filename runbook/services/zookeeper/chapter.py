@@ -1,4 +1,4 @@
-"""Chapter 1: join the ZooKeeper servers that were installed with Hadoop into one ensemble."""
+"""Chapter 1: join the ZooKeeper servers, from Hadoop's distribution or from Apache's archive, into one ensemble."""
 
 from __future__ import annotations
 
@@ -8,20 +8,20 @@ from runbook.chapter import Chapter, section
 from runbook.errors import ApplyFailed, CheckFailed, DriftFound
 from runbook.findings import Finding, Findings
 from runbook.remote.checks import CheckOutcome, CheckResult
-from runbook.remote.hosts import Hosts
+from runbook.remote.hosts import DEADLINE, UPLOAD_DEADLINE, Hosts
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import ApplyResult
 from runbook.remote.shell import quote
 from runbook.remote.step import Step
 from runbook.services.common.addresses import CONNECTION_ROLES, connection_file
 from runbook.services.common.typed_table import whole_numbers
-from runbook.services.zookeeper import report
+from runbook.services.zookeeper import files, install, report
 from runbook.services.zookeeper.checks import Ensemble, read_alike, written_and_read
 from runbook.services.zookeeper.config import foreign_properties, foreign_settings, server_lines, zoo_cfg_path
 from runbook.services.zookeeper.diagnose import diagnose
 from runbook.services.zookeeper.marathon import WORKS, before_restart, canary, without_restart
 from runbook.services.zookeeper.running import RunningMember, ensemble_of, refuse_split, running_members
-from runbook.services.zookeeper.steps import identity, service, settings
+from runbook.services.zookeeper.steps import identity, service, settings, with_unit
 from runbook.site import HostParameters
 from runbook.views.tables import Table
 
@@ -41,6 +41,8 @@ class ZooKeeper(Chapter):
         return self.hosts("zookeeper")
 
     def _examine(self) -> None:
+        if self.mode is not Mode.VERIFY and install.is_declared(self.site):  # an installation is verified without it
+            self.site.check_files(["zookeeper"])
         # In verify mode a different member list is drift. `change_members` runs this chapter between two of its stages.
         if self.mode is not Mode.VERIFY and not self._is_included:
             refuse_split(self.site, self._running_members())
@@ -53,8 +55,13 @@ class ZooKeeper(Chapter):
 
     @section("2.2.1", "Ids of the members")
     def identities(self) -> ApplyResult:
-        """Write myid to the dataDir of every member."""
-        return self._members.apply(lambda host: identity(self.site, host), name="myid")
+        """Write myid to the dataDir of every member. If `artifacts` has Apache's archive, install ZooKeeper first."""
+        installation = install.installation(self.site)
+        return self._members.apply(
+            lambda host: (*installation, *identity(self.site, host)),
+            name="myid",
+            deadline=UPLOAD_DEADLINE if installation else DEADLINE,
+        )
 
     @section("2.2.2", "List of members")
     def server_lines(self) -> ApplyResult:
@@ -63,13 +70,14 @@ class ZooKeeper(Chapter):
 
     @section("2.2.2 foreign", "Foreign settings")
     def foreign_settings(self) -> Findings:
-        """Return the zoo.cfg settings and Java properties that are not in the parameters.
+        """Return the zoo.cfg settings and Java properties that are not in the parameters, and the foreign changes of
+        the member's other files (`MemberFiles`).
 
         Nothing is changed, because their purpose is unknown. In verify mode they are drift: raises DriftFound.
         """
         findings = Findings("ZooKeeper: foreign settings", tuple(self._foreign()))
         if findings and self.mode is Mode.VERIFY:
-            hint = "accept them in zookeeper.allowed_settings, or remove them"
+            hint = "accept them in zookeeper.allowed_settings, or undo them"
             raise DriftFound(str(findings), hint, result=findings)
         return findings
 
@@ -87,7 +95,13 @@ class ZooKeeper(Chapter):
                 name = key if key.startswith("jute.") else f"zookeeper.{key}"
                 evidence = f"process {member.pid} runs with {name}={value}"
                 findings.append(Finding(host, "foreign Java property", evidence, hint))
+        for host, member_files in self._member_files().items():
+            findings += member_files.findings(host, allowed)
         return findings
+
+    def _member_files(self) -> dict[str, files.MemberFiles]:
+        outputs = self._members.run(service(self.site).probe())
+        return {host: files.MemberFiles(output.stdout) for host, output in outputs.items() if output.ok}
 
     def _running_members(self) -> dict[str, RunningMember]:
         """Return the process and the zoo.cfg of each host that answers."""
@@ -110,7 +124,7 @@ class ZooKeeper(Chapter):
             if member is None and host.name in running:  # its turn has come
                 member = running_members(self.site, self._members.only(host.name)).get(host.name)
             differences = member.settings(self.site, host) if member else None
-            return [*planned, service(self.site, differences, hosts=self._members)]
+            return [*planned, *with_unit(self.site, service(self.site, differences, hosts=self._members))]
 
         if self.mode is Mode.APPLY:
             self._store("marathon", lambda: _summary(before_restart(self.site)))

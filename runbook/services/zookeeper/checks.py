@@ -49,7 +49,8 @@ class EnsembleMember:
 
     `silent`: it does not answer, although its port did not refuse the connection. `has_process`: whether a probe over
     SSH found its process; None without such a probe. `listed`: the number of voters in the list with which that
-    process runs; 0 if it is unknown. `outdated`: the process is older than its files.
+    process runs; 0 if it is unknown. `outdated`: the process is older than its files. `refuses_mntr`: it leads, but
+    does not allow the word that counts its followers, which is the default from 3.5.3 on.
     """
 
     host: str
@@ -64,6 +65,7 @@ class EnsembleMember:
     has_process: bool | None = None
     listed: int = 0
     outdated: bool = False
+    refuses_mntr: bool = False
 
     @property
     def presence(self) -> Presence:
@@ -95,6 +97,8 @@ class EnsembleMember:
                 return member
             monitored = parse_mntr(four_letter_word(host.address, port, "mntr"))
         except ServiceError as error:
+            if member.stats is not None and isinstance(error, UnexpectedAnswer):
+                return replace(member, refuses_mntr=True)
             runs = member.stats is not None or isinstance(error, NotReady | UnexpectedAnswer)
             silent = not runs and presence_of(error) is not Presence.ABSENT
             return replace(member, runs=runs, silent=silent, problem=error.message)
@@ -140,6 +144,15 @@ class Ensemble:
         return [member for member in self.members if member.mode == "follower"]
 
     @property
+    def _synced(self) -> int | None:
+        """The number of the leader's followers that are in sync; None if it is unknown.
+
+        Without `mntr` those count that serve: a follower serves only after it has caught up with the leader, and stops
+        when it has not heard from it for syncLimit (Learner.syncWithLeader, Follower.followLeader).
+        """
+        return len(self.followers) if self.leaders[0].refuses_mntr else self.leaders[0].synced
+
+    @property
     def may_be_electing(self) -> bool:
         """Whether no member leads, although enough run to elect one. One look cannot tell that from an outage."""
         running = [voter for voter in self.voters if voter.runs and voter.mode != "standalone"]
@@ -181,9 +194,10 @@ class Ensemble:
             return self._outcome(False, f"{leading} leads", f"check which members run; {_DIAGNOSE}")
         leader = self.leaders[0]
         if leader.problem:
-            hint = "from 3.5 on, set 4lw.commands.whitelist=srvr,ruok,mntr,conf in zoo.cfg and restart the member"
-            return self._outcome(False, f"{leader.host} leads: {leader.problem}", hint)
-        synced, following = leader.synced or 0, len(self.followers)
+            return self._outcome(False, f"{leader.host} leads: {leader.problem}", "check the load of its host")
+        synced, following = self._synced or 0, len(self.followers)
+        if leader.refuses_mntr:
+            return self._outcome(True, f"{leader.host} leads, {following} followers serve (`mntr` is not allowed)")
         text = f"{leader.host} leads, {synced} of {following} followers are in sync"
         return self._outcome(synced >= following, text, "wait until the followers have loaded the missing changes")
 
@@ -212,7 +226,9 @@ class Ensemble:
             if unknown := self.unknown:
                 return self._undecided(unknown)
             return self._outcome(True, "no member serves: there is no quorum to lose")
-        synced = leaders[0].synced or 0
+        if leaders[0].problem:
+            return self.led()
+        synced = self._synced or 0
         hint = "start the members that do not run, and wait until they are in sync"
         if self.config is not None and self.config.groups:
             return self._groups_can_spare(member, self.config, hint)
@@ -235,11 +251,11 @@ class Ensemble:
         leader = self.leaders[0]
         deciding = self.followers if member is leader else [leader]
         listed = max((other.listed for other in deciding), default=0)
-        return max(self.majority, (listed or (leader.synced or 0) + 1) // 2 + 1)
+        return max(self.majority, (listed or (self._synced or 0) + 1) // 2 + 1)
 
     def _groups_can_spare(self, member: EnsembleMember, config: ZooCfg, hint: str) -> CheckOutcome:
         """Apply `can_spare` to a quorum with groups: it matters which members remain, not only how many."""
-        synced = self.leaders[0].synced or 0
+        synced = self._synced or 0
         if synced < len(self.followers):
             return self._outcome(False, f"{synced} of {len(self.followers)} followers are in sync", hint)
         remaining = [other for other in (*self.leaders, *self.followers) if other is not member]
@@ -462,3 +478,14 @@ def _describe_stat(stat: ZnodeStat | None) -> str:
         return "–"
     changes = "/".join(f"{zxid & (1 << 64) - 1:#x}" for zxid in (stat.czxid, stat.mzxid, stat.pzxid))
     return f"{changes} v{stat.version}.{stat.cversion}.{stat.aversion} {stat.numChildren} {stat.dataLength}"
+
+
+def commits(site: Site) -> CheckOutcome:
+    """Check that the leader commits transactions, which `srvr` does not show. Raises ServiceError if it does not.
+
+    Nothing is changed, and no ACL is needed: a request to delete a znode that does not exist is committed as a failed
+    transaction (PrepRequestProcessor.pRequest).
+    """
+    with session(site.zookeeper_hosts) as zookeeper, suppress(NoNodeError, NoAuthError):
+        zookeeper.delete(f"/absent-{uuid.uuid4().hex}")
+    return CheckOutcome(True, "a transaction was committed")

@@ -327,6 +327,8 @@ def foreign_settings(config: ZooCfg, allowed: Collection[str], desired: Mapping[
         match key:
             case "dynamicConfigFile" | "peerType":
                 return True
+            case "admin.enableServer":  # the runbook may have switched it off
+                return value == "false"
             case "dataLogDir":
                 return same_path(value, values.get("dataDir", ""))
             case "minSessionTimeout" | "maxSessionTimeout":

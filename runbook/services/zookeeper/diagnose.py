@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 
 from runbook.findings import Finding, Findings
 from runbook.remote.hosts import Output
@@ -84,11 +84,12 @@ def _no_report(host: str, output: Output) -> Finding:
 
 def _pid_file(report: MemberReport) -> Iterator[Finding]:
     path, pid, process = pid_file(report.site), report.facts.get("pidfile"), report.facts.get("pidprocess")
-    if process is not None and PROCESS not in process:
+    if process is not None and (PROCESS not in process or "pidcontained" in report.facts):
+        place = " in a container" if "pidcontained" in report.facts else ""
         yield report.finding(
             "stale pid file: another process now has that pid",
-            f"{path} contains {pid}, which is `{shortened(process) or '(a process of the kernel)'}`; `zkServer.sh "
-            "start` reports 'already running', exits with 0 and starts nothing",
+            f"{path} contains {pid}, which is `{shortened(process) or '(a process of the kernel)'}`{place}; "
+            "`zkServer.sh start` reports 'already running', exits with 0 and starts nothing",
             f"rm {path}   (do not run zkServer.sh stop or restart first: it would kill -9 that process)",
         )
     elif process is None and report.running:
@@ -186,7 +187,7 @@ def _data(report: MemberReport, quorum: bool) -> Iterator[Finding]:
     """
     directory = report.data
     if "nodata" in report.facts:
-        hint = f"mkdir -p {directory}; apply section 2.2.1"
+        hint = f"mkdir -p {directory}; chown {report.user} {directory}; apply section 2.2.1"
         yield report.finding("the data directory is missing", f"{directory} does not exist", hint)
         return
     if "writable" not in report.facts:
@@ -195,20 +196,25 @@ def _data(report: MemberReport, quorum: bool) -> Iterator[Finding]:
     files = (*report.files, *report.txn_files)
     owners = Counter(file.owner for file in files)
     if len(owners) > 1:
-        evidence = f"files in {directory}/version-2 belong to {', '.join(sorted(owners))}: several users started it"
-        hint = f"chown -R OWNER {directory}/version-2, for the user that runs ZooKeeper"
+        stores = " ".join(report.stores)
+        evidence = f"files in {stores} belong to {', '.join(sorted(owners))}: several users started it"
+        hint = f"chown -R {report.user} {stores}; if it must run as another user, set zookeeper.user first"
         yield report.finding("data files have different owners", evidence, hint)
     # A damaged snapshot matters only if none is intact: ZooKeeper uses the newest intact one, and the logs after it.
     snapshots = [file for file in report.files if file.name.startswith("snapshot.")]
-    damaged = [damage for file in files if not file.name.startswith("snapshot.") and (damage := file.damage())]
+    damaged = [damage for file in report.files if file not in snapshots and (damage := file.damage())]
     if snapshots and all(file.damage() for file in snapshots):
         damaged += [str(file.damage()) for file in snapshots]
     logged = next((line for line in report.complaints if DAMAGED_DATA.search(line)), None)
-    if damaged:
-        evidence = f"{'; '.join(damaged)} (in {directory}/version-2){_last_complaint(report)}"
-        yield report.finding("the data on disk are damaged", evidence, _restore(directory, quorum))
+    damaged_txns = [damage for file in report.txn_files if (damage := file.damage())]
+    if damaged or damaged_txns:
+        places = ((damaged, report.stores[0]), (damaged_txns, report.stores[-1]))
+        evidence = "; ".join(f"{'; '.join(damages)} (in {store})" for damages, store in places if damages)
+        # Snapshots are valid without the logs after them, but logs are not without their snapshots.
+        hint = _restore(report.stores if damaged else report.stores[-1:], quorum)
+        yield report.finding("the data on disk are damaged", evidence + _last_complaint(report), hint)
     elif logged and not report.running:
-        hint = _restore(directory, quorum)
+        hint = _restore(report.stores, quorum)
         if NO_SNAPSHOT in logged:
             hint += (
                 "; if ZooKeeper 3.4 was replaced by a newer version before it had written a snapshot: start it once "
@@ -217,9 +223,9 @@ def _data(report: MemberReport, quorum: bool) -> Iterator[Finding]:
         yield report.finding("the data on disk are damaged", f"log: {logged}", hint)
 
 
-def _restore(directory: str, quorum: bool) -> str:
-    """Return how to replace damaged data."""
-    move = f"mv {directory}/version-2 {directory}/version-2.damaged, then start (section 1.2)"
+def _restore(stores: Sequence[str], quorum: bool) -> str:
+    """Return how to replace the damaged data in these directories."""
+    move = f"{' && '.join(f'mv {store} {store}.damaged' for store in stores)}, then start (section 1.2)"
     if quorum:
         return f"the others have a quorum, so the member can copy all data from them: {move}"
     return (
@@ -232,9 +238,13 @@ def _ports(report: MemberReport) -> Iterator[Finding]:
     for name in ("client_port", "quorum_port", "election_port"):
         port = getattr(report.site.zookeeper, name)
         for listener in report.listeners:
-            if listener.port == port and not listener.is_daemon(PROCESS):
+            config = report.neighbours.get(listener.pid or 0)
+            if listener.port == port and (config or not listener.is_daemon(PROCESS)):
                 hint = "stop it or move it to another port, then start ZooKeeper (section 1.2)"
                 evidence = f"{listener} listens at port {port} (zookeeper.{name})"
+                if config:
+                    evidence += f", with {config}"
+                    hint = f"if it is the member, correct zookeeper.conf_dir and zookeeper.pid_dir; otherwise {hint}"
                 yield report.finding("another process uses its port", evidence, hint)
 
 
@@ -242,7 +252,8 @@ def _disk(report: MemberReport) -> Iterator[Finding]:
     for line in dict.fromkeys(values(report.text, "disk")):
         free, directory = line.split(" ", 1)
         if int(free) < PREALLOCATED:
-            used = sum(file.size for file in report.files) // (1 << 20)
+            files = report.txn_files if directory == report.txns != report.data else report.files
+            used = sum(file.size for file in files) // (1 << 20)
             evidence = f"{int(free) // 1024} MB free at {directory}, a transaction log needs 64 (version-2: {used} MB)"
             hint = "free space; zkCleanup.sh, or autopurge.purgeInterval in zoo.cfg, removes old snapshots and logs"
             yield report.finding("the disk is full", evidence, hint)

@@ -88,6 +88,56 @@ NOT_STARTING: tuple[KnownFailure, ...] = (
         "correct group.N in {conf}/zoo.cfg, the same on all members, then start (section 1.2)",
     ),
     _failure(
+        r"myid file is missing",
+        "myid is missing",
+        "apply section 2.2.1, which writes {data}/myid; then start (section 1.2)",
+    ),
+    _failure(
+        r"(dataDir|clientPort|tickTime|initLimit|syncLimit) is not set",
+        "zoo.cfg lacks a required setting",
+        "apply section 2.2.2, then start (section 1.2)",
+    ),
+    _failure(
+        r"Missing election port for server|Client and election port must be different",
+        "a server line has wrong ports",
+        "apply section 2.2.2, which writes server.N=HOST:2888:3888; then start (section 1.2)",
+    ),
+    _failure(
+        r"minSessionTimeout must not be larger than maxSessionTimeout",
+        "the limits of the session time-out contradict each other",
+        "correct minSessionTimeout and maxSessionTimeout in {conf}/zoo.cfg (by default 2 and 20 ticks), then start it",
+    ),
+    _failure(
+        r"Invalid electionAlg value",
+        "this ZooKeeper no longer has the configured election algorithm",
+        "remove electionAlg from {conf}/zoo.cfg on all members, then start (section 1.2)",
+    ),
+    _failure(
+        r"Could not configure server because SASL configuration|No JAAS configuration section named",
+        "ZooKeeper cannot log in with its JAAS file",
+        "check the file that -Djava.security.auth.login.config names in {conf}, and its keytab",
+    ),
+    _failure(
+        r"Cannot boot MetricsProvider|metrics provider class was not found",
+        "the metrics provider does not start",
+        "correct metricsProvider.className in {conf}/zoo.cfg, and free its metricsProvider.httpPort (by default 7000)",
+    ),
+    _failure(
+        r"Port already in use: \d+",
+        "another process uses its JMX port",
+        "set JMXPORT in {conf}/zookeeper-env.sh to a free port, then start (section 1.2)",
+    ),
+    _failure(
+        r"Too many open files",
+        "ZooKeeper may open too few files",
+        "raise nofile for its user in /etc/security/limits.d, and look for a client that leaks connections",
+    ),
+    _failure(
+        r"Read-only file system|Input/output error",
+        "the disk of its data has failed",
+        "see dmesg, and repair the file system of {data} and {txns}; only then start (section 1.2)",
+    ),
+    _failure(
         r"Cannot assign requested address",
         "its own server line has an address that the host does not have",
         "correct the address of the host in the parameters, apply section 2.2.2, then start (section 1.2)",
@@ -134,9 +184,15 @@ NOT_STARTING: tuple[KnownFailure, ...] = (
         "check that there is space now, then start again (section 1.2)",
     ),
     _failure(
+        r"Not able to truncate the log|Unable to truncate Txn log|Failed to process transaction type",
+        "its transaction log cannot be brought to the leader's state",
+        "while the others have a quorum, move version-2 aside in {data} and in {txns}, then start (section 1.2)",
+    ),
+    _failure(
         r"Unable to load database on disk|Found null in .*Epoch|(current|accepted)Epoch|the (current|accepted) epoch",
         "the files on disk do not match each other",
-        "copy version-2; then, while the others have a quorum, move version-2 aside and start (section 1.2)",
+        "copy version-2; then, while the others have a quorum, move version-2 aside in {data} and in {txns}, and "
+        "start (section 1.2)",
     ),
     _failure(
         r"Invalid config, exiting abnormally|ConfigException|Invalid arguments, exiting abnormally",
@@ -157,6 +213,36 @@ NOT_SERVING: tuple[KnownFailure, ...] = (
         r"UnknownHostException|<unresolved>|UnresolvedAddressException",
         "a host name in a server line cannot be resolved",
         "make each name in the server lines resolvable on this host (getent hosts NAME), then restart (section 1.2)",
+    ),
+    _failure(
+        r"As I'm leaving the listener thread|Leaving listener thread for address",
+        "it no longer listens at its election port",
+        "check that the port is free and that its server line has an address of the host, then restart (section 1.2)",
+    ),
+    _failure(
+        r"Server failed to authenticate quorum learner|Authentication failed against server addr",
+        "the members do not accept each other's credentials",
+        "make quorum.auth.* in zoo.cfg and the JAAS files agree on all members, then restart (section 1.2)",
+    ),
+    _failure(
+        r"Invalid server id: \d+",
+        "a member that is not in its list takes part in the election",
+        "apply section 2.2.2 on all members, then restart (section 1.2); stop a former member that still runs",
+    ),
+    _failure(
+        r"Unreasonable length = \d+",
+        "a record of the leader is longer than jute.maxbuffer",
+        "set the same -Djute.maxbuffer, above that length, in java.env on all members, then restart (section 1.2)",
+    ),
+    _failure(
+        r"OutOfMemoryError",
+        "ZooKeeper has too little memory",
+        "raise -Xmx in JVMFLAGS (java.env), then restart (section 1.2)",
+    ),
+    _failure(
+        r"fsync-ing the write ahead log in .* took \d{5,}ms",
+        "its disk is too slow for the time limits of the ensemble",
+        "put dataLogDir on a disk of its own, or raise zookeeper.sync_limit and zookeeper.init_limit",
     ),
 )
 """Failures of a member that runs but cannot serve."""

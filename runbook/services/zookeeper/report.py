@@ -12,7 +12,8 @@ from runbook.findings import Finding
 from runbook.remote.hosts import Output
 from runbook.remote.probes import LISTENERS, OWN_NAMES, Listener, listeners, timed, values
 from runbook.remote.shell import facts, quote
-from runbook.services.zookeeper.config import PROCESS, SETTING, ServerLine, ZooCfg, pid_file, same_path
+from runbook.services.zookeeper import process
+from runbook.services.zookeeper.config import PROCESS, ServerLine, ZooCfg, pid_file, same_path
 from runbook.site import HostParameters, Site
 
 _LOG, _SNAPSHOT, _SNAPSHOT_END = "5a4b4c47", "5a4b534e", "000000012f"
@@ -88,13 +89,19 @@ complaints() {
 frames."""
 
 _PROBE = r"""
-conf={conf}; desired={data}; logs={logs}; pids={pids}
+desired=$data
 own_names {addresses}
-host_processes {process} | sed 's/^/runs=/'
+echo "user=$(member_user)"
+for p in $(host_processes {process}); do
+  if [ "$p" = "$(pid_of)" ] || ! c=$(config_of "$p") || [ "$c" = "$(readlink -f "$conf/zoo.cfg")" ]; then echo "runs=$p"
+  else echo "neighbour=$p $c"
+  fi
+done
 if [ -e "$pids" ]; then
   pid=$(head -c 20 "$pids" | tr -cd '0-9'); echo "pidfile=$pid"
   [ -n "$pid" ] && [ -d "/proc/$pid" ] && echo "pidprocess=$(command_of "$pid")"
-  if [ -n "$pid" ] && grep -q '{process}' "/proc/$pid/cmdline" 2>/dev/null; then
+  if [ -n "$pid" ] && in_container "$pid"; then echo pidcontained=yes; fi
+  if pid_of >/dev/null; then
     c=$(tr '\0' '\n' < "/proc/$pid/cmdline" | tail -n 1); f=$c; [ "${{c#/}}" != "$c" ] || f=/proc/$pid/cwd/$c
     [ "$(readlink -f "$f")" = "$(readlink -f "$conf/zoo.cfg")" ] || echo "runswith=$pid $c"
   fi
@@ -137,14 +144,10 @@ def probe(site: Site) -> str:
     """Return the sh text that prints a member's report."""
     zookeeper = site.zookeeper
     script = ENVIRONMENT.format(conf=quote(zookeeper.conf_dir)) + _PROBE.format(
-        conf=quote(zookeeper.conf_dir),
-        data=quote(zookeeper.data_dir),
-        logs=quote(zookeeper.log_dir),
-        pids=quote(pid_file(site)),
         addresses=" ".join(quote(host.address) for host in site.having("zookeeper")),
         process=PROCESS,
     )
-    return timed(LISTENERS + OWN_NAMES + SETTING + _DATA_FILES + COMPLAINTS + script)
+    return timed(LISTENERS + OWN_NAMES + process.functions(site) + _DATA_FILES + COMPLAINTS + script)
 
 
 @dataclass(frozen=True)
@@ -193,8 +196,25 @@ class MemberReport:
 
     @cached_property
     def running(self) -> tuple[int, ...]:
-        """The ids of ZooKeeper processes."""
+        """The ids of the member's processes: not those in containers, nor the `neighbours`."""
         return tuple(map(int, values(self.text, "runs")))
+
+    @cached_property
+    def neighbours(self) -> dict[int, str]:
+        """The other ZooKeepers of the host: the path of each one's zoo.cfg by the id of its process."""
+        lines = (line.partition(" ") for line in values(self.text, "neighbour"))
+        return {int(pid): path for pid, _, path in lines}
+
+    @property
+    def user(self) -> str:
+        """The user as which the member runs, or will start."""
+        return self.facts.get("user", "root")
+
+    @property
+    def stores(self) -> tuple[str, ...]:
+        """The directories version-2: that of the snapshots, and that of the transaction logs if it is another."""
+        same = self.facts["data_at"] == self.facts["txns_at"]
+        return tuple(f"{directory}/version-2" for directory in ((self.data,) if same else (self.data, self.txns)))
 
     @cached_property
     def zoo_cfg(self) -> ZooCfg:

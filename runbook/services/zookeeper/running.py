@@ -13,11 +13,11 @@ from runbook.remote.probes import COMMAND_OF, values
 from runbook.remote.shell import facts, quote
 from runbook.remote.step import state_path
 from runbook.services.common.daemon import started_at
+from runbook.services.zookeeper import process
 from runbook.services.zookeeper.checks import Ensemble, EnsembleMember
 from runbook.services.zookeeper.client import four_letter_word
 from runbook.services.zookeeper.config import (
     PROCESS,
-    SETTING,
     ZooCfg,
     could_split,
     myid_path,
@@ -66,7 +66,7 @@ class RunningMember:
     `has_served`: the member was once part of a quorum. Its data directory then has an epoch above 0 (QuorumPeer.java).
     `myid`: the content of that file. `started_with`: the zoo.cfg that the process read, if the runbook has replaced it
     since. ZooKeeper 3.4 does not report the members with which it runs. `outdated`: myid or zoo.cfg was written after
-    the process started.
+    the process started. `unnamed`: a process runs with its zoo.cfg, but the pid file does not name it.
     """
 
     pid: str
@@ -76,17 +76,19 @@ class RunningMember:
     myid: str = ""
     started_with: ZooCfg | None = None
     outdated: bool = False
+    unnamed: bool = False
 
     @staticmethod
     def probe(site: Site) -> str:
         """Return the sh text that prints what `parse` reads."""
         path, epoch = quote(zoo_cfg_path(site)), quote(f"{site.zookeeper.data_dir}/version-2/currentEpoch")
-        process = CommandService("zookeeper", (), (), pid_file(site), PROCESS, (zoo_cfg_path(site), myid_path(site)))
+        daemon = CommandService("zookeeper", (), (), pid_file(site), PROCESS, (zoo_cfg_path(site), myid_path(site)))
         return (
-            f'{COMMAND_OF}{process.probe()}if [ -n "$pid" ]; then echo "command=$(command_of "$pid")"; fi\n'
+            f'{COMMAND_OF}{daemon.probe()}if [ -n "$pid" ]; then echo "command=$(command_of "$pid")"; fi\n'
             f"if grep -qs '[1-9]' {epoch}; then echo served=yes; fi\n"
             f'echo "myid=$(head -n 1 {quote(myid_path(site))} 2>/dev/null | tr -cd 0-9)"\n'
-            f"{_PRINT_BACKUPS.format(backups=state_path('backup'), path=path)}pids={quote(pid_file(site))}\n{SETTING}"
+            f"{_PRINT_BACKUPS.format(backups=state_path('backup'), path=path)}{process.functions(site)}"
+            '[ -n "$pid" ] || [ -z "$(member_processes)" ] || echo unnamed=yes\n'
             f"if [ -r {path} ]; then\necho \"cfg=$(base64 < {path} | tr -d '\\n')\"\n"
             f"{of_dynamic_file(path, PRINT_DYNAMIC)}fi\n"
         )
@@ -100,7 +102,7 @@ class RunningMember:
         pid, command, started = state.get("pid", ""), state.get("command", ""), started_at(state)
         member = cls(pid, command, config.joined(dynamic), "served" in state, state.get("myid", ""))
         if started is None:
-            return member
+            return replace(member, unnamed="unnamed" in state)
         outdated = any(float(line.partition(" ")[0]) > started for line in values(output, "watched"))
         return replace(member, started_with=None if dynamic else _read_at(started, output), outdated=outdated)
 
@@ -160,7 +162,7 @@ def ensemble_of(site: Site, running: Mapping[str, RunningMember]) -> Ensemble:
         if (shown := running.get(member.host)) is None:
             return member
         listed = len(shown.in_force.voters) if shown.pid else 0
-        return replace(member, has_process=bool(shown.pid), listed=listed, outdated=shown.outdated)
+        return replace(member, has_process=bool(shown.pid) or shown.unnamed, listed=listed, outdated=shown.outdated)
 
     election = site.zookeeper.init_limit * site.zookeeper.tick_time / 1000
     asked = poll(lambda: Ensemble.ask(site), until=lambda ensemble: not ensemble.may_be_electing, seconds=election)

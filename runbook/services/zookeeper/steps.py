@@ -5,13 +5,15 @@ from __future__ import annotations
 import base64
 import posixpath
 import re
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from runbook.errors import StepFailed
-from runbook.remote.diff import before_after
+from runbook.remote.diff import Differences
 from runbook.remote.hosts import Hosts
 from runbook.remote.shell import Facts, facts, quote
 from runbook.remote.step import Change, Step
+from runbook.services.zookeeper import boot, process
+from runbook.services.zookeeper.admin_server import AdminServer
 from runbook.services.zookeeper.config import (
     BOM,
     PROCESS,
@@ -28,14 +30,34 @@ from runbook.services.zookeeper.config import (
     zoo_cfg_path,
 )
 from runbook.services.zookeeper.config import myid_path as myid_path
+from runbook.services.zookeeper.daemon import WRITTEN_TOGETHER as WRITTEN_TOGETHER
+from runbook.services.zookeeper.daemon import ManagedMember
+from runbook.services.zookeeper.daemon import MemberService as MemberService
 from runbook.services.zookeeper.guard import MemberGuard
+from runbook.services.zookeeper.process import UNIT_FILE
 from runbook.services.zookeeper.running import PRINT_DYNAMIC, of_dynamic_file
 from runbook.services.zookeeper.running import RunningMember as RunningMember
 from runbook.services.zookeeper.running import RunningSettings as RunningSettings
 from runbook.services.zookeeper.running import refuse_split as refuse_split
 from runbook.site import HostParameters, Site
-from runbook.steps import CommandService, EditedFile, File
+from runbook.steps import EditedFile, File
 from runbook.steps.units import SafePaths
+
+
+@dataclass(frozen=True)
+class MyId(File):
+    """The file `myid`, which may also belong to the owner of its directory."""
+
+    def probe(self) -> str:
+        return (
+            f"{super().probe()}stat -L -c 'directory_owner=%U' {quote(posixpath.dirname(self.path))} 2>/dev/null || :\n"
+        )
+
+    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+        current = facts(state)
+        kept = current.get("directory_owner", "root") != "root" and current.get("owner") == current["directory_owner"]
+        step = replace(self, owner=current["uid"], group=current["gid"]) if kept else self
+        return super(MyId, step).plan(state, pending)
 
 
 def identity(site: Site, host: HostParameters) -> tuple[Step, ...]:
@@ -43,7 +65,7 @@ def identity(site: Site, host: HostParameters) -> tuple[Step, ...]:
 
     The document writes it to a directory that ZooKeeper does not read.
     """
-    return (File(myid_path(site), f"{host.myid}\n"),)
+    return (MyId(myid_path(site), f"{host.myid}\n"),)
 
 
 @dataclass(frozen=True)
@@ -71,6 +93,7 @@ class Settings(EditedFile):
     """The line `server.N` of this member, if it is known."""
     former: str = ""
     """A line `server.N` that is removed even if it is an observer."""
+    admin_server: AdminServer | None = None
 
     @property
     def label(self) -> str:
@@ -85,12 +108,15 @@ fi
 """
         dynamic = of_dynamic_file('"$p"', PRINT_DYNAMIC)
         script = f"pids={quote(self.pid_file)}\n{SETTING}{directories}{dynamic}"
-        return f'{super().probe()}if [ -f "$p" ]; then\n{script}fi\n'
+        admin = self.admin_server.probe() if self.admin_server else ""
+        return f'{super().probe()}if [ -f "$p" ]; then\n{script}fi\n{admin}'
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         current = self._present(state)
         config = ZooCfg.parse(base64.b64decode(current.get("content", "")).removeprefix(BOM.encode("latin-1")))
         step = replace(self, same_dirs=self._same_dirs(config.values.get("dataDir"), current))
+        if self.admin_server:
+            step = replace(step, values=(*self.values, *self.admin_server.settings(config, state).items()))
         if config.dynamic_file is not None:
             step = step._without_members(config, current)
         elif config.groups:
@@ -213,6 +239,33 @@ fi
         return setting.value == value
 
 
+@dataclass(frozen=True)
+class MemberPaths(SafePaths):
+    """The files and directories of a member, which may also belong to its user. That user keeps access to dataDir."""
+
+    site: Site = field(kw_only=True, repr=False, compare=False)
+
+    def probe(self) -> str:
+        users = 'echo "user=$(member_user)"; echo "last_user=$(last_user)"\n'
+        return process.functions(self.site) + users + super().probe()
+
+    def compare(self, state: str, pending: frozenset[str]) -> Differences:
+        current, data_dir = facts(state), self.site.zookeeper.data_dir
+        user = current.get("user", "root")
+        step = replace(self, owners=(*self.owners, user, current.get("last_user", user)))
+        differences = dict(super(MemberPaths, step).compare(state, pending))
+        mode, owner = (differences.get(f"{attribute} of {data_dir}") for attribute in ("mode", "owner"))
+        if user != "root" and mode and owner and (mode[0] != mode[1] or owner[0] != owner[1]):
+            differences[f"owner of {data_dir}"] = (owner[0], user)
+        return differences
+
+    def script(self, change: Change) -> str:
+        data_dir = self.site.zookeeper.data_dir
+        others = tuple(action for action in change.actions if action != f"owner of {data_dir}")
+        owner = f'chown "$(member_user)" {quote(data_dir)} || exit 1\n' if others != change.actions else ""
+        return process.functions(self.site) + owner + super().script(replace(change, actions=others))
+
+
 def settings(site: Site, host: HostParameters | None = None, former: HostParameters | None = None) -> tuple[Step, ...]:
     """Return the steps for zoo.cfg (2.2.2) and for the permissions of the files that ZooKeeper reads.
 
@@ -237,46 +290,16 @@ def settings(site: Site, host: HostParameters | None = None, former: HostParamet
             pid_file(site),
             own=f"server.{host.myid}" if host else "",
             former=f"server.{former.myid}" if former else "",
+            admin_server=AdminServer.of(site, host) if host else None,
         ),
         # the user `zookeeper` is that of Hadoop's distribution
-        SafePaths("zookeeper", (zookeeper.conf_dir, zoo_cfg_path(site), zookeeper.data_dir), owners=("zookeeper",)),
+        MemberPaths(
+            "zookeeper", (zookeeper.conf_dir, zoo_cfg_path(site), zookeeper.data_dir), ("zookeeper",), site=site
+        ),
     )
 
 
 # the daemon
-
-
-@dataclass(frozen=True)
-class MemberService(CommandService):
-    """The ZooKeeper daemon of one host, restarted if it is older than its files or runs with other settings.
-
-    No restart is needed if ZooKeeper wrote zoo.cfg itself, as it does for a reconfiguration from 3.5 on. In this case
-    zoo.cfg and the dynamic file were changed at the same time.
-    """
-
-    zoo_cfg: str = ""
-    running_settings: RunningSettings | None = None
-
-    def probe(self) -> str:
-        path = quote(self.zoo_cfg)
-        changed = of_dynamic_file(path, 'echo "dynamic_changed=$(stat -L -c %.Y "$f")"')
-        return f"{super().probe()}pids={quote(self.pid_file)}\n{SETTING}if [ -f {path} ]; then\n{changed}fi\n"
-
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        current = facts(state)
-        if (written := current.get("dynamic_changed")) and self.zoo_cfg not in pending:
-            own = re.search(rf"(?m)^watched=(\S+) {re.escape(self.zoo_cfg)}$", state)
-            if own and abs(float(own[1]) - float(written)) < WRITTEN_TOGETHER:
-                state = state.replace(own[0], "")
-        change, running = super().plan(state, pending), self.running_settings
-        if change is not None or running is None or running.pid != current["pid"] or not running.differences:
-            return change
-        summary = f"restart, because it runs with other settings than its files: {', '.join(running.differences)}"
-        return Change(summary, before_after(running.differences), actions=("stop", "start"))
-
-
-WRITTEN_TOGETHER = 2.0
-"""Maximum number of seconds between ZooKeeper's writes of the dynamic file and of zoo.cfg."""
 
 
 def service(
@@ -286,7 +309,7 @@ def service(
     hosts: Hosts | None = None,
     former: HostParameters | None = None,
 ) -> MemberService:
-    """Return the step for the ZooKeeper daemon, which zkServer.sh starts and stops, as in 1.2 and 1.3.
+    """Return the step for the ZooKeeper daemon, which zkServer.sh or its unit starts and stops (1.2, 1.3).
 
     `zkServer.sh stop` is itself `kill -9` in 3.4.6. ZooKeeper tolerates that, because acknowledged writes are on disk;
     the step makes sure that the process is ZooKeeper (`CommandService`).
@@ -296,16 +319,26 @@ def service(
     that was just removed from `site` and will never run again.
     """
     script = f"{site.zookeeper.home}/bin/zkServer.sh"
-    return MemberService(
+    return ManagedMember(
         "zookeeper",
         start=(script, "start"),
         stop=(script, "stop"),
         pid_file=pid_file(site),
         process=PROCESS,
-        restart_if_newer=(zoo_cfg_path(site), myid_path(site)),
+        restart_if_newer=(zoo_cfg_path(site), myid_path(site), *([UNIT_FILE] if site.zookeeper.start_at_boot else [])),
         timeout=5,
         directory=site.zookeeper.log_dir,  # it logs there if zkEnv.sh sets no ZOO_LOG_DIR
         zoo_cfg=zoo_cfg_path(site),
         running_settings=running_settings,
         guard=MemberGuard(site, hosts, former),
+        user=site.zookeeper.user,
+        site=site,
     )
+
+
+def with_unit(site: Site, daemon: MemberService) -> tuple[Step, ...]:
+    """Return the step of a daemon and, with `zookeeper.start_at_boot`, those of its unit.
+
+    The unit is enabled only after it has started the member.
+    """
+    return (boot.MemberUnit(site), daemon, boot.enabled()) if site.zookeeper.start_at_boot else (daemon,)

@@ -18,6 +18,15 @@ pid_of() {
   case $pid in (''|*[!0-9]*) return 1;; esac
   ours "$pid" && echo "$pid"
 }
+running_user() {
+  _pid=$(pid_of) && _uid=$(awk '$1 == "Uid:" { print $3 }' "/proc/$_pid/status") || return 1
+  _entry=$(getent passwd "$_uid") || _entry=$_uid
+  echo "${_entry%%:*}"
+}
+as_user() {
+  _user=$1; shift
+  if [ "$_user" = "$(id -un)" ]; then "$@"; else runuser -u "$_user" -- "$@"; fi
+}
 await() {
   n=0
   while [ $n -lt 150 ]; do "$@" && return 0; sleep 0.2; n=$((n+1)); done
@@ -27,7 +36,9 @@ steady() {
   was=$("$@") || return 1
   for _ in 1 2 3 4; do sleep 0.5; [ "$("$@")" = "$was" ] || return 1; done
 }
-( cd / 2>/dev/null || cd /; exec env LC_ALL=en_US.UTF-8 /usr/hdp/zookeeper/bin/zkServer.sh start 'a b' ) || exit 1
+user=$(running_user || id -un)
+(cd / && as_user "$user" true) || exit 1
+( cd / 2>/dev/null || cd /; as_user "$user" env LC_ALL=en_US.UTF-8 /usr/hdp/zookeeper/bin/zkServer.sh start 'a b' ) || exit 1
 failed() {
   echo zookeeper "$1" >&2
   pid=$(cat /var/run/zookeeper_server.pid 2>/dev/null)

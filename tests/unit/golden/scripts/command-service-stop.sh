@@ -18,6 +18,15 @@ pid_of() {
   case $pid in (''|*[!0-9]*) return 1;; esac
   ours "$pid" && echo "$pid"
 }
+running_user() {
+  _pid=$(pid_of) && _uid=$(awk '$1 == "Uid:" { print $3 }' "/proc/$_pid/status") || return 1
+  _entry=$(getent passwd "$_uid") || _entry=$_uid
+  echo "${_entry%%:*}"
+}
+as_user() {
+  _user=$1; shift
+  if [ "$_user" = "$(id -un)" ]; then "$@"; else runuser -u "$_user" -- "$@"; fi
+}
 await() {
   n=0
   while [ $n -lt 150 ]; do "$@" && return 0; sleep 0.2; n=$((n+1)); done

@@ -1,0 +1,108 @@
+"""The systemd unit that starts a member at boot (`zookeeper.start_at_boot`).
+
+It runs zkServer.sh, so the script and its pid file still work by hand. It does not restart a member that ends, because
+`zkServer.sh stop` would then not stop it.
+
+Sources: systemd.service(5) and systemd.exec(5) of systemd 219.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field, replace
+
+from runbook.errors import StepFailed
+from runbook.remote.probes import values
+from runbook.remote.shell import facts, quote
+from runbook.remote.step import Change, Step
+from runbook.services.zookeeper import process
+from runbook.services.zookeeper.config import PROCESS, pid_file
+from runbook.services.zookeeper.process import BOOT_STARTERS, OWN_UNIT, UNIT, UNIT_FILE, make_directory
+from runbook.site import Site
+from runbook.steps import Command, CommandService, EditedFile
+
+# Java exits with 143 after SIGTERM.
+_UNIT = """\
+{own}
+[Unit]
+Description=Apache ZooKeeper
+Wants=network-online.target
+After=network-online.target
+RequiresMountsFor={zookeeper.home} {zookeeper.data_dir} {zookeeper.log_dir}
+
+[Service]
+Type=forking
+User={user}
+PermissionsStartOnly=true
+Environment=LC_ALL={locale}
+WorkingDirectory={zookeeper.log_dir}
+PIDFile={pid_file}
+ExecStartPre=/bin/sh -c '{before_start}'
+ExecStart={zookeeper.home}/bin/zkServer.sh start
+SuccessExitStatus=143
+LimitNOFILE=65536
+
+[Install]
+WantedBy=multi-user.target
+"""
+
+_OTHER_WAY = "keep that and set zookeeper.start_at_boot to false; or remove it, and run this again"
+
+
+def before_start(site: Site) -> str:
+    """Return the sh text that the unit runs first, as root.
+
+    After a boot /run is empty, and a pid file elsewhere may name another program: zkServer.sh would start nothing.
+    """
+    path = quote(pid_file(site))
+    directory = make_directory(site.zookeeper.pid_dir, '"$USER"')
+    is_member = f'grep -qs "[{PROCESS[0]}]{PROCESS[1:]}" "/proc/$(cat {path} 2>/dev/null)/cmdline"'
+    return f"{directory}; {is_member} || rm -f {path}"
+
+
+@dataclass(frozen=True)
+class MemberUnit(EditedFile):
+    """The unit file, with the member's user. It is refused if something else starts ZooKeeper on the host."""
+
+    site: Site = field(repr=False)
+    user: str = "root"
+    path: str = UNIT_FILE
+
+    @property
+    def label(self) -> str:
+        return f"file {self.path}"
+
+    def probe(self) -> str:
+        starters = (
+            f"{{ boot_starters; running_unit; ls /usr/lib/systemd/system/{UNIT} 2>/dev/null; }} | sed 's/^/starter=/'\n"
+        )
+        return f'{super().probe()}{process.functions(self.site)}{BOOT_STARTERS}echo "user=$(member_user)"\n{starters}'
+
+    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+        own = (UNIT, f"/etc/systemd/system/multi-user.target.wants/{UNIT}")
+        if others := [starter for starter in values(state, "starter") if starter not in own]:
+            raise StepFailed(f"{others[0]} already starts ZooKeeper", _OTHER_WAY)
+        return super(MemberUnit, replace(self, user=facts(state)["user"])).plan(state, pending)
+
+    def _edited(self, before: bytes) -> bytes:
+        if before and not before.startswith(OWN_UNIT.encode()):
+            raise StepFailed(f"{self.path} exists, and the runbook did not write it", _OTHER_WAY)
+        script = before_start(self.site).replace("$USER", self.user)
+        return _UNIT.format(
+            own=OWN_UNIT,
+            zookeeper=self.site.zookeeper,
+            user=self.user,
+            locale=CommandService.locale,
+            pid_file=pid_file(self.site),
+            before_start=script.replace("'", '"').replace("$", "$$"),
+        ).encode()
+
+
+def enabled() -> Step:
+    """Return the step that makes systemd start the unit at boot."""
+    is_enabled = f'[ "$(systemctl is-enabled {UNIT} 2>/dev/null)" = enabled ]'
+    return Command(f"enable {UNIT}", is_enabled, f"systemctl daemon-reload && systemctl enable {UNIT}\n")
+
+
+def disabled() -> Step:
+    """Return the step that keeps systemd from starting the unit at boot."""
+    return Command(f"disable {UNIT}", f"! systemctl is-enabled {UNIT} 2>/dev/null", f"systemctl disable {UNIT}\n")

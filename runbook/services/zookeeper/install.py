@@ -1,0 +1,147 @@
+"""Install ZooKeeper from Apache's archive, on hosts that do not have it from Hadoop's distribution.
+
+Sources: the layout of zookeeper-3.4.x.tar.gz and apache-zookeeper-3.x-bin.tar.gz; zkEnv.sh of 3.4.6 and 3.8.4.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from runbook.errors import StepFailed
+from runbook.remote.probes import values
+from runbook.remote.shell import facts, heredoc, quote
+from runbook.remote.step import ANYTHING, Change, Step, Upload, artifact_path
+from runbook.services.zookeeper import process
+from runbook.services.zookeeper.config import pid_file
+from runbook.services.zookeeper.process import JAVA
+from runbook.site import Site
+
+MARKER = ".runbook-archive"
+"""The file in `zookeeper.home` with the SHA-256 of the archive from which it was installed."""
+
+NO_JAVA = (
+    "Java is not installed, and the archive of ZooKeeper does not contain it",
+    "install Java 8 or later (yum install java-1.8.0-openjdk-headless), or set JAVA_HOME in java.env in conf_dir",
+)
+"""Message and hint."""
+
+# Section 2.2.2 adds the rest. Without purging, snapshots and logs fill the disk; from 3.5.3 on only `srvr` is allowed
+# by default; the admin server has no authentication, and takes port 8080.
+_ZOO_CFG = b"""\
+autopurge.purgeInterval=24
+autopurge.snapRetainCount=30
+4lw.commands.whitelist=srvr,ruok,mntr,conf,stat
+admin.enableServer=false
+"""
+
+_PROBE = r"""
+echo "installed=$(cat "$home/{marker}" 2>/dev/null)"
+[ ! -f "$home/{marker}" ] || exit 0
+if [ -e "$home" ] && [ -n "$(ls -A "$home")" ]; then echo occupied=yes; fi
+for d in "$data" "$txns"; do [ -z "$(ls -A "$d/version-2" 2>/dev/null)" ] || echo "data=$d/version-2"; done
+member_processes | sed 's/^/runs=/'
+! has_java "$conf" || echo java=yes
+user=$(member_user); id -u "$user" >/dev/null 2>&1 || echo "nouser=$user"
+s=$(sha256sum 2>/dev/null < {archive}) || s=
+echo "staged=${{s%% *}}"
+"""
+
+# The installation is prepared beside its place and renamed, so an interrupted one leaves no home. zkServer.sh reads
+# HOME/conf, which becomes a link to conf_dir. Files that exist there are kept.
+_INSTALL = r"""
+set -e
+user=$(member_user); parent=${{home%/*}}/
+mkdir -p "$parent"; stage=$(mktemp -d "$parent.runbook.XXXXXX")
+trap 'rm -rf "$stage"' EXIT
+trap 'exit 1' HUP INT TERM
+tar -xzf {archive} -C "$stage" --strip-components=1 --no-same-owner
+chmod -R go-w,a+rX "$stage"
+staged() {{ case $1 in ("$home"/*) echo "$stage${{1#"$home"}}";; (*) echo "$1";; esac; }}
+c=$(staged "$conf"); mkdir -p "$c" "$stage/conf"
+if [ "$conf" != "$home/conf" ]; then
+  for f in "$stage/conf/log4j.properties" "$stage/conf/logback.xml"; do [ ! -f "$f" ] || cp -n "$f" "$c" || :; done
+  mv "$stage/conf" "$stage/conf.dist"; ln -s "$conf" "$stage/conf"
+fi
+write_new() {{ [ -e "$c/$1" ] || {{ base64 -d > "$c/.new"; mv "$c/.new" "$c/$1"; }}; }}
+write_new zoo.cfg {zoo_cfg}
+write_new zookeeper-env.sh {environment}
+for d in "$data" "$logs" "${{pids%/*}}"; do
+  d=$(staged "$d"); [ -d "$d" ] || {{ mkdir -p "$d"; chown "$user" "$d"; }}
+done
+echo {sha256} > "$stage/{marker}"
+sync
+mv -T "$stage" "$home"
+"""
+
+
+@dataclass(frozen=True)
+class Installation(Step):
+    """ZooKeeper from the archive `zookeeper.artifact` in `zookeeper.home`, with its directories and first settings.
+
+    It never replaces an installation, and never installs beside existing data: another version may convert them.
+    """
+
+    site: Site = field(repr=False)
+
+    @property
+    def touches(self) -> frozenset[str]:
+        return frozenset({ANYTHING})
+
+    @property
+    def label(self) -> str:
+        return f"ZooKeeper in {self.site.zookeeper.home}"
+
+    @property
+    def _upload(self) -> Upload:
+        archive = self.site.artifact(self.site.zookeeper.artifact)
+        return Upload(archive.file, archive.sha256, artifact_path(archive.sha256, archive.file.name))
+
+    def probe(self) -> str:
+        return process.functions(self.site) + JAVA + _PROBE.format(marker=MARKER, archive=quote(self._upload.remote))
+
+    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+        current, upload = facts(state), self._upload
+        if current["installed"] == upload.sha256:
+            return None
+        if refusal := self._refusal(state):
+            raise StepFailed(*refusal)
+        uploads = () if current["staged"] == upload.sha256 else (upload,)
+        summary = f"{'upload and ' if uploads else ''}install {upload.local.name}"
+        return Change(summary, f"+{self.site.zookeeper.home}: {upload.local.name}\n", uploads=uploads)
+
+    def _refusal(self, state: str) -> tuple[str, str] | None:
+        current, zookeeper = facts(state), self.site.zookeeper
+        keep = f"to use the existing installation, remove {zookeeper.artifact} from artifacts"
+        if current["installed"]:
+            message = f"{zookeeper.home} was installed from another archive (SHA-256 {current['installed'][:12]}…)"
+            return f"{message}, and the runbook does not upgrade ZooKeeper", f"name that archive again; or, {keep}"
+        if "occupied" in current:
+            return f"{zookeeper.home} is not empty", f"set zookeeper.home to a new directory; or, {keep}"
+        if data := values(state, "data"):
+            hint = f"{keep} and set zookeeper.home to it; otherwise stop it, and move that directory away"
+            return f"{data[0]} has the data of another installation", hint
+        if "runs" in current:
+            return f"process {current['runs']} is another ZooKeeper with this zoo.cfg", f"stop it; or, {keep}"
+        if "nouser" in current:
+            return f"the user {current['nouser']} does not exist", f"create it: useradd --system {current['nouser']}"
+        return None if "java" in current else NO_JAVA
+
+    def script(self, change: Change) -> str:
+        environment = f"ZOO_LOG_DIR={quote(self.site.zookeeper.log_dir)}\nZOOPIDFILE={quote(pid_file(self.site))}\n"
+        return process.functions(self.site) + _INSTALL.format(
+            archive=quote(self._upload.remote),
+            zoo_cfg=heredoc(_ZOO_CFG),
+            environment=heredoc(environment.encode()),
+            sha256=self._upload.sha256,
+            marker=MARKER,
+        )
+
+
+def is_declared(site: Site) -> bool:
+    """Return whether the parameters have an archive of ZooKeeper."""
+    return site.zookeeper.artifact in site.artifacts
+
+
+def installation(site: Site) -> tuple[Step, ...]:
+    """Return the step that installs ZooKeeper; none if the parameters have no archive of it."""
+    return (Installation(site),) if is_declared(site) else ()
