@@ -41,13 +41,16 @@ class Authentication:
     """Logs in with the keys of a login; an `auth_strategy` for paramiko's client.
 
     A named key is taken from ssh-agent if it is there, so it needs no passphrase, and the agent's other keys do not use
-    up the attempts that sshd allows (MaxAuthTries).
+    up the attempts that sshd allows (MaxAuthTries). Raises AuthenticationRefused, before any connection is opened, if
+    `login.key` is not the file of a key.
     """
 
     def __init__(self, login: Login, timeout: float) -> None:
         self._login = login
         self._timeout = timeout
         self._unusable: list[AuthenticationRefused] = []
+        if login.key is not None and _public_key(login.key) is None:
+            self._private_key(login.key)
 
     def authenticate(self, transport: paramiko.Transport) -> None:
         """Offer one key after another. Raises paramiko's error for the last, or AuthenticationRefused without a key."""
@@ -92,11 +95,14 @@ class Authentication:
             if (public[path] and public[path] in in_agent) or not (named or os.path.exists(path)):
                 continue
             try:
-                loaded = private_key(path, login.passphrase() if login.passphrase else None)
+                loaded = self._private_key(path)
             except AuthenticationRefused as error:
                 self._unusable.append(error)
             else:
                 yield from _with_certificates(loaded, certificates)
+
+    def _private_key(self, path: Path) -> paramiko.PKey:
+        return private_key(path, self._login.passphrase() if self._login.passphrase else None)
 
     def _certificate(self, path: Path) -> PublicBlob | None:
         try:
