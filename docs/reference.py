@@ -127,6 +127,8 @@ def _type(hint: Any) -> str:
     """Return a type in words: `port`, `list of flag name`, `host path or null`."""
     if hint is schema.AppDefinition:
         return "app in the form of Marathon's API"
+    if hint is schema.OwnValues:
+        return "section"
     if alias := next((name for name, alias in vars(values).items() if alias is hint), None):
         return {"Slug": "name", "Switch": "true or false"}.get(alias) or _words(alias)
     origin, arguments = typing.get_origin(hint), typing.get_args(hint)

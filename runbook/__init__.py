@@ -1,14 +1,86 @@
-"""An executable runbook for clusters of ZooKeeper, Mesos, Marathon, Docker and a private registry."""
+"""An executable runbook for clusters of ZooKeeper, Mesos, Marathon, Docker and a private registry.
 
-import sys
+The names here are the interface for steps, chapters and operations of your own (docs/reference/interface.md). Each is
+imported when it is first used: `import runbook` loads nothing else, and changes nothing in the process.
+"""
+
+from importlib import import_module
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from runbook.chapter import Chapter as Chapter
+    from runbook.chapter import section as section
+    from runbook.errors import RunbookError as RunbookError
+    from runbook.errors import StepFailed as StepFailed
+    from runbook.findings import Finding as Finding
+    from runbook.findings import Findings as Findings
+    from runbook.operations.arguments import Validation as Validation
+    from runbook.operations.operation import Operation as Operation
+    from runbook.remote.changing import begin_change as begin_change
+    from runbook.remote.checks import CheckOutcome as CheckOutcome
+    from runbook.remote.checks import CheckResult as CheckResult
+    from runbook.remote.checks import Precondition as Precondition
+    from runbook.remote.diff import Differences as Differences
+    from runbook.remote.gate_request import GateRequest as GateRequest
+    from runbook.remote.hosts import Hosts as Hosts
+    from runbook.remote.modes import Mode as Mode
+    from runbook.remote.results import ApplyResult as ApplyResult
+    from runbook.remote.shell import facts as facts
+    from runbook.remote.shell import quote as quote
+    from runbook.remote.step import Change as Change
+    from runbook.remote.step import StateStep as StateStep
+    from runbook.remote.step import Step as Step
+    from runbook.secrets import SecretReference as SecretReference
+    from runbook.site import Site as Site
+    from runbook.site.own import OwnSection as OwnSection
+    from runbook.site.schema import Parameters as Parameters
+    from runbook.steps import Absent as Absent
+    from runbook.steps import Command as Command
+    from runbook.steps import Directory as Directory
+    from runbook.steps import File as File
+    from runbook.steps import Lines as Lines
+    from runbook.steps import Package as Package
+    from runbook.steps import Service as Service
+    from runbook.steps.api import ApiStep as ApiStep
+    from runbook.steps.containers import Container as Container
+    from runbook.views.tables import Table as Table
 
 __version__ = "0.2.0"
 
-if "ipykernel.kernelapp" in sys.modules:  # imported by a notebook: none of its output may be lost
-    from runbook import output
+_PUBLIC = {
+    "chapter": ("Chapter", "section"),
+    "errors": ("RunbookError", "StepFailed"),
+    "findings": ("Finding", "Findings"),
+    "operations.arguments": ("Validation",),
+    "operations.operation": ("Operation",),
+    "remote.changing": ("begin_change",),
+    "remote.checks": ("CheckOutcome", "CheckResult", "Precondition"),
+    "remote.diff": ("Differences",),
+    "remote.gate_request": ("GateRequest",),
+    "remote.hosts": ("Hosts",),
+    "remote.modes": ("Mode",),
+    "remote.results": ("ApplyResult",),
+    "remote.shell": ("facts", "quote"),
+    "remote.step": ("Change", "StateStep", "Step"),
+    "secrets": ("SecretReference",),
+    "site": ("Site",),
+    "site.own": ("OwnSection",),
+    "site.schema": ("Parameters",),
+    "steps": ("Absent", "Command", "Directory", "File", "Lines", "Package", "Service"),
+    "steps.api": ("ApiStep",),
+    "steps.containers": ("Container",),
+    "views.tables": ("Table",),
+}
+_MODULES = {name: f"{__name__}.{module}" for module, names in _PUBLIC.items() for name in names}
 
-    output.keep_all()
+__all__ = sorted(_MODULES)
 
-# nbformat validates with jsonschema, which imports a parser for internationalised URIs if it is installed. Building the
-# parser's grammar takes three seconds, and notebooks contain no such URIs.
-sys.modules.setdefault("rfc3987_syntax", None)  # type: ignore[arg-type]
+
+def __getattr__(name: str) -> object:
+    if name not in _MODULES:
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    return getattr(import_module(_MODULES[name]), name)
+
+
+def __dir__() -> list[str]:
+    return sorted({*globals(), *_MODULES})

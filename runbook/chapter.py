@@ -57,7 +57,9 @@ from runbook.rollout.scope import Scope
 from runbook.rollout.supervision import Supervisor, Terms
 from runbook.secrets import redact
 from runbook.site import Role, Site
+from runbook.site.own import sections_of
 from runbook.stdio import print_note
+from runbook.steps import api
 from runbook.workspace import chapters, shipped_sections
 
 if TYPE_CHECKING:
@@ -91,7 +93,7 @@ def section(
 
     The section's events are recorded under its number. If steps fail on some hosts in `verify` mode, the section fails,
     but the method returns the results of all hosts. Other failures of steps and checks get the chapter's diagnosis
-    (`Chapter._diagnose`). In `apply` mode an error is raised; in `plan` and `verify` mode it is shown, and the method
+    (`explain_failure`). In `apply` mode an error is raised; in `plan` and `verify` mode it is shown, and the method
     returns None. It also returns None, without running, if the section is outside the range of the rollout or was
     completed in an earlier attempt.
     """
@@ -196,7 +198,7 @@ class Chapter(metaclass=OpensParameterFile):
 
         Raises ParameterError for a refused parameter file, a missing role, a secret that cannot be resolved, an invalid
         mode, and, under papermill, a parameter that the notebook does not have; LockHeld and LockUnavailable, before
-        a record is begun; RecordError if the journal cannot be written; and what `_examine` raises.
+        a record is begun; RecordError if the journal cannot be written; and what `examine_site` raises.
         """
         if problems := cls._problems(mode, yes, active_checks, arguments):
             raise ParameterError(problems)
@@ -204,6 +206,8 @@ class Chapter(metaclass=OpensParameterFile):
         if missing := site.lacking(cls.number, cls.needs):
             raise ParameterError(missing)
         site.check_secrets({cls.number})
+        for declared in sections_of(cls):
+            declared.of(site)
         chapter = cls(site, Mode(mode), yes=yes, active_checks=active_checks)
         chapter.configure(**arguments)
         chapter._begin()
@@ -227,6 +231,7 @@ class Chapter(metaclass=OpensParameterFile):
         """Take the lock, open the record and its journal, and examine the prerequisites."""
         if Chapter.current is not None:
             Chapter.current._abandon()
+        output.keep_all()
         self._opened_at = time.monotonic()
         continued = Path(os.environ[record.VARIABLE]) if record.VARIABLE in os.environ else None
         workspace = chapters(continued) if continued and is_interactive() else None
@@ -244,7 +249,7 @@ class Chapter(metaclass=OpensParameterFile):
             print(f"record: {self.directory}")
         self._channel = Channel.of_environment()
         self._unsubscribe = events.subscribe(self._observe)
-        Chapter.current = self
+        Chapter.current, Scope.of_open_chapter = self, self._scope
         atexit.register(self.close)
         more = {"again": True} if workspace and workspace.was_run(self.number) else {}
         process = ProcessIdentity.here().row()
@@ -385,31 +390,48 @@ class Chapter(metaclass=OpensParameterFile):
 
     # for subclasses
 
-    def _examine(self) -> None:
+    def examine_site(self) -> None:
         """Validate the chapter's prerequisites before any host is changed; an error fails the chapter."""
 
-    def _diagnose(self, section: str, error: ApplyFailed | CheckFailed) -> Findings | None:
+    def explain_failure(self, section: str, error: ApplyFailed | CheckFailed) -> Findings | None:
         """Return the causes of an error in the given section, or None if the chapter has no diagnosis."""
         return None
 
-    def _store(self, name: str, find: Callable[[], Any]) -> None:
+    def store(self, name: str, find: Callable[[], Any]) -> None:
         """Store a JSON value for a later section. The value is kept even if the rollout is resumed in between.
 
         `find` returns the value. A value stored by an earlier attempt of the rollout is not replaced.
         """
-        if self._stored(name) is None:
+        if self.stored(name) is None:
             self._values[name] = find()
             events.emit(event="stored", name=name, value=self._values[name])
 
-    def _stored(self, name: str) -> Any:
-        """Return a value that `_store` stored; None if there is none."""
+    def stored(self, name: str) -> Any:
+        """Return a value that `store` stored; None if there is none."""
         if name not in self._values and self._scope.attempt > 1:
             self._values[name] = record.history_of(self.directory).stored.get((self.number, name))
         return self._values.get(name)
 
-    def _check(self, name: str, probe: Callable[[], CheckOutcome], deadline: float = 60.0) -> CheckResult:
-        """Run a check in the mode of the chapter (`runbook.remote.checks.check`)."""
+    def check(self, name: str, probe: Callable[[], CheckOutcome], deadline: float = 60.0) -> CheckResult:
+        """Evaluate and record the claim `name`, until `probe` finds that it holds or `deadline` seconds have passed.
+
+        Raises CheckFailed, except in a plan (`runbook.remote.checks.check`).
+        """
         return check(name, probe, mode=self.mode, deadline=deadline)
+
+    def run_step(self, step: api.ApiStep[api.Client, api.State], client: api.Client) -> ApplyResult:
+        """Run a step of an API in the mode of the chapter, with its gates. Raises what `steps.api.run` raises."""
+        return api.run(step, client, self.mode, self.hosts().approval)
+
+    # The released names. The chapter calls its hooks by them, so that a subclass may override either name.
+
+    _store, _stored, _check = store, stored, check
+
+    def _examine(self) -> None:
+        self.examine_site()
+
+    def _diagnose(self, section: str, error: ApplyFailed | CheckFailed) -> Findings | None:
+        return self.explain_failure(section, error)
 
     # closing and recording
 
@@ -417,7 +439,7 @@ class Chapter(metaclass=OpensParameterFile):
         """Close connections and journal; a second call does nothing. Without `finish()` the chapter counts as died."""
         if Chapter.current is not self:
             return
-        Chapter.current = None
+        Chapter.current = Scope.of_open_chapter = None
         atexit.unregister(self.close)
         try:
             self._release()

@@ -10,23 +10,25 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from runbook.board import ClusterBoard
+    from runbook.board import ClusterBoard as ClusterBoard
     from runbook.chapter import Chapter
-    from runbook.console import RegistryConsole
-    from runbook.operations.cluster_check import ClusterCheck
-    from runbook.operations.collect import CollectDiagnostics
-    from runbook.operations.drain import DrainSlaves, ReturnSlaves
-    from runbook.operations.drills import FailoverDrill
-    from runbook.operations.members import ChangeMembers
-    from runbook.operations.move_registry import MoveRegistry
-    from runbook.services.docker.chapter import DockerHosts
-    from runbook.services.marathon.chapter import MarathonChapter
-    from runbook.services.mesos.chapter import MesosMasters, MesosSlaves
-    from runbook.services.mysql.chapter import MySql
-    from runbook.services.overview.chapter import Overview
-    from runbook.services.registry.chapter import RegistryChapter
-    from runbook.services.registry_web.chapter import RegistryWeb
-    from runbook.services.zookeeper.chapter import ZooKeeper
+    from runbook.console import RegistryConsole as RegistryConsole
+    from runbook.operations.cluster_check import ClusterCheck as ClusterCheck
+    from runbook.operations.collect import CollectDiagnostics as CollectDiagnostics
+    from runbook.operations.drain import DrainSlaves as DrainSlaves
+    from runbook.operations.drain import ReturnSlaves as ReturnSlaves
+    from runbook.operations.drills import FailoverDrill as FailoverDrill
+    from runbook.operations.members import ChangeMembers as ChangeMembers
+    from runbook.operations.move_registry import MoveRegistry as MoveRegistry
+    from runbook.services.docker.chapter import DockerHosts as DockerHosts
+    from runbook.services.marathon.chapter import MarathonChapter as MarathonChapter
+    from runbook.services.mesos.chapter import MesosMasters as MesosMasters
+    from runbook.services.mesos.chapter import MesosSlaves as MesosSlaves
+    from runbook.services.mysql.chapter import MySql as MySql
+    from runbook.services.overview.chapter import Overview as Overview
+    from runbook.services.registry.chapter import RegistryChapter as RegistryChapter
+    from runbook.services.registry_web.chapter import RegistryWeb as RegistryWeb
+    from runbook.services.zookeeper.chapter import ZooKeeper as ZooKeeper
 
 MODULES: Mapping[str, str] = {
     "Overview": "runbook.services.overview.chapter",
@@ -50,26 +52,7 @@ MODULES: Mapping[str, str] = {
 }
 """The module of each chapter, in the order of the document."""
 
-__all__ = [
-    "ChangeMembers",
-    "ClusterBoard",
-    "ClusterCheck",
-    "CollectDiagnostics",
-    "DockerHosts",
-    "DrainSlaves",
-    "FailoverDrill",
-    "MarathonChapter",
-    "MesosMasters",
-    "MesosSlaves",
-    "MoveRegistry",
-    "MySql",
-    "Overview",
-    "RegistryChapter",
-    "RegistryConsole",
-    "RegistryWeb",
-    "ReturnSlaves",
-    "ZooKeeper",
-]
+__all__ = sorted(MODULES)
 
 
 def operation(name: str) -> type[Chapter] | None:

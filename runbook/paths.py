@@ -16,6 +16,9 @@ from typing import TypeVar
 
 T = TypeVar("T")
 
+RECORD_VARIABLE = "RUNBOOK_RECORD"
+"""Environment variable that passes the directory of a rollout's record to its Jupyter kernels."""
+
 
 def open_regular(path: str | Path) -> BufferedReader:
     """Open a regular file for reading; symbolic links are followed.

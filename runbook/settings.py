@@ -14,6 +14,7 @@ from __future__ import annotations
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager
+from contextvars import ContextVar
 from pathlib import Path
 
 from pydantic import ValidationError
@@ -27,6 +28,8 @@ FILE = "RUNBOOK_SETTINGS"
 """Environment variable that names another file of settings."""
 KEY = "RUNBOOK_SIGN"
 """Environment variable with the key that signs records, instead of `signing.key`; empty: do not sign."""
+
+_given: ContextVar[tuple[tuple[str, str], ...]] = ContextVar("given", default=())
 
 
 class SigningSettings(Parameters):
@@ -73,6 +76,21 @@ def load() -> OperatorSettings:
 
 
 @contextmanager
+def given(variable: str, value: str | None) -> Iterator[None]:
+    """Let an option of the command take the place of an environment variable in the `with` block. None: not given."""
+    token = _given.set(_given.get() + (() if value is None else ((variable, value),)))
+    try:
+        yield
+    finally:
+        _given.reset(token)
+
+
+def environment() -> dict[str, str]:
+    """Return the environment with the options that are `given`: for this process and for its kernels."""
+    return {**os.environ, **dict(_given.get())}
+
+
+@contextmanager
 def override(variable: str, value: str | None) -> Iterator[None]:
     """Set an environment variable in the `with` block, also for processes that it starts. None: leave it as it is."""
     before = os.environ.get(variable)
@@ -90,6 +108,6 @@ def override(variable: str, value: str | None) -> Iterator[None]:
 def signing() -> SigningSettings:
     """Return the signing settings. The environment variable RUNBOOK_SIGN overrides the key."""
     settings = load().signing
-    if (key := os.environ.get(KEY)) is not None:
+    if (key := environment().get(KEY)) is not None:
         return settings.model_copy(update={"key": key or None})
     return settings

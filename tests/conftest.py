@@ -21,11 +21,14 @@ from runbook.chapter import Chapter
 from runbook.records import record
 from runbook.remote import routes, session
 from runbook.remote.shell import Piece
+from runbook.rollout.startup import skip_iri_grammar
 
 ON_NODES = re.compile(r"tests/(lab/|browser/\w+_nodes\.py)")
 """Matches the ids of the tests that share the lab's nodes."""
 
 _linted: set[str] = set()
+
+skip_iri_grammar()
 
 
 class _OneLab(LoadFileScheduling):

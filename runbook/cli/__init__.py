@@ -14,6 +14,7 @@ import click
 from runbook import __version__
 from runbook._released import checkout
 from runbook.errors import ParameterError, RunbookError
+from runbook.rollout.startup import skip_iri_grammar
 from runbook.stdio import VISIBLE, robust_output
 
 EXIT_STATUSES: Mapping[str, str] = {
@@ -35,6 +36,7 @@ COMMANDS: Mapping[str, str] = {
     "console": "pages",
     "images": "images",
     "init": "workspace",
+    "new": "new",
     "operate": "operate",
     "open": "workspace",
     "record": "record",
@@ -76,6 +78,7 @@ class Commands(click.Group):
             formatter.write_dl(list(EXIT_STATUSES.items()))
 
     def main(self, *args: Any, **kwargs: Any) -> Any:
+        skip_iri_grammar()
         atexit.register(gc.freeze)  # a final garbage collection would delay the exit by up to half a second
         with robust_output():
             return super().main(*args, **kwargs)

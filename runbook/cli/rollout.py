@@ -26,10 +26,16 @@ from runbook.cli.gates import gate_options, with_plan
 @click.pass_context
 def check(ctx: click.Context, site: Path) -> None:
     """Validate the parameter file SITE and check every host. Changes nothing."""
+    from runbook.paths import upwards
     from runbook.services.overview import preflight
     from runbook.site import Site
 
-    result = preflight.run(Site.load(site))
+    loaded = Site.load(site)
+    if loaded.own:
+        from runbook.rollout import own_code
+
+        own_code.validate_sections(loaded, upwards("notebooks"))
+    result = preflight.run(loaded)
     print_table(result)
     ctx.exit(0 if result.ok else 1)
 
@@ -131,7 +137,7 @@ def rollout(
     if retried and "plan" in given:
         raise click.UsageError("--retry-failed runs other hosts and sections than a plan showed: remove --plan")
     given = with_plan(given, resumed=bool(resumed))
-    with signatures.signing_with(sign), settings.override(notification.VARIABLE, notify):
+    with signatures.signing_with(sign), settings.given(notification.VARIABLE, notify):
         if resumed:
             finished = start.resume(record_path(resumed), site, given, accept_changes=accept_changes)
         elif retried:

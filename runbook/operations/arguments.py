@@ -3,14 +3,19 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from types import TracebackType
 from typing import Self
+
+from pydantic import ValidationError
 
 from runbook.chapter import NOTEBOOK
 from runbook.errors import ParameterError, Problem
 from runbook.paths import upwards
 from runbook.site import HostParameters, Site
+from runbook.site.errors import record_errors
+from runbook.site.own import Model
+from runbook.site.source import ParameterFile
 
 
 class Validation:
@@ -25,6 +30,16 @@ class Validation:
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, tb: TracebackType | None) -> None:
         if self.problems and error is None:
             raise ParameterError(self.problems)
+
+    @staticmethod
+    def model(kind: type[Model], given: Mapping[str, object]) -> Model:
+        """Return the parameters of a notebook as an instance of a model. Raises ParameterError."""
+        file = ParameterFile(NOTEBOOK, dict(given))
+        try:
+            return kind.model_validate(file.data, context=file)
+        except ValidationError as error:
+            record_errors(error, file, kind)
+            raise ParameterError(file.problems) from None
 
     def refuse(self, name: str, message: str, hint: str) -> None:
         """Add a problem with the parameter `name`."""

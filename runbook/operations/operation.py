@@ -18,7 +18,6 @@ from runbook.services.mesos.checks import MasterEnsemble, Registrations
 from runbook.services.zookeeper.checks import Ensemble
 from runbook.site import HostParameters, Role, Site
 from runbook.site.roles import ROLES
-from runbook.steps import api
 from runbook.views.tables import Table
 from runbook.wording import plural
 
@@ -26,41 +25,40 @@ from runbook.wording import plural
 class Operation(Chapter):
     """A chapter whose sections are procedures: several steps and checks that depend on their order."""
 
-    def _on(self, hosts: Iterable[HostParameters], site: Site | None = None) -> Hosts:
+    def on(self, hosts: Iterable[HostParameters], site: Site | None = None) -> Hosts:
         """Return the connections to these hosts. `site`: the parameters that apply, if not those of the operation."""
         return replace(self.hosts(), site=site or self.site, members=tuple(hosts))
 
-    def _include(self, kind: type[ChapterT], site: Site, hosts: Iterable[HostParameters]) -> ChapterT:
+    def include(self, kind: type[ChapterT], site: Site, hosts: Iterable[HostParameters]) -> ChapterT:
         """Return a chapter on some hosts of `site`, whose sections run as parts of this operation's sections."""
-        return kind.included(self._on(site.hosts, site).only(*(host.name for host in hosts)))
+        return kind.included(self.on(site.hosts, site).only(*(host.name for host in hosts)))
 
-    def _api(self, step: api.ApiStep[api.Client, api.State], client: api.Client) -> None:
-        """Run a step in the mode of the operation (`runbook.steps.api.run`)."""
-        api.run(step, client, self.mode, self.hosts().approval)
-
-    def _ask(self, gate: str, question: str, evidence: pd.DataFrame) -> None:
+    def ask(self, gate: str, question: str, evidence: pd.DataFrame | None = None) -> None:
         """In apply mode, ask for approval; in a plan, record the gate. Raises GateRefused.
 
-        Use `_agree` if the question or the evidence depends on the state of the cluster.
+        Use `agree` if the question or the evidence depends on the state of the cluster.
         """
-        self._agree(lambda: GateRequest(gate, question, evidence), lambda request: [request])
+        self.agree(lambda: GateRequest(gate, question, evidence), lambda request: [request])
 
-    def _agree(self, plan: Callable[[], Plan], requests: Callable[[Plan], Iterable[GateRequest]]) -> Plan:
+    def agree(self, plan: Callable[[], Plan], requests: Callable[[Plan], Iterable[GateRequest]]) -> Plan:
         """Return a plan that is current and, in apply mode, approved (`Approval.agree`)."""
         return self.hosts().approval.agree(self.mode, plan, requests)
 
-    def _await(self, claim: str, probe: Callable[[], CheckOutcome], deadline: float = 120.0) -> None:
+    def wait_until(self, claim: str, probe: Callable[[], CheckOutcome], deadline: float = 120.0) -> None:
         """In apply mode, wait up to `deadline` seconds for what the next step depends on. Raises CheckFailed."""
         if self.mode is Mode.APPLY:
             require([Precondition(claim, probe, deadline)])
 
-    def _changes(self) -> Table:
+    def changes(self) -> Table:
         """Return the running section's steps that found a difference, in order."""
         assert self._running is not None
         steps = self._running.steps
         rows = [step for step in steps if step["status"] != Status.OK]
         caption = f"{plural(len(rows), 'difference')} in {plural(len(steps), 'step')}" if steps else "nothing to do"
         return Table(pd.DataFrame(rows, columns=["host", "step", "status", "summary"]), caption, states=("status",))
+
+    # the released names
+    _on, _include, _api, _ask, _agree, _await, _changes = on, include, Chapter.run_step, ask, agree, wait_until, changes
 
 
 def completeness(site: Site, roles: Collection[Role] = tuple(ROLES)) -> CheckOutcome:

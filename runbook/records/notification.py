@@ -18,7 +18,7 @@ from runbook import settings
 from runbook.errors import ParameterError
 
 VARIABLE = "RUNBOOK_NOTIFY"
-"""Environment variable with the command of `--notify`."""
+"""Environment variable with a command, as for `--notify`, which takes precedence."""
 DEADLINE = 30.0
 """Seconds after which the command is ended."""
 
@@ -29,7 +29,7 @@ def send(directory: Path, outcome: str, note: Callable[[str], None], of_site: st
     `of_site` is the command in the parameters of the site. `note` is called if the command fails.
     """
     try:
-        command = os.environ.get(VARIABLE) or of_site or settings.load().notify
+        command = settings.environment().get(VARIABLE) or of_site or settings.load().notify
         problem = _run([*shlex.split(command), str(directory.absolute()), outcome]) if command else None
     except (ParameterError, OSError, ValueError) as error:  # ValueError: a quote that is not closed
         problem = str(error)

@@ -21,7 +21,7 @@ from typing import Any
 from runbook import __version__
 from runbook.errors import RecordError
 from runbook.interactive import operator
-from runbook.paths import open_regular
+from runbook.paths import RECORD_VARIABLE, open_regular
 from runbook.records import files, journal
 from runbook.records.history import History
 from runbook.records.journal import MALFORMED, Journal
@@ -30,8 +30,7 @@ from runbook.remote.modes import Mode
 from runbook.secrets import redact_data
 from runbook.site import Site
 
-VARIABLE = "RUNBOOK_RECORD"
-"""Environment variable that passes the directory of a rollout's record to its Jupyter kernels."""
+VARIABLE = RECORD_VARIABLE
 FORMAT = 4
 """Format of new records; to be increased when the same journal leads to a different `record.json`."""
 RECORD, SEAL, REPORT = "record.json", "record.sha256", "report.html"

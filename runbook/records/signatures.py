@@ -36,13 +36,13 @@ def envelopes(statements: Mapping[str, bytes], note: Callable[[str], None]) -> d
 
 @contextmanager
 def signing_with(reference: str | None) -> Iterator[None]:
-    """Use the key `reference` to sign all records that are closed in the `with` block, including by child processes.
+    """Use the key `reference` to sign all records that are closed in the `with` block, and at gates of its kernels.
 
     None selects the key in the settings. Raises ParameterError, before anything is done, if the key cannot be used.
     """
     if reference is not None and reference.partition(":")[0] != keys.AGENT:  # kernels have another working directory
         reference = str(Path(reference).expanduser().absolute())
-    with settings.override(settings.KEY, reference):
+    with settings.given(settings.KEY, reference):
         key = settings.signing().key
         try:
             if key is not None:

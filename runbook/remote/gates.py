@@ -18,7 +18,7 @@ from runbook.interactive import is_interactive, operator
 from runbook.remote.consent import Consent
 from runbook.remote.gate_request import RECORDED, GateAnswer, GateRequest
 from runbook.remote.modes import Mode
-from runbook.site import ApprovalParameters, Site
+from runbook.site import GATES, ApprovalParameters, Site
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -39,7 +39,8 @@ class Approval:
 
     With `require_reason` an approval counts only if it has a reason, which `yes` does not give. The gates in
     `two_persons` also need a second person: `second` waits for one, and returns the name or None. `terminal`
-    asks the person at the terminal, if there is one; its second argument is `require_reason`.
+    asks the person at the terminal, if there is one; its second argument is `require_reason`. If all gates of
+    the runbook need two persons, so does every other gate, except those in `one_person`.
     """
 
     yes: bool = False
@@ -49,12 +50,18 @@ class Approval:
     second: Callable[[GateRequest, GateAnswer], str | None] | None = None
     consent: Consent = field(default_factory=Consent)
     terminal: Callable[[GateRequest, bool], GateAnswer] | None = None
+    one_person: frozenset[str] = field(default=frozenset(), kw_only=True)
 
     @classmethod
     def of(cls, site: Site, yes: bool = False) -> Approval:
         """Return the rules of a site."""
         two_persons = frozenset(gate for gate, count in site.approvers.items() if count > 1)
-        return cls(yes, site.approvals, site.require_reason, two_persons)
+        one_person = frozenset(site.approvers) - two_persons
+        return cls(yes, site.approvals, site.require_reason, two_persons, one_person=one_person)
+
+    def needs_two(self, gate: str) -> bool:
+        """Return whether a second person must approve a gate."""
+        return gate in self.two_persons or (self.two_persons.issuperset(GATES) and gate not in self.one_person)
 
     def ask(self, name: str, question: str, evidence: pd.DataFrame | None = None) -> GateAnswer:
         """Ask for approval of the gate `name`, and return the answer.
@@ -65,7 +72,7 @@ class Approval:
         request = GateRequest(name, question, evidence)
         answer = self._answer(request)
         second, problem = None, None
-        if answer.approved and name in self.two_persons:
+        if answer.approved and self.needs_two(name):
             try:
                 second = self.second(request, answer) if self.second else None
             except SigningError as error:
@@ -154,7 +161,8 @@ class Approval:
         if is_interactive():
             return GateRefused("\n".join(lines), "the change was not made; run the cell again to be asked again")
         lines.append(f"plan: {request.plan}")
-        add = f"add '{request.name}' to approvals in the parameters"
+        lists = "approvals" if request.name in GATES else "both own_gates and approvals"
+        add = f"add '{request.name}' to {lists} in the parameters"
         hint = f"run with --approve {request.name} or --yes, or {add},"
         if self.require_reason:
             hint = f"run with --approve {request.name} --reason TEXT, or {add}, with a reason,"

@@ -17,6 +17,7 @@ from runbook._released import released_names
 from runbook.concurrency import run_concurrently
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused, RunbookError, StepFailed
 from runbook.events import emit
+from runbook.paths import RECORD_VARIABLE
 from runbook.remote import routes
 from runbook.remote.checks import CheckOutcome, Precondition, require
 from runbook.remote.connection import OPENING, Gateway
@@ -349,7 +350,7 @@ def _concluded(
 
 def _record() -> str:
     """Return the name of the record, under which backups are kept on the hosts."""
-    directory = os.environ.get("RUNBOOK_RECORD")
+    directory = os.environ.get(RECORD_VARIABLE)
     return Path(directory).name if directory else datetime.now(UTC).strftime("by-hand-%Y%m%dT%H%M%SZ")
 
 

@@ -5,6 +5,8 @@ scope              the chosen sections and hosts, and what an earlier attempt co
 run, notebooks     run the chosen notebooks in order, each in its own kernel
 engine, execution  papermill's engine: kernels over Unix sockets, masked secrets, true cell states
 kernel             the Jupyter kernel of a notebook, forked by fork_server through forked_kernels
+kernelspecs, startup     the Python of kernels, and what the runbook changes in its own processes
+own_code           the user's own chapters, validated before any notebook runs
 anchors            the hashes of closed records, in ZooKeeper and in the system logs of hosts
 signals            the signals that end a command
 recording          a record while it is written: directory, journal and lock

@@ -42,9 +42,9 @@ class Approving:
         A notebook may name a gate of its own, or import a module that does.
         """
         code = "\n".join(cell.source for nb in notebooks for cell in nb.cells if cell.cell_type == "code")
-        if re.search(r"^\s*(from|import) (?!runbook\b)", code, re.MULTILINE):
+        if re.search(r"^\s*(from|import) (?!runbook\b(?!\.own\b))", code, re.MULTILINE):
             return
-        own = re.findall(r"""gate=["']([^"']+)""", code)
+        own = re.findall(r"""(?:gate=|ask\(|GateRequest\()\s*["']([^"']+)""", code)
         if problems := [
             Problem(COMMAND_LINE, 0, "--approve", f"there is no gate {gate!r}", _hint(gate))
             for gate in self.gates

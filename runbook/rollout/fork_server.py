@@ -20,19 +20,24 @@ import gc
 import importlib
 import json
 import os
+import pkgutil
 import select
 import signal
 import socket
 import subprocess
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Self
+
+from runbook.rollout.startup import skip_iri_grammar
 
 ENVIRONMENT = ("PATH", "HOME", "USER", "LOGNAME", "LANG", "LC_", "TZ", "TMPDIR", "PYTHON", "VIRTUAL_ENV", "LD_LIBRARY_")
 """Name prefixes of the environment variables that Python and libraries read at startup or import."""
 FIRST = ("ipykernel.ipkernel", "ipykernel.kernelapp", "ipykernel.zmqshell", "ipykernel.debugger")
 """Modules that are imported before the first kernel is forked."""
+LIBRARIES = ("pandas", "pandas.io.formats.style")
+"""Modules that every chapter needs. Like the chapters, they are imported while no kernel is requested."""
 
 
 def relevant(environment: Mapping[str, str]) -> dict[str, str]:
@@ -41,23 +46,26 @@ def relevant(environment: Mapping[str, str]) -> dict[str, str]:
 
 
 @contextlib.contextmanager
-def started() -> Iterator[ForkServer | None]:
-    """Run a server during the `with` block; none on systems whose libraries do not support fork, such as macOS."""
+def started(preloaded: Sequence[str] = ()) -> Iterator[ForkServer | None]:
+    """Run a `ForkServer` during the `with` block; none on systems whose libraries do not support fork, like macOS."""
     if sys.platform != "linux":
         yield None
         return
-    with ForkServer() as server:
+    with ForkServer(preloaded) as server:
         yield server
 
 
 class ForkServer:
-    """The rollout's handle on the fork server. As a context manager, it stops the server on exit."""
+    """The rollout's handle on the fork server. As a context manager, it stops the server on exit.
 
-    def __init__(self) -> None:
+    `preloaded` is what the kernels will import, as `MODULE` or `MODULE:NAME`.
+    """
+
+    def __init__(self, preloaded: Sequence[str] = ()) -> None:
         self.environment = relevant(os.environ)
         self._socket, theirs = socket.socketpair()
         with theirs:
-            command = [sys.executable, "-m", "runbook.rollout.fork_server", str(theirs.fileno())]
+            command = [sys.executable, "-m", "runbook.rollout.fork_server", str(theirs.fileno()), *preloaded]
             self._process = subprocess.Popen(
                 command,
                 env=self.environment,
@@ -158,12 +166,12 @@ class Request:
     streams: tuple[int, int]
 
 
-def serve(control: socket.socket) -> Request | None:
+def serve(control: socket.socket, preloaded: Sequence[str] = ()) -> Request | None:
     """Fork kernels until the rollout ends. Return the request in a forked kernel, and None in the server."""
     running: dict[int, socket.socket] = {}
     for name in FIRST:
         importlib.import_module(name)
-    later = _later()
+    later = [*LIBRARIES, *preloaded]  # a kernel that is forked earlier imports the rest itself
     with _children() as ended:
         while True:
             ready, _, _ = select.select([control, ended], [], [], 0 if later else None)
@@ -183,14 +191,8 @@ def serve(control: socket.socket) -> Request | None:
                 for stream in streams:
                     os.close(stream)
             elif later:
-                importlib.import_module(later.pop(0))
-
-
-def _later() -> list[str]:
-    """Return the modules to import while no kernel is requested. A kernel forked earlier imports the rest itself."""
-    chapters = importlib.import_module("runbook.chapters").MODULES.values()
-    services = (name for name in dict.fromkeys(chapters) if ".services." in name)
-    return ["pandas", "runbook.chapter", "pandas.io.formats.style", *services]
+                with contextlib.suppress(ImportError, AttributeError):  # the cell with this import will show the error
+                    pkgutil.resolve_name(later.pop(0))
 
 
 @contextlib.contextmanager
@@ -241,11 +243,12 @@ def run_kernel(request: Request) -> None:
 
 
 def main() -> None:
-    """Run the server on the socket whose descriptor is the first argument."""
+    """Run the server on the socket whose descriptor is the first argument. The others name what to preload."""
     if sys.path[0] in ("", os.getcwd()):  # as ipykernel_launcher does
         del sys.path[0]
+    skip_iri_grammar()
     with socket.socket(fileno=int(sys.argv[1])) as control:
-        request = serve(control)
+        request = serve(control, sys.argv[2:])
     if request is not None:
         run_kernel(request)
 

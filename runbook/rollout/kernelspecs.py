@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from jupyter_client.kernelspec import NATIVE_KERNEL_NAME, KernelSpec, KernelSpecManager
 
+from runbook.rollout import startup
+
 
 class OwnPython(KernelSpecManager):
     """Finds kernelspecs as Jupyter does, except that `python3` is always the Python of this process.
@@ -15,5 +17,7 @@ class OwnPython(KernelSpecManager):
     def get_kernel_spec(self, kernel_name: str) -> KernelSpec:
         """Return the kernelspec of this name. Raises NoSuchKernel."""
         if kernel_name.lower() == NATIVE_KERNEL_NAME:
-            return KernelSpecManager(kernel_dirs=[]).get_kernel_spec(kernel_name)  # falls back to ipykernel's own
+            spec = KernelSpecManager(kernel_dirs=[]).get_kernel_spec(kernel_name)  # falls back to ipykernel's own
+            spec.argv = [*spec.argv, f"--ext={startup.__name__}"]
+            return spec
         return super().get_kernel_spec(kernel_name)

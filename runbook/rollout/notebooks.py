@@ -15,6 +15,7 @@ from nbformat import NotebookNode
 from papermill.iorw import load_notebook_node
 from papermill.parameterize import parameterize_notebook
 
+from runbook import own
 from runbook.errors import COMMAND_LINE, ParameterError, Problem
 from runbook.hashing import file_sha256
 from runbook.paths import upwards
@@ -64,6 +65,21 @@ class Notebook:
                         values[name] = ast.literal_eval(value)
         return values
 
+    @property
+    def code(self) -> str:
+        """The text of its code cells."""
+        return "\n".join(cell.source for cell in self._load().cells if cell.cell_type == "code")
+
+    @property
+    def imports(self) -> list[tuple[str, str, str]]:
+        """The module, the name, and the name in the notebook, of what its cells import with `from`."""
+        return outline.imports_of(self.path)
+
+    @property
+    def uses_own(self) -> bool:
+        """Whether it imports a module of the user."""
+        return self.path.is_file() and own.__name__.encode() in self.path.read_bytes()
+
     def _load(self) -> NotebookNode:
         nb: NotebookNode = load_notebook_node(str(self.path))
         return nb
@@ -109,11 +125,14 @@ def sources(
 ) -> dict[str, Path]:
     """Return the files that determine what a rollout does, by their names in its record.
 
-    These are the parameter file, its `app_files`, the notebooks, and the earlier parameter file among the `parameters`
-    of an operation.
+    These are the parameter file, its `app_files`, the notebooks, the modules of the user if a notebook imports one, and
+    the earlier parameter file among the `parameters` of an operation.
     """
     paths = {path.name: path for path in (site_file, *(notebook.path for notebook in notebooks))}
     paths |= {f"{APP_FILE}{os.path.relpath(path, site_file.parent)}": path for path in app_files}
+    for directory in {own.beside(notebook.path.parent) for notebook in notebooks if notebook.uses_own}:
+        modules = (path for path in sorted(directory.rglob("*.py")) if ".ipynb_checkpoints" not in path.parts)
+        paths |= {path.relative_to(directory.parent).as_posix(): path for path in modules}
     if previous := parameters.get("previous"):
         path = upwards(str(previous))
         paths[f"previous/{path.name}"] = path  # it may have the name of the parameter file

@@ -63,6 +63,12 @@ def sections_of(notebook: Path) -> tuple[str, ...]:
     return tuple(filter(None, numbers))
 
 
+def imports_of(notebook: Path) -> list[tuple[str, str, str]]:
+    """Return the module, the name, and the name in the notebook, of what its cells import with `from`."""
+    statements = (node for node in _nodes(notebook) if isinstance(node, ast.ImportFrom))
+    return [(node.module or "", alias.name, alias.asname or alias.name) for node in statements for alias in node.names]
+
+
 def _nodes(notebook: Path) -> Iterator[ast.AST]:
     """Yield the syntax of the code cells in the order of evaluation, without the bodies of functions and classes."""
     from IPython.core.inputtransformer2 import TransformerManager  # a rollout without a range need not load IPython

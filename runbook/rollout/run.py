@@ -25,6 +25,7 @@ from nbclient.exceptions import CellTimeoutError
 from nbformat import NotebookNode
 from rich.console import Console
 
+from runbook import own, settings
 from runbook.errors import LockHeld, LockUnavailable, ParameterError, Problem, RecordError, SecretError
 from runbook.outcomes import Outcome
 from runbook.paths import upwards
@@ -33,7 +34,7 @@ from runbook.records.coverage import Coverage
 from runbook.records.history import ChapterHistory, History
 from runbook.records.summary import Summary
 from runbook.remote.modes import Mode
-from runbook.rollout import anchors, progress, signals, terminal
+from runbook.rollout import anchors, own_code, progress, signals, terminal
 from runbook.rollout.approving import NOTHING, Approving
 from runbook.rollout.engine import RunbookEngine
 from runbook.rollout.fork_server import ForkServer
@@ -132,6 +133,7 @@ def rollout(
     """
     site = Site.load(upwards(site_file))
     scope.validate(site)
+    own.use(own.beside(upwards(notebooks)))
     if operation is not None:
         present: Sequence[Notebook] = ()
         in_scope = {notebook_of(upwards(notebooks), operation): Span()}
@@ -152,6 +154,7 @@ def rollout(
     numbers = {notebook.number for notebook in prepared}
     deploys = not numbers.isdisjoint(own_apps(site).values())
     site.check_secrets(numbers | {"4"} if deploys else numbers)  # the secrets of all apps count as those of chapter 4
+    own_code.validate(site, prepared, parameters or {})
     _register_secrets(site)
 
     console = console or SafeConsole(stderr=True)
@@ -293,7 +296,8 @@ class _Rollout:
         """Start the kernel of a chapter. `variables` are the addresses at which it reaches this process."""
         scope = self.scopes[notebook]
         scope = self.resumed.scope(scope, notebook.number) if self.resumed else scope
-        environment = {**os.environ, **variables, record.VARIABLE: str(self.directory.absolute())}
+        environment = {**settings.environment(), **variables, record.VARIABLE: str(self.directory.absolute())}
+        environment[own.VARIABLE] = str(own.beside(notebook.path.parent))
         environment |= scope.environment()
         if self.recording.lock is not None:
             environment |= self.recording.lock.environment()

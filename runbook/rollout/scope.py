@@ -9,7 +9,7 @@ import os
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Self
+from typing import TYPE_CHECKING, Any, ClassVar, Self
 
 import msgspec
 
@@ -68,6 +68,9 @@ class Scope:
     outcome: Outcome = Outcome.SKIPPED
     span: Span | None = None
 
+    of_open_chapter: ClassVar[Scope | None] = None
+    """The scope of the chapter that is open in this process. `Chapter` sets it."""
+
     @classmethod
     def of_options(cls, options: Mapping[str, Any]) -> Self:
         """Return the scope of a rollout from its options, as `options` returns them.
@@ -101,6 +104,14 @@ class Scope:
     def of_environment(cls) -> Self:
         """Return the scope that the rollout passed to this Jupyter kernel; without a rollout, everything."""
         return msgspec.json.decode(os.environ.get(VARIABLE, "{}"), type=cls)
+
+    @classmethod
+    def in_force(cls) -> Scope:
+        """Return the scope of the open chapter; in a cell before or after it, that of the kernel.
+
+        It is no argument of a step, so that no caller can leave it out.
+        """
+        return cls.of_open_chapter or cls.of_environment()
 
     def environment(self) -> dict[str, str]:
         """Return the environment variable for the Jupyter kernel of a chapter."""

@@ -5,6 +5,8 @@ Options are given by their names on the command line. Those that are missing hav
 
 from __future__ import annotations
 
+import os
+import re
 from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -34,7 +36,7 @@ def start(site_file: Path, options: Options, resumed: Resumption | None = None) 
     plan: ReviewedPlan | None = options.get("plan")
     options = plan.options(options, resumed=resumed is not None) if plan else options
     asked = not options.get("no_input", False)
-    with fork_server.started() as server:  # it imports at the same time as this process
+    with fork_server.started(_imports(options)) as server:  # it imports at the same time as this process
         from runbook.rollout import run
         from runbook.rollout.approving import Approving
 
@@ -92,6 +94,19 @@ def retry_failed(directory: Path, site_file: Path | None, given: Options) -> Fin
 def apply_plan(site_file: Path | None, given: Options) -> Finished:
     """Apply the reviewed plan `given["plan"]`, by default with its own parameter file."""
     return start(site_file or _site_file(given["plan"].history), given)
+
+
+def _imports(options: Options) -> list[str]:
+    """Return the names that the notebooks import from this package, for the fork server.
+
+    Modules of the user are left to the kernels: they may read the environment, which the server does not have.
+    """
+    directory = upwards(options.get("notebooks") or "notebooks")
+    operation = options.get("operation")
+    paths = [directory / "operations" / f"{operation}.ipynb"] if operation else sorted(directory.glob("[0-9]*.ipynb"))
+    text = "".join(path.read_text("utf-8", errors="replace") for path in paths if os.access(path, os.R_OK))
+    imports = re.findall(r"from (runbook(?!\.own\b)(?:\.\w+)*) import (\w+)", text)
+    return list(dict.fromkeys(f"{module}:{name}" for module, name in imports))
 
 
 def _inherited(history: History) -> dict[str, Any]:

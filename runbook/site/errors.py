@@ -93,7 +93,7 @@ def _known_keys(location: Location, model: type[BaseModel]) -> list[str]:
     """Return the names of the fields that the section at a location may have."""
     kind: Any = model
     for part in location:
-        item = {tuple: 0, dict: 1}.get(get_origin(kind))
+        item = {tuple: 0, list: 0, dict: 1}.get(get_origin(kind))
         kind = kind.model_fields[part].annotation if item is None else get_args(kind)[item]
         if get_origin(kind) is UnionType:  # `Section | None`
             kind = get_args(kind)[0]

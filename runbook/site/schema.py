@@ -7,6 +7,7 @@ of the documentation (docs/reference.py).
 
 from __future__ import annotations
 
+import difflib
 import operator
 import re
 from collections import Counter
@@ -21,6 +22,7 @@ from pydantic import (
     Field,
     JsonValue,
     PrivateAttr,
+    ValidationInfo,
     model_validator,
 )
 
@@ -94,6 +96,27 @@ Gate = Literal[
 """The names of the gates, the approvals before disruptive changes; parameters/README.md describes each."""
 
 GATES: tuple[Gate, ...] = get_args(Gate)
+
+
+def _known_gate(name: str, info: ValidationInfo) -> str:
+    """Accept a gate of the runbook, or one that the file lists under `own_gates`."""
+    listed = getattr(info.context, "data", {}).get("own_gates")
+    known = [*GATES, *(gate for gate in listed if isinstance(gate, str))] if isinstance(listed, list) else GATES
+    if name not in known:  # without a guess: approving the wrong gate is disruptive
+        is_mistyped = difflib.get_close_matches(name, known, cutoff=0.85)
+        more = "" if is_mistyped else ": no gate of the runbook, and not listed under own_gates"
+        raise refusal(f"unknown value {shortened(repr(name))}{more}", f"known: {', '.join(known)}")
+    return name
+
+
+def _not_built_in(name: str) -> str:
+    if name in GATES:
+        raise refusal(f"{name} is a gate of the runbook", "remove it here")
+    return name
+
+
+GateName = Annotated[str, AfterValidator(_known_gate)]
+OwnGate = Annotated[Slug, AfterValidator(_not_built_in)]
 
 
 class Parameters(BaseModel):
@@ -450,7 +473,7 @@ class ArtifactParameters(Parameters):
 class ApprovalParameters(Parameters):
     """A gate that is approved in advance. In the file, the name of a gate alone is enough."""
 
-    gate: Gate  # the name of the gate
+    gate: GateName  # the name of the gate
     reason: str = ""  # why the consequences are accepted, for the record
     until: Day | None = None  # the last day, in UTC, on which the approval counts; null: no limit
     hosts: Annotated[tuple[str, ...], AfterValidator(_unique)] = ()  # the only hosts it covers; empty: all
@@ -458,12 +481,8 @@ class ApprovalParameters(Parameters):
 
     @model_validator(mode="before")
     @classmethod
-    def _named(cls, data: Any) -> Any:
-        if not isinstance(data, str):
-            return data
-        if data not in GATES:
-            raise refusal(f"unknown value {shortened(repr(data))}", f"known: {', '.join(GATES)}")
-        return {"gate": data}
+    def _named(cls, data: Any, info: ValidationInfo) -> Any:
+        return {"gate": _known_gate(data, info)} if isinstance(data, str) else data
 
     def __str__(self) -> str:
         return self.gate
@@ -473,6 +492,9 @@ def _for_each_gate(value: object) -> object:
     """Expand a single number of approvers to a mapping that has this number for every gate."""
     return value if isinstance(value, dict) else dict.fromkeys(GATES, value)
 
+
+OwnValues = dict[str, JsonValue] | None
+"""A section that a user's own chapter describes (`runbook.site.own`); null if it has nothing below its key."""
 
 AppDefinition = dict[str, JsonValue]
 """A Marathon app in the form of Marathon's API, without `id`, which is the key under `apps`.
@@ -525,9 +547,12 @@ class SiteParameters(Parameters):
     approvals: Annotated[tuple[ApprovalParameters, ...], AfterValidator(_unique)] = ()
     require_reason: Switch = False  # whether an approval needs a reason
     # how many persons must approve a gate; in the file, one number stands for all gates
-    approvers: Annotated[dict[Gate, Literal[1, 2]], BeforeValidator(_for_each_gate)] = dict.fromkeys(GATES, 1)
+    approvers: Annotated[dict[GateName, Literal[1, 2]], BeforeValidator(_for_each_gate)] = dict.fromkeys(GATES, 1)
     allowed_signers: LocalPath | None = None  # the keys of the second approvers, in the format of ssh-keygen
     notify: str | None = None  # a command that is run when a record closes
+    # the gates of your own chapters and operations, so that `approvals` and `approvers` may name them
+    own_gates: Annotated[tuple[OwnGate, ...], AfterValidator(_unique)] = ()
+    own: dict[Slug, OwnValues] = {}  # a section for each of your own chapters, which validates it
 
     def value(self, field: str) -> Any:
         """Return the value of a field by its dotted name (`mesos.master.port`)."""

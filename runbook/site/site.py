@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import json
 from collections.abc import Collection, Iterable, Mapping
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, Self, TypeVar
 
-from pydantic import JsonValue, PrivateAttr, TypeAdapter, ValidationError, ValidationInfo, model_validator
+from pydantic import JsonValue, PrivateAttr, TypeAdapter, ValidationError, ValidationInfo, create_model, model_validator
 
 from runbook import secrets
 from runbook.errors import ParameterError, Problem, SecretError
@@ -15,7 +16,7 @@ from runbook.secrets import SecretReference
 from runbook.site import files, rules
 from runbook.site.apps import DeclaredApps, apps_of, masked_app
 from runbook.site.effects import without_effect
-from runbook.site.errors import record_errors
+from runbook.site.errors import did_you_mean, record_errors
 from runbook.site.limits import MOST_HOSTS
 from runbook.site.roles import ROLES, Role
 from runbook.site.schema import (
@@ -24,12 +25,14 @@ from runbook.site.schema import (
     HostParameters,
     HostSlaveParameters,
     ImageParameters,
+    Parameters,
     SiteParameters,
 )
 from runbook.site.ssh_resolution import routes
 from runbook.site.yaml_source import Location, ParameterFile, parse, read_text
 
 Upload = TypeVar("Upload", ImageParameters, ArtifactParameters)
+Section = TypeVar("Section", bound=Parameters)
 
 _SECRETS: Mapping[str | int, tuple[frozenset[str], tuple[Role, ...]]] = {
     "apps": (frozenset({"4", "5"}), ("marathon",)),
@@ -252,12 +255,47 @@ class Site(SiteParameters):
         if problems := self.missing_secrets(chapters):
             raise ParameterError(problems)
 
+    # sections of the user's own chapters
+
+    def own_section(self, name: str, model: type[Section]) -> Section:
+        """Return `own.NAME` as an instance of `model`, with the model's defaults for what the file lacks.
+
+        Raises ParameterError with the line of each refused value, and of each secret that cannot be resolved.
+        """
+        file = replace(self._file, problems=[], refused=set())
+        inner: dict[str, Any] = {name: (model, ...)}
+        whole = create_model("Whole", own=(create_model("Own", **inner), ...))  # errors then have the file's locations
+        try:
+            validated: Any = whole.model_validate({"own": {name: self.own.get(name) or {}}}, context=file)
+        except ValidationError as error:
+            record_errors(error, file, whole)
+            raise ParameterError(file.problems) from None
+        for location, reference in secrets.located_references(validated.model_dump()):
+            try:
+                reference.resolve()
+            except SecretError as error:
+                file.refuse(location, error.message, error.hint or "")
+        if file.problems:
+            raise ParameterError(file.problems)
+        section: Section = getattr(validated.own, name)
+        return section
+
+    def undeclared_sections(self, declared: Collection[str]) -> list[Problem]:
+        """Return a problem for each section below `own` that is not among the `declared` ones: it has no effect."""
+        hint = "declare it with OwnSection in a module of own/, or remove it"
+        return [
+            self._file.problem(("own", name), "no chapter declares this section", did_you_mean(name, declared) or hint)
+            for name in self.own
+            if name not in declared
+        ]
+
     # records
 
     def masked(self) -> dict[str, Any]:
         """Return the parameters as JSON-like data for records: with references to secrets, and never a secret."""
         data = self.model_dump(mode="json")
         data["apps"] = {key: masked_app(app) for key, app in data["apps"].items()}
+        data["own"] = secrets.mask_data(data["own"])  # only the models of their chapters know what is secret there
         masked: dict[str, Any] = secrets.redact_data(data)
         return masked
 

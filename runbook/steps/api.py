@@ -108,7 +108,7 @@ def run(
         result = StepResult(step.service, step.label, status, summary, diff, time.monotonic() - began)
         return ApplyResult(step.label, mode, (result.record(),))
 
-    if Scope.of_environment().hosts:
+    if Scope.in_force().hosts:
         return end(Status.SKIPPED, f"{NOT_SELECTED}: it concerns the whole cluster")
     change: Change | None = None
     try:

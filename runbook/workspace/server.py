@@ -17,7 +17,7 @@ from secrets import token_urlsafe
 from types import FrameType
 from typing import Any
 
-from runbook import sockets
+from runbook import own, sockets
 from runbook.paths import upwards
 from runbook.records import record
 from runbook.remote.modes import Mode
@@ -66,7 +66,7 @@ def serve(
             settings.write_defaults(Path(temporary))
             config = settings.configuration(directory, Path(temporary), port or PORT, retries, token, browser)
             with warnings.catch_warnings(action="ignore"):  # about deprecated names that JupyterLab itself uses
-                server = _create_server(config, Path(temporary), directory)
+                server = _create_server(config, Path(temporary), directory, own.beside(originals))
                 url = f"http://127.0.0.1:{server.port}/lab/tree/{copies.START}?token={token}"
                 lines = (
                     f"JupyterLab with the notebooks of {site.name}, mode {mode}:",
@@ -81,8 +81,9 @@ def serve(
     return closed
 
 
-def _create_server(config: Mapping[str, Any], temporary: Path, directory: Path) -> Any:
-    """Return a JupyterLab whose kernels continue the record in `directory`."""
+def _create_server(config: Mapping[str, Any], temporary: Path, directory: Path, modules: Path) -> Any:
+    """Return a JupyterLab whose kernels continue the record in `directory`, with the user's `modules`."""
+    os.environ[own.VARIABLE] = str(modules)
     os.environ[record.VARIABLE] = str(directory.absolute())
     os.environ["JUPYTER_CONFIG_DIR"] = os.environ["JUPYTER_DATA_DIR"] = str(temporary / "jupyter")
 

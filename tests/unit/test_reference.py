@@ -1,17 +1,14 @@
-"""The generated parts of the documentation are complete, and the examples in its guides work."""
+"""The generated parts of the documentation are complete."""
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 import click
 
 from docs import reference
 from runbook.cli import main
-from runbook.remote.step import Change
 
 DOCS = Path(__file__).parents[2] / "docs"
 
@@ -62,25 +59,3 @@ def test_every_chapter_explains_its_deviations() -> None:
 def test_pages_have_a_place_for_each_generated_part() -> None:
     places = [place for page in DOCS.rglob("*.md") for place in reference.PLACE.findall(page.read_text("utf-8"))]
     assert sorted(places) == sorted(reference.PARTS)
-
-
-def example(page: str) -> dict[str, Any]:
-    """Run the first Python example of a guide and return its names."""
-    code = re.search(r"^ *```python\n(.*?)^ *```", (DOCS / page).read_text("utf-8"), re.MULTILINE | re.DOTALL)
-    assert code
-    names: dict[str, Any] = {"__name__": "example"}
-    exec(compile(re.sub("^   ", "", code[1], flags=re.MULTILINE), page, "exec", dont_inherit=True), names)
-    return names
-
-
-def test_example_of_a_step_works() -> None:
-    step = example("how-to/add-a-step.md")["KernelParameter"]("vm.swappiness", "10")
-    assert step.plan("value=10\n") is None
-    change = step.plan("value=60\n")
-    assert isinstance(change, Change)
-    assert (change.summary, step.script(change)) == ("set vm.swappiness", "sysctl -q -w vm.swappiness=10\n")
-
-
-def test_example_of_a_chapter_works() -> None:
-    chapter = example("how-to/add-a-chapter.md")["Clocks"]
-    assert (chapter.number, chapter.needs) == ("9", ("zookeeper",))

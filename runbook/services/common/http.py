@@ -21,6 +21,7 @@ import http.client
 import json
 import re
 import ssl
+import threading
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Container, Iterator, Mapping
@@ -451,16 +452,23 @@ _ERRORS: tuple[tuple[tuple[type[BaseException], ...], type[ServiceError], str, s
 """Exception types, and their named error, message and hint. The first row that matches the chain of causes counts."""
 
 
+_LARGE = 1 << 20  # bytes
+
+
 def _decoded(document: bytes) -> Any:
     """Return the value of a JSON document. Raises ValueError."""
     # JSON has no reference cycles, and for a large document garbage collection takes longer than decoding.
-    gc.disable()
+    # The switch is the whole process's, so only one thread may use it.
+    pauses = len(document) > _LARGE and threading.current_thread() is threading.main_thread() and gc.isenabled()
+    if pauses:
+        gc.disable()
     try:
         return msgspec.json.decode(document)
     except (msgspec.DecodeError, UnicodeError):
         return json.loads(document)  # also accepts NaN, lone surrogates and a byte order mark
     finally:
-        gc.enable()
+        if pauses:
+            gc.enable()
 
 
 def _prepared(

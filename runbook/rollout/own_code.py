@@ -1,0 +1,115 @@
+"""The user's own chapters and operations (`runbook.own`), as a command sees them before it runs a notebook.
+
+A rollout without one of their notebooks imports none of them: a mistake there must not hinder an operation in need.
+"""
+
+from __future__ import annotations
+
+import importlib
+import re
+import traceback
+from collections.abc import Iterable, Iterator, Mapping
+from pathlib import Path
+from types import ModuleType
+from typing import Any
+
+from runbook import own
+from runbook.errors import ParameterError, Problem
+from runbook.rollout.notebooks import Notebook
+from runbook.site import Site
+from runbook.site.own import sections_of
+
+_CHAPTER = ("open", "number", "configure")  # `Chapter` is in a layer above
+
+
+def chapter_of(notebook: Notebook) -> type[Any] | None:
+    """Return the class that a notebook imports from `runbook.own` and opens; None if there is none.
+
+    Raises ParameterError if it cannot be imported, or if its number is not that of the notebook.
+    """
+    if not notebook.uses_own:
+        return None
+    directory = own.beside(notebook.path.parent)
+    for module, name, bound in notebook.imports:
+        if module.startswith(f"{own.__name__}.") and f"{bound}.open(" in notebook.code:
+            kind: type[Any] | None = getattr(_imported(module, directory), name, None)
+            if kind is None or not all(hasattr(kind, attribute) for attribute in _CHAPTER):
+                message = f"{module} has no chapter {name}"
+                raise ParameterError([Problem(notebook.path, 0, "", message, "import a subclass of Chapter")])
+            if kind.number != notebook.number:
+                message = f"{name} has the number {kind.number!r}, and its notebook {notebook.number!r}"
+                raise ParameterError([Problem(notebook.path, 0, "", message, "change `number`, or rename the file")])
+            return kind
+    return None
+
+
+def validate(site: Site, notebooks: Iterable[Notebook], parameters: Mapping[str, Any]) -> None:
+    """Raise ParameterError for all that would keep the own chapters among `notebooks` from opening.
+
+    `parameters` are those that the command gives to an operation. No host is contacted.
+    """
+    chosen = {notebook: kind for notebook in notebooks if (kind := chapter_of(notebook))}
+    if not chosen:
+        return
+    problems = [problem for kind in chosen.values() for problem in _problems(site, kind)]
+    problems += [problem for kind in chosen.values() for problem in site.lacking(kind.number, kind.needs)]
+    if problems := problems + _undeclared(site, own.beside(next(iter(chosen)).path.parent), chosen.values()):
+        raise ParameterError(set(problems))
+    for notebook, kind in chosen.items():
+        if model := getattr(kind, "Arguments", None):
+            given = {**notebook.defaults, **parameters}
+            kind(site).configure(**{name: given[name] for name in model.model_fields if name in given})
+
+
+def validate_sections(site: Site, notebooks: Path) -> None:
+    """Raise ParameterError for the sections below `own` that are invalid, or that no chapter declares."""
+    if not site.own:
+        return
+    directory = own.beside(notebooks)
+    own.use(directory)
+    kinds = [kind for path in _modules(directory) for kind in _classes(path, directory)]
+    problems = [problem for kind in kinds for problem in _problems(site, kind, only_given=True)]
+    if problems := problems + _undeclared(site, directory, kinds):
+        raise ParameterError(set(problems))
+
+
+def _problems(site: Site, kind: type, *, only_given: bool = False) -> Iterator[Problem]:
+    for section in sections_of(kind):
+        if section.name in site.own or not only_given:
+            try:
+                section.of(site)
+            except ParameterError as error:
+                yield from error.problems
+
+
+def _undeclared(site: Site, directory: Path, kinds: Iterable[type]) -> list[Problem]:
+    """Return a problem for each section that neither these classes nor the text of another module declares."""
+    declared = {section.name for kind in kinds for section in sections_of(kind)}
+    for path in _modules(directory):
+        declared.update(re.findall(r"""OwnSection\(\s*["']([^"']+)""", path.read_text("utf-8", errors="replace")))
+    return site.undeclared_sections(declared)
+
+
+def _modules(directory: Path) -> list[Path]:
+    return sorted(path for path in directory.glob("*.py") if path.stem.isidentifier())
+
+
+def _classes(path: Path, directory: Path) -> list[type]:
+    module = _imported(f"{own.__name__}.{path.stem}", directory)
+    return [value for value in vars(module).values() if isinstance(value, type)]
+
+
+def _imported(module: str, directory: Path) -> ModuleType:
+    """Import a module of the user. Raises ParameterError with the file and line of any error in it."""
+    if list(own.__path__) != [str(directory)]:
+        own.use(directory)
+    try:
+        return importlib.import_module(module)
+    except Exception as error:
+        places = [(frame.filename, frame.lineno) for frame in traceback.extract_tb(error.__traceback__)]
+        places += [(error.filename or "", error.lineno)] if isinstance(error, SyntaxError) else []
+        inside = [(Path(name), line or 0) for name, line in places if Path(name).is_relative_to(directory)]
+        path, line = inside[-1] if inside else (directory.joinpath(*module.split(".")[2:]).with_suffix(".py"), 0)
+        message = f"cannot be imported: {type(error).__name__}: {error}"
+        hint = "correct it, or leave its chapter out (--chapters)"
+        raise ParameterError([Problem(path, line, "", message, hint)]) from error

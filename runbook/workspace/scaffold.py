@@ -1,0 +1,106 @@
+"""`runbook new`: the module and the notebook of a user's own chapter or operation, as a start that works."""
+
+from __future__ import annotations
+
+import keyword
+import os
+import re
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+import jinja2
+import nbformat
+from nbformat.v4 import new_code_cell, new_markdown_cell, new_notebook
+
+import runbook
+from runbook import own
+from runbook.errors import COMMAND_LINE, ParameterError, Problem, RunbookError
+from runbook.rollout.notebooks import KERNEL, notebooks_in
+from runbook.site import GATES
+from runbook.site.values import shortened
+
+TEMPLATES = Path(__file__).parent / "templates"
+NUMBERS = range(20, 100)
+"""The numbers of own chapters. Lower ones are left to later versions of the runbook."""
+_PARAMETERS = 'site_file = "parameters/lab.yml"\nmode = "plan"\nyes = False'
+
+
+def chapter(notebooks: Path, name: str) -> tuple[Path, Path]:
+    """Write a chapter that runs after all others. Return the paths of its module and its notebook.
+
+    Raises, before anything is written, ParameterError for a name that is invalid or taken.
+    """
+    names = _names(notebooks, name)
+    number = max([NUMBERS[0], *(int(notebook.number) + 1 for notebook in notebooks_in(notebooks))])
+    if number not in NUMBERS:
+        raise _refusal(f"there is no number after chapter {NUMBERS[-1]}", "give that chapter a lower number")
+    cells = (
+        _PARAMETERS,
+        f"from {own.__name__}.{name} import {names['kind']}\n\n"
+        f"chapter = {names['kind']}.open(site_file, mode=mode, yes=yes)\nchapter",
+        "chapter.write()",
+        "chapter.readable()",
+        "chapter.finish()",
+    )
+    heading = f"# {number} · {names['title']}\n\nState what this chapter does, and why."
+    path = notebooks / f"{number}_{name}.ipynb"
+    return _write(notebooks, "chapter", {**names, "number": str(number)}, path, heading, cells)
+
+
+def operation(notebooks: Path, name: str) -> tuple[Path, Path]:
+    """Write an operation. Return the paths of its module and its notebook. Raises as `chapter` does."""
+    names = _names(notebooks, name)
+    cells = (
+        f'{_PARAMETERS}\nhosts = ""\nnote = "hello"',
+        f"from {own.__name__}.{name} import {names['kind']}\n\n"
+        f"operation = {names['kind']}.open(site_file, mode=mode, yes=yes, hosts=hosts, note=note)\noperation",
+        "operation.write()",
+        "operation.finish()",
+    )
+    heading = f"# {names['title']}\n\nState what this operation does, and how to undo it."
+    return _write(notebooks, "operation", names, notebooks / "operations" / f"{name}.ipynb", heading, cells)
+
+
+def _names(notebooks: Path, name: str) -> dict[str, str]:
+    """Return the names of module, class, title and gate."""
+    if not notebooks.is_dir():
+        problem = Problem(notebooks, 0, "", "no such directory", "run `runbook init`, or name it with --notebooks")
+        raise ParameterError([problem])
+    if not re.fullmatch(r"(?=.{1,40}\Z)[a-z][a-z0-9]*(_[a-z0-9]+)*", name) or keyword.iskeyword(name):
+        hint = "use up to 40 of a-z and 0-9, with _ between words, for instance restart_kafka"
+        raise _refusal(f"{shortened(ascii(name))} is not the name of a Python module", hint)
+    kind, gate = name.title().replace("_", ""), name.replace("_", "-")
+    if kind in runbook.__all__ or keyword.iskeyword(kind) or {gate, f"change-{gate}"}.intersection(GATES):
+        raise _refusal(f"{name} would get the name of a class or a gate of the runbook", "choose another name")
+    return {"name": name, "kind": kind, "title": name.replace("_", " ").capitalize(), "gate": gate}
+
+
+def _write(
+    notebooks: Path, template: str, names: Mapping[str, str], path: Path, heading: str, cells: Sequence[str]
+) -> tuple[Path, Path]:
+    module = own.beside(notebooks) / f"{names['name']}.py"
+    if taken := next((file for file in (module, path) if file.exists()), None):
+        raise _refusal(f"{taken} exists", "choose another name")
+    source = jinja2.Template(
+        (TEMPLATES / f"{template}.py.j2").read_text("utf-8"),
+        undefined=jinja2.StrictUndefined,
+        keep_trailing_newline=True,
+    ).render(names, notebook=Path(os.path.abspath(path)).relative_to(module.parents[1]).as_posix())
+    parameters = new_code_cell(cells[0], metadata={"tags": ["parameters"]})
+    notebook = new_notebook(
+        cells=[new_markdown_cell(heading), parameters, *map(new_code_cell, cells[1:])],
+        metadata={"kernelspec": {"name": KERNEL, "display_name": "Python 3", "language": "python"}},
+    )
+    try:
+        for file, text in ((module, source), (path, f"{nbformat.writes(notebook)}\n")):
+            file.parent.mkdir(exist_ok=True)
+            file.write_text(text, encoding="utf-8")
+    except OSError as error:
+        if module.is_file():
+            module.unlink()
+        raise RunbookError(f"{file}: cannot be written: {error.strerror}", "check its directory") from error
+    return module, path
+
+
+def _refusal(message: str, hint: str) -> ParameterError:
+    return ParameterError([Problem(COMMAND_LINE, 0, "NAME", message, hint)])

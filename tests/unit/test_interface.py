@@ -1,0 +1,118 @@
+"""`from runbook import …`: the import changes nothing, and each name has an example that runs."""
+
+from __future__ import annotations
+
+import gc
+import re
+import subprocess
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
+
+import pytest
+from fleet import Fleet
+from own_directory import DOCS, blocks, write_site
+
+import runbook
+from runbook import settings
+from runbook.errors import ApplyFailed, RunbookError
+from runbook.records import notification
+from runbook.services.common import http
+
+EXAMPLES = blocks(DOCS / "reference/interface.md", "python")
+
+
+@pytest.fixture
+def names() -> dict[str, Any]:
+    """What the examples define."""
+    defined: dict[str, Any] = {"__name__": "example"}
+    exec(compile("\n".join(EXAMPLES), "interface.md", "exec", dont_inherit=True), defined)
+    return defined
+
+
+def test_import_loads_and_patches_nothing() -> None:
+    code = (
+        "import sys, typing, importlib; before = set(sys.modules); import runbook; print(*set(sys.modules) - before)\n"
+        "from runbook import File, quote; print(sys.modules.get('rfc3987_syntax', 'importable'))"
+    )
+    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
+    assert done.stdout.split() == ["runbook", "importable"]
+
+
+def test_every_name_is_used_in_an_example() -> None:
+    code = re.sub(r"(?m)^from .*$", "", "\n".join(EXAMPLES))
+    assert [name for name in runbook.__all__ if not re.search(rf"\b{name}\b", code)] == []
+    assert all(getattr(runbook, name) for name in runbook.__all__)
+    assert set(runbook.__all__) <= set(dir(runbook))
+    with pytest.raises(AttributeError, match="Chapters"):
+        _ = runbook.Chapters
+
+
+def test_examples_of_steps_are_valid(names: dict[str, Any]) -> None:
+    for step in names["STEPS"]:
+        assert subprocess.run(["sh", "-n"], input=step.probe(), text=True).returncode == 0, step.label
+
+
+def test_examples_run(names: dict[str, Any], fleet: Fleet, working_directory: Path) -> None:
+    site, log = write_site(fleet, working_directory / "site.yml"), fleet["node1"].home / "app.log"
+    assert names["drift"](site) == ["node1: set target"]
+    with pytest.raises(ApplyFailed, match="the shop is not installed"):
+        names["Shop"].open(site, "apply", yes=True).release()
+
+    log.write_text("a line\n")
+    shop = names["Shop"].open(site, "apply", yes=True)
+    assert shop.release().changed
+    assert shop.searches().holds
+    assert list(shop.earlier().frame["host"]) == ["node1"]
+    shop.finish()
+    assert (log.read_text(), names["drift"](site)) == ("", [])
+
+    relaunch = names["Relaunch"].open(site, "apply", yes=True, hosts="node1")
+    assert list(relaunch.relaunch().frame["summary"]) == ["switch it on"]
+    relaunch.finish()
+
+    write_site(fleet, site, "own: {shop: {least_hosts: 2}}")
+    with pytest.raises(RunbookError, match="too few hosts"):
+        names["Shop"].open(site)
+
+
+def test_hook_by_its_released_name_reaches_the_public_one(fleet: Fleet, working_directory: Path) -> None:
+    called = []
+
+    class Base(runbook.Chapter):
+        number, title = "20", "Base"
+
+        def examine_site(self) -> None:
+            called.append("public")
+
+    class Released(Base):
+        def _examine(self) -> None:
+            called.append("released")
+            super()._examine()
+
+    Released.open(write_site(fleet, working_directory / "site.yml"))
+    assert called == ["released", "public"]
+
+
+def test_options_reach_kernels_without_the_environment_of_this_process(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv(settings.KEY, "of the environment")
+    with settings.given(settings.KEY, "of the option"), settings.given(notification.VARIABLE, None):
+        assert settings.signing().key == settings.environment()[settings.KEY] == "of the option"
+        assert subprocess.check_output(["printenv", settings.KEY], text=True) == "of the environment\n"
+    with settings.override(settings.KEY, "overridden"):
+        assert settings.signing().key == "overridden"
+    assert settings.signing().key == "of the environment"
+
+
+def test_only_the_main_thread_pauses_the_garbage_collector(monkeypatch: pytest.MonkeyPatch) -> None:
+    switched: list[str] = []
+    monkeypatch.setattr(gc, "disable", lambda: switched.append("off"))
+    monkeypatch.setattr(gc, "enable", lambda: switched.append("on"))
+    large = b'"' + b"x" * (2 << 20) + b'"'
+    with ThreadPoolExecutor(1) as pool:
+        pool.submit(http._decoded, large).result()
+    http._decoded(b"{}")
+    assert switched == []
+    http._decoded(large)
+    assert switched == ["off", "on"]

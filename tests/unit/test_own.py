@@ -1,0 +1,190 @@
+"""Chapters, operations, gates and parameters of a user's own, in a working directory."""
+
+from __future__ import annotations
+
+import json
+import os
+import shlex
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner, Result
+from fleet import Fleet
+from local_host import write_program
+from own_directory import DOCS, blocks, write_site
+
+from runbook import own
+from runbook.cli import main
+from runbook.errors import GateRefused, ParameterError
+from runbook.remote.gates import Approval
+from runbook.site import Site
+
+SITE = Path("parameters/mine.yml")
+HOST = "name: mine\nhosts:\n  - {name: node1, address: 127.0.0.1, roles: [docker]}\n"
+STATE_AT_HOME = '\nimport runbook.remote.step\n\nrunbook.remote.step.STATE_DIR = "state"\n'
+"""For the end of a module: the kernel's scripts then stay in the home of the loopback host."""
+
+
+@pytest.fixture(autouse=True)
+def directory(working_directory: Path, fleet: Fleet) -> Iterator[Path]:
+    (working_directory / "notebooks").mkdir()
+    write_site(fleet, SITE)
+    yield working_directory
+    own.use(working_directory / "none")
+
+
+def run(command: str, status: int = 0) -> Result:
+    result = CliRunner().invoke(main, shlex.split(command.removeprefix("runbook ")), catch_exceptions=False)
+    assert result.exit_code == status, result.output
+    return result
+
+
+def begin(kind: str, name: str, home: Path) -> Path:
+    """Run `runbook new`, and keep what the module writes in the host's home."""
+    run(f"new {kind} {name}")
+    module = Path(f"own/{name}.py")
+    module.write_text(module.read_text().replace("/var/lib/runbook/own", str(home / "own")) + STATE_AT_HOME)
+    return module
+
+
+def test_guides_work(fleet: Fleet) -> None:
+    guide, home = DOCS / "how-to/add-a-chapter.md", fleet["node1"].home
+    (home / "swappiness").write_text("60\n")
+    write_program(home / "bin", "sysctl", 'case $1 in (-n) cat swappiness;; (*) echo "${3#*=}" > swappiness;; esac')
+    start, apply, operation = (block.splitlines() for block in blocks(guide, "sh"))
+    for command in start:
+        run(command)
+    Path("own/kernel.py").write_text(blocks(DOCS / "how-to/add-a-step.md", "python")[0])
+    Path("own/tuning.py").write_text(blocks(guide, "python")[0] + STATE_AT_HOME)
+    write_site(fleet, SITE, blocks(guide, "yaml")[0])
+    _, verified = (run(command) for command in apply)
+    assert (home / "swappiness").read_text() == "1\n"
+    record = json.loads(Path(verified.stdout.splitlines()[-1], "record.json").read_text())
+    assert {"own/kernel.py", "own/tuning.py"} <= record["sources"].keys()
+    _, planned = (run(command) for command in operation)
+    assert "leave-note" in planned.output
+
+
+def test_new_chapter_applies_and_its_hint_approves_its_gate(fleet: Fleet, monkeypatch: pytest.MonkeyPatch) -> None:
+    file = fleet["node1"].home / "own/banner"
+    begin("chapter", "banner", fleet["node1"].home)
+    file.parent.mkdir()
+    file.write_text("earlier\n")
+    refused = run(f"rollout {SITE} --mode apply", 1)
+    assert "add 'change-banner' to both own_gates and approvals" in " ".join(refused.output.split())
+    assert file.read_text() == "earlier\n"
+
+    write_site(fleet, SITE, "own_gates: [change-banner]\napprovals: [change-banner]\nown: {banner: {text: it's new}}")
+    top = Path.cwd()
+    monkeypatch.chdir(fleet["node1"].home.anchor)  # the modules are found beside the notebooks
+    run(f"rollout {top / SITE} --mode apply --notebooks {top}/notebooks --outputs {top}/outputs")
+    assert file.read_text() == "it's new\n"
+
+
+@pytest.mark.skipif(os.getuid() != 0, reason="the host is this machine, and only root gives files away")
+def test_new_operation_applies(fleet: Fleet) -> None:
+    begin("operation", "leave_note", fleet["node1"].home)
+    assert "the site has no host node9" in run(f"operate leave_note {SITE} -p hosts=node9", 2).output
+    assert not list(Path("outputs").iterdir())
+    run(f"operate leave_note {SITE} -p hosts=node1 -p note=moved --mode apply --approve leave-note")
+    assert (fleet["node1"].home / "own/leave_note").read_text() == "moved\n"
+
+
+@pytest.mark.parametrize("command", ["rollout", "check"])
+@pytest.mark.parametrize(
+    ("section", "message"),
+    [
+        ("own:\n  banner:\n    text: [a]", "mine.yml:7: own.banner.text: expected a string, got a list"),
+        ("own:\n  banner:\n    txet: a", "mine.yml:7: own.banner.txet: unknown parameter\n  hint: did you mean text?"),
+        ("own:\n  baner: {}", "mine.yml:6: own.baner: no chapter declares this section\n  hint: did you mean banner?"),
+    ],
+)
+def test_wrong_section_is_refused_before_anything_runs(fleet: Fleet, command: str, section: str, message: str) -> None:
+    run("new chapter banner")
+    write_site(fleet, SITE, section)
+    assert message in run(f"{command} {SITE}", 2).output
+    assert (list(Path("outputs").iterdir()), fleet["node1"].connections) == ([], 0)
+
+
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        ("\n\nimport no_such_module\n", "banner.py:3: cannot be imported: ModuleNotFoundError"),
+        ("\ndef (\n", "banner.py:2: cannot be imported: SyntaxError"),
+        ("", "runbook.own.banner has no chapter Banner"),
+        ("from runbook import Chapter\nclass Banner(Chapter): number = '9'", "Banner has the number '9'"),
+    ],
+)
+def test_broken_module_is_named_with_its_line(text: str, message: str) -> None:
+    run("new chapter banner")
+    Path("own/banner.py").write_text(text)
+    assert message in run(f"rollout {SITE}", 2).output
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        ("chapter banner", "banner.py exists"),
+        ("operation banner", "banner.py exists"),
+        ("chapter ../up", "is not the name of a Python module"),
+        ("chapter class", "is not the name of a Python module"),
+        ("chapter file", "the name of a class or a gate"),
+        ("operation restart_docker", "the name of a class or a gate"),
+        ("chapter other --notebooks none", "run `runbook init`"),
+    ],
+)
+def test_new_overwrites_nothing(directory: Path, arguments: str, message: str) -> None:
+    run("new chapter banner")
+    before = sorted(directory.rglob("*"))
+    assert message in run(f"new {arguments}", 2).output
+    assert sorted(directory.rglob("*")) == before
+
+
+def test_chapters_are_numbered_in_order() -> None:
+    assert ["--chapters 20" in run("new chapter a").output, "--chapters 21" in run("new chapter b").output] == [
+        True
+    ] * 2
+
+
+def test_secret_in_a_section_is_resolved_early_and_never_recorded(monkeypatch: pytest.MonkeyPatch) -> None:
+    from runbook import Parameters, SecretReference
+
+    class Login(Parameters):
+        password: SecretReference
+
+    monkeypatch.delenv("OWN_PASSWORD", raising=False)
+    with pytest.raises(ParameterError, match=r"m\.yml:4: own\.db\.password: .*OWN_PASSWORD"):
+        Site.parse(f"{HOST}own: {{db: {{password: 'env:OWN_PASSWORD'}}}}", Path("m.yml")).own_section("db", Login)
+    assert "heron" not in Site.parse(f"{HOST}own: {{db: {{password: heron}}}}", Path("m.yml")).to_json()
+
+
+@pytest.mark.parametrize(
+    ("approvers", "two"),
+    [
+        ("2", True),
+        ("1", False),
+        ("{restart-docker: 2}", False),
+        ("{restart-kafka: 2}\nown_gates: [restart-kafka]", True),
+    ],
+)
+def test_two_persons_cover_own_gates(approvers: str, two: bool) -> None:
+    approval = Approval.of(Site.parse(f"{HOST}allowed_signers: s\napprovers: {approvers}", Path("m.yml")), yes=True)
+    if two:
+        with pytest.raises(GateRefused, match="needs two persons"):
+            approval.ask("restart-kafka", "restart")
+    else:
+        assert approval.ask("restart-kafka", "restart").approved
+
+
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        ("approvals: [restart-kafka]", "not listed under own_gates"),
+        ("approvals: [{gate: restart-kafak}]\nown_gates: [restart-kafka]", "unknown value 'restart-kafak'"),
+        ("own_gates: [restart-docker]", "restart-docker is a gate of the runbook"),
+    ],
+)
+def test_gate_that_is_not_declared_is_refused(text: str, message: str) -> None:
+    with pytest.raises(ParameterError, match=message):
+        Site.parse(f"{HOST}{text}", Path("m.yml"))
