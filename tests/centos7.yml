@@ -118,7 +118,7 @@ programs:
     source: "yum 3.4.3, docs/yum.8 (no --allowerasing, --best: those are dnf's)"
   ssh: {short: "+TF:c:i:l:o:p:", long: "", source: "OpenSSH 6.6, ssh(1)"}
   sudo: {short: "+AbEHknPSsVvip:u:g:", long: "", source: "sudo 1.8.6p7, src/parse_args.c"}
-  curl: {short: "sSgfiIkLm:o:H:w:X:d:", long: "silent show-error globoff fail include head insecure location max-time= connect-timeout= output= header= write-out= request= data= noproxy=", source: "curl 7.29.0, src/tool_getparam.c"}
+  curl: {short: "sSgfiIkLK:m:o:H:w:X:d:", long: "silent show-error globoff fail include head insecure location max-time= connect-timeout= output= header= write-out= request= data= noproxy=", source: "curl 7.29.0, src/tool_getparam.c"}
   iptables: {short: "C:D:I:s:d:j:", long: "", source: "iptables 1.4.21, iptables(8)"}
   dmesg: {short: "CcDdEeFf:HhkLl:n:PrSs:TtuVwx", long: "", source: "util-linux v2.23, sys-utils/dmesg.c"}
   gzip: {short: "cdfhlLnNqrS:tvV123456789", long: "", source: "gzip 1.5, gzip(1) (no -k: 1.6)"}

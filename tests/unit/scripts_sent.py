@@ -141,6 +141,9 @@ VARIANTS: Mapping[str, tuple[tuple[str, str], ...]] = {
         ("cluster: null", "cluster: it's a cluster"),
         ("libprocess_port: null", "libprocess_port: 9190"),
         ("http_port: 8080", "http_port: 8280"),
+        ("zk_digest: null # the", "zk_digest: env:RUNBOOK_LOGIN # the"),
+        ("credentials: null # if masters", "credentials: env:RUNBOOK_LOGIN # if masters"),
+        ("https: false", "https: true"),
     ),
     "tls, users and a later Marathon": (
         ("security: insecure", "security: tls"),
@@ -151,7 +154,7 @@ VARIANTS: Mapping[str, tuple[tuple[str, str], ...]] = {
         ("version: 1.1.1-1.0.472.el7", "version: 1.5.0-1.el7"),
     ),
 }
-SECRETS = ("RUNBOOK_MYSQL_PASSWORD", "RUNBOOK_MYSQL_ROOT_PASSWORD", "RUNBOOK_SUDO", "RUNBOOK_REGISTRY")
+SECRETS = ("RUNBOOK_MYSQL_PASSWORD", "RUNBOOK_MYSQL_ROOT_PASSWORD", "RUNBOOK_SUDO", "RUNBOOK_REGISTRY", "RUNBOOK_LOGIN")
 """The environment variables with the secrets of these sites."""
 
 

@@ -35,7 +35,7 @@ PARSERS = {**SHELLS, "busybox": ["busybox", "ash"]}
 def scripts() -> Mapping[str, str]:
     with pytest.MonkeyPatch.context() as patched:
         for name in SECRETS:
-            patched.setenv(name, f"the secret of {name}")
+            patched.setenv(name, f"the:secret-of-{name}")
         return collected()
 
 
@@ -44,7 +44,7 @@ def scripts() -> Mapping[str, str]:
 
 def test_every_kind_of_step_is_checked(monkeypatch: pytest.MonkeyPatch) -> None:
     for name in SECRETS:
-        monkeypatch.setenv(name, f"the secret of {name}")
+        monkeypatch.setenv(name, f"the:secret-of-{name}")
     assert kinds() == {type(step) for changes in VARIANTS.values() for step in steps_of(site(*changes))}
 
 
