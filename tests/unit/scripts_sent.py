@@ -26,6 +26,7 @@ import paramiko
 import pytest
 
 import runbook
+from runbook._released import docker as released_docker
 from runbook.board import output, readers
 from runbook.chapter import Chapter
 from runbook.hashing import sha256
@@ -375,6 +376,7 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
 
     anchor = anchors.Anchor("20261221T000000Z-lab-000000", "a" * 64)
     return {
+        "_released.docker.logs": ask(lambda hosts: released_docker.logs(hosts, host.name, ID)),
         "board.output.tail": ask(lambda hosts: output.tail(hosts, host.name, "hello.1", "stderr")),
         "board.readers.docker_containers": ask(readers.docker_containers),
         "operations.adopt.mistakes.left_behind": ask(lambda hosts: list(adopt_mistakes.left_behind(site, hosts))),
