@@ -380,6 +380,7 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
         "board.output.tail": ask(lambda hosts: output.tail(hosts, host.name, "hello.1", "stderr")),
         "board.readers.docker_containers": ask(readers.docker_containers),
         "operations.adopt.mistakes.left_behind": ask(lambda hosts: list(adopt_mistakes.left_behind(site, hosts))),
+        "operations.adopt.survey._daemons": lambda: adopt_survey.daemon_steps(site)["marathon"].probe(),
         "operations.adopt.survey.survey": lambda: f"(\n{adopt_survey.HOST}\n)\n{adopt_survey.CONTAINERS}",
         "operations.cluster_check.chapter.ClusterCheck._judged": lambda: (
             check_zookeeper.QUESTION + check_hosts.question(site)

@@ -566,6 +566,19 @@ def relayed(fleet: Fleet, artifact: Rpm, ssh: str, mode: Mode = Mode.APPLY) -> l
         assert not list(fleet.directory.glob("*/.cache/runbook/*"))
 
 
+def test_a_relay_uses_the_address_within_the_cluster(fleet: Fleet, artifact: Rpm) -> None:
+    for server in fleet.servers.values():
+        server.program("ssh", f'echo "$@" > {server.home}/arguments; cat {artifact.file}')
+        (server.home / ".ssh").mkdir()
+        (server.home / ".ssh" / "authorized_keys").write_text("a key\n")
+    (fleet.directory / "config").write_text("Host 127.0.0.99\n HostName 127.0.0.1\n")
+    both = (("node1", "127.0.0.99"), ("node2", "127.0.0.2"))
+    entries = [{"name": n, "address": a, "roles": ["docker"], "ssh": {"port": fleet[n].port}} for n, a in both]
+    with fleet.hosts(ssh={"relay": True, "config": "config"}, hosts=entries) as hosts:
+        hosts.apply([artifact])
+    assert f"-p {fleet['node1'].port} -l root 127.0.0.99" in (fleet["node2"].home / "arguments").read_text()
+
+
 def test_a_relayed_file_is_uploaded_once(fleet: Fleet, artifact: Rpm) -> None:
     assert relayed(fleet, artifact, f"cat {artifact.file}") == ["", "relayed by node1", "relayed by node1"]
     assert sum(server.uploaded for server in fleet.servers.values()) == artifact.file.stat().st_size
