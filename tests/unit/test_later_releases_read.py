@@ -196,6 +196,7 @@ def test_a_process_of_1_8_is_compared_with_its_variables() -> None:
         ("Failed to create agent work directory '/x': Permission denied", "directory cannot be created"),
         ("Failed to recover the log: IO error: lock /x/replicated_log/LOCK: unavailable", "log replica locked"),
         ("Failed to recover the log: Corruption: 1 missing files", "log replica damaged"),
+        ("Marked agent a-S0 (node1) unreachable: health check timed out", "slave unreachable"),
         ("Post-recovery agent removal limit exceeded! After 10mins", "too many slaves missing"),
         ("Master master@192.0.2.1:5050 refused authentication", "authentication refused"),
         ("Failed to determine agent resources: Bad value for resources", "invalid resources"),

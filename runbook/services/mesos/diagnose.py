@@ -124,6 +124,13 @@ KNOWN: tuple[KnownFailure, ...] = (
         source=f"{_RECORDED}: KEY-LOG-LINES.log",
     ),
     KnownFailure(
+        "slave unreachable",
+        re.compile(r"Marked agent .* unreachable: health check timed out"),
+        cause="the slave missed its pings, so its tasks may be replaced: the host or the network is down or overloaded",
+        hint="check the load and network of the host; the slave keeps its id when it returns",
+        source="Mesos 1.11.0, src/master/master.cpp",
+    ),
+    KnownFailure(
         "slave returned after its removal",
         re.compile(r"re-register after removal"),
         cause="the master had removed the slave after 75 s of missed pings, so the slave exits",
