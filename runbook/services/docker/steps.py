@@ -43,11 +43,11 @@ REGISTRY_DROP_IN = "/etc/systemd/system/docker.service.d/runbook-registry.conf"
 RESTART = "restart-docker"
 """The gate before a restart of Docker, which ends the containers of its host."""
 PATHS = (
-    *("/etc/docker", SETTINGS, "/etc/docker/key.json", "/etc/docker/certs.d", "/var/lib/docker"),
+    *("/etc/docker", SETTINGS, "/etc/docker/key.json", "/etc/docker/certs.d"),
     *("/etc/sysconfig/docker", "/etc/sysconfig/docker-storage", "/etc/sysconfig/docker-network"),
     f"/etc/systemd/system/{UNIT}.service.d",
 )
-"""What Docker and its unit read and write. A user who may write to one of them can become root."""
+"""The settings that Docker and its unit read. A user who may write to one of them can become root."""
 PATIENCE = 180.0
 """Seconds allowed after a Docker restart for the host's workload to run again, on that host or another."""
 
@@ -164,7 +164,7 @@ def drift(site: Site) -> tuple[Step, ...]:
         replace(packaged_unit(site), command=DOCUMENTS_COMMAND),
         PackagedUnit(f"{UNIT}.socket", package, allowed=allowed, verify=False),
         SafePaths(UNIT, PATHS),
-        ClosedToOthers("Docker's socket", ("/var/run/docker.sock",)),
+        ClosedToOthers("Docker's socket and data", ("/var/run/docker.sock", "/var/lib/docker")),
         settings.SettingsInUse(),
     )
 
