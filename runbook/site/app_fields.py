@@ -48,7 +48,8 @@ class _Kind(Enum):
     ANY = auto()
 
 
-_TEXT, _CONTENT, _SWITCH, _AMOUNT, _MEGABYTES, _COUNT, _PORT, _SHARE, _ANY = _Kind
+_TEXT, _CONTENT, _SWITCH, _ANY = _Kind.TEXT, _Kind.CONTENT, _Kind.SWITCH, _Kind.ANY
+_AMOUNT, _MEGABYTES, _COUNT, _PORT, _SHARE = _Kind.AMOUNT, _Kind.MEGABYTES, _Kind.COUNT, _Kind.PORT, _Kind.SHARE
 _EVERY = "*"
 """In a shape, stands for each key of a mapping."""
 _LABELS = {_EVERY: _CONTENT}
