@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from pathlib import Path
 
 import click
 from click.core import ParameterSource
 
 from runbook.cli.common import FILE, print_table, ssh_config_option
+from runbook.errors import RunbookError
 
 
 @click.command()
@@ -48,7 +50,6 @@ def adopt(
     source document in the cluster, and the secrets and files that a rollout needs. Exit status 3 means that `verify`
     will find differences, 1 that a host did not answer.
     """
-    from runbook.errors import RunbookError
     from runbook.operations.adopt import Access
     from runbook.operations.adopt import adopt as read
 
@@ -59,10 +60,21 @@ def adopt(
         left_out = {name for name in ("user", "port") if ctx.get_parameter_source(name) is ParameterSource.DEFAULT}
         access, addresses = access.configured(ssh_config, hosts, left_out)
     adoption = read(addresses, access, output)
-    try:
-        output.write_text(adoption.text, encoding="utf-8")
-    except OSError as error:
-        raise RunbookError(f"{output}: cannot be written: {error.strerror}", "choose another --output") from error
+    _write(adoption.files)
     print_table(adoption.findings)
     click.echo(f"{output}: {len(adoption.site.hosts)} hosts; next: runbook rollout {output} --mode verify")
     ctx.exit(1 if not adoption.complete else 0 if adoption.expressed else 3)
+
+
+def _write(files: Mapping[Path, str]) -> None:
+    """Create all files or none. Raises RunbookError, also if one exists."""
+    created: list[Path] = []
+    for path, text in files.items():
+        try:
+            with path.open("x", encoding="utf-8") as file:
+                created.append(path)
+                file.write(text)
+        except OSError as error:
+            for partial in created:
+                partial.unlink()
+            raise RunbookError(f"{path}: cannot be written: {error.strerror}", "choose another --output") from error

@@ -17,7 +17,7 @@ from local_host import LocalHost, encoded, write_program
 from runbook.cli import main
 from runbook.findings import Finding
 from runbook.operations.adopt.adoption import accepted
-from runbook.operations.adopt.apps import adopted, definition_of
+from runbook.operations.adopt.apps import ASSIGNED, adopted, definition_of
 from runbook.operations.adopt.differences import findings_of
 from runbook.operations.adopt.discovery import Access, unique_names
 from runbook.operations.adopt.draft import Draft
@@ -27,6 +27,7 @@ from runbook.operations.adopt.survey import HOST, HostSurvey, zookeeper_url
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import ApplyResult, StepResult
 from runbook.remote.shell import Piece
+from runbook.secrets import references
 from runbook.services.marathon.apps import differences
 from runbook.site import Site
 
@@ -91,7 +92,7 @@ def test_parameters_are_read_back_from_the_hosts_they_made(text: str) -> None:
     assert adopted_site.to_json() == site.to_json()
     assert draft.findings == []
     if text is DEFAULTS:
-        assert sorted(draft.data) == ["artifacts", "docker", "hosts", "images", "mysql", "name"]
+        assert sorted(draft.data) == ["apps", "artifacts", "docker", "hosts", "images", "mysql", "name"]
         assert "work_dir" not in written
 
 
@@ -220,9 +221,9 @@ def test_secrets_in_apps_become_references() -> None:
     "place",
     [{"cmd": "./shop --password hunter22"}, {"args": ["--password", "hunter22"]}, {"labels": {"TOKEN": "hunter22"}}],
 )
-def test_apps_with_secrets_elsewhere_are_left_out(place: dict[str, Any]) -> None:
+def test_secrets_outside_the_environment_become_references(place: dict[str, Any]) -> None:
     result = adopted([SHOP | place], {})
-    assert "group/shop" not in result.apps
+    assert len([*references(result.apps["group/shop"])]) == 1
     assert "hunter22" not in str(result)
     assert "a secret in the definition of an app" in causes(result.findings)
 
@@ -276,7 +277,8 @@ def test_definition_is_the_app_that_runs(version: str) -> None:
     for app in json.loads(path.read_text())["apps"]:
         definition = definition_of(app)
         assert differences({"id": app["id"], **definition}, app) == []
-        assert not {"backoffFactor", "executor", "version", "ports"} & definition.keys()
+        assert not {"backoffFactor", "executor", "version"} & definition.keys()
+        assert not any(port in ASSIGNED for port in definition.get("ports", ()))
 
 
 # names and addresses

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -38,6 +38,8 @@ class Adoption:
     findings: Findings
     complete: bool
     """Whether all hosts answered."""
+    files: Mapping[Path, str] = field(default_factory=dict)
+    """What the command writes: `text`, or the same parameters with many apps in a JSON file of their own."""
 
     @property
     def expressed(self) -> bool:
@@ -71,9 +73,8 @@ def adopt(addresses: Sequence[str], access: Access, path: Path) -> Adoption:
         findings += differences(site, answering)
         findings += [*mistakes(draft), *left_behind(site, answering)]
     findings += _missing(site)
-    return Adoption(
-        text, site, Findings(f"{site.name}: differences and mistakes", tuple(findings)), not discovery.unreachable
-    )
+    table = Findings(f"{site.name}: differences and mistakes", tuple(findings))
+    return Adoption(text, site, table, not discovery.unreachable, writing.files(draft.data, draft.notes, path))
 
 
 def accepted(draft: Draft, path: Path) -> tuple[str, Site]:

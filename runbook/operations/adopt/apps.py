@@ -6,15 +6,17 @@ service ports that Marathon assigns); the document's mysql.json (6.2).
 
 from __future__ import annotations
 
+import itertools
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
 from runbook.findings import Finding
-from runbook.secrets import is_reference, mask, mask_data
+from runbook.secrets import SHORTEST, Place, mask, mask_data, names_of_secrets
 from runbook.services.common.host_data import Storage, data_volumes, host_data
 from runbook.services.marathon.apps import STATE, App, docker_of, hosts_of, image_of, port_mappings_of, tied_to
+from runbook.services.marathon.temporary import is_temporary
 from runbook.services.mysql.steps import DATA
 from runbook.site.rules import is_secret
 from runbook.steps.images import familiar
@@ -48,85 +50,137 @@ class AdoptedApps:
 
 
 def adopted(running: Sequence[App], slaves: Mapping[str, str]) -> AdoptedApps:
-    """Convert Marathon's app definitions to parameters. `slaves` maps addresses to the names of the slaves."""
+    """Convert Marathon's app definitions to parameters. `slaves` maps addresses to the names of the slaves.
+
+    The temporary apps of a rollout are left out, and, with a finding, apps whose secrets cannot be references.
+    """
     result = AdoptedApps()
+    variables: set[str] = set()
     for app in running:
         name = app["id"].strip("/")
+        if is_temporary(app):
+            continue
         if name == MYSQL and docker_of(app):
             result.mysql = _mysql(app, slaves)
             result.images[MYSQL] = familiar(image_of(app))
             result.findings += [*_mistakes_of_mysql(app), *_doubts_about_its_host(app, slaves)]
             continue
-        definition = definition_of(app)
-        environment = {**definition.get("env", {})}
-        for variable, value in environment.items():
-            if isinstance(value, str) and (is_secret(variable, value) or _shows_secret(variable, value)):
-                environment[variable] = {"secret": f"env:{reference(name, variable)}"}
-                result.findings.append(_readable(name, f"env.{variable}", f"put it in {reference(name, variable)}"))
-        others = {key: value for key, value in definition.items() if key != "env"}
-        arguments = others.get("args")
-        if mask_data(arguments) != arguments or any(_shows_secret(key, text) for key, text in _texts("", others)):
-            hint = "add the app to the parameters with the secret in a variable of `env`"
-            result.findings.append(_readable(name, "a command, label or URL; the app is not in the parameters", hint))
-            continue
-        result.apps[name] = others | ({"env": environment} if environment else {})
+        if name.partition("/")[0] == MYSQL:
+            result.mysql = {"app": f"runbook-{MYSQL}"}  # the default id of chapter 6 is taken
+        _add(result, name, definition_of(app), variables)
     return result
+
+
+def _add(result: AdoptedApps, name: str, definition: App, variables: set[str]) -> None:
+    """Add an app, with a reference in place of each text that has a secret. `variables`: the names used so far."""
+    found = dict(_secrets(definition))
+    if unfit := [_dotted(place) for place, text in found.items() if not _can_be_referenced(text)]:
+        hint = f"give the app secrets of one line and at least {SHORTEST} characters, then add it to the parameters"
+        result.findings.append(_readable(name, f"{', '.join(unfit)}; the app is not in the parameters", hint))
+        return
+    for place in found:
+        wanted = reference(name, _dotted(place).removeprefix("env."))
+        numbered = itertools.chain([wanted], (f"{wanted}_{number}" for number in itertools.count(2)))
+        variable = next(candidate for candidate in numbered if candidate not in variables)
+        variables.add(variable)
+        parent: Any = definition
+        for part in place[:-1]:
+            parent = parent[part]
+        parent[place[-1]] = {"secret": f"env:{variable}"}
+        result.findings.append(_readable(name, _dotted(place), f"put its whole value in {variable}"))
+    result.apps[name] = definition
 
 
 def reference(app: str, variable: str) -> str:
     """Return the name of the environment variable that holds a secret of an app."""
-    return re.sub(r"[^A-Z0-9]+", "_", f"RUNBOOK_{app}_{variable}".upper())
+    return re.sub(r"[^A-Z0-9]+", "_", f"RUNBOOK_{app}_{variable}".upper().rstrip("]"))
 
 
 def definition_of(app: App) -> App:
-    """Return what defines an app: no state, no defaults, and no ports that Marathon assigned."""
-    definition = {name: value for name, value in app.items() if name not in STATE and name != "id"}
+    """Return what defines an app: no state, no defaults, and no ports that Marathon assigned.
+
+    An answer does not show who chose a port. It counts as chosen outside `ASSIGNED`, and also where something depends
+    on it: with `requirePorts` it is the port on the host, and with a label of marathon-lb that of the load balancer.
+    """
+    definition = {
+        name: value
+        for name, value in app.items()
+        if name not in (*STATE, "id", "ports", "portDefinitions")
+        and value not in (None, "", [], {}, _DEFAULTS.get(name))
+    }
     if definition.get("fetch"):
         definition.pop("uris", None)  # answers have both
-    ports = definition.get("portDefinitions") or [{"port": port} for port in definition.get("ports") or ()]
-    if all(port.get("port") in (0, None, *ASSIGNED) and not port.get("name") for port in ports):
-        definition.pop("portDefinitions", None)
-    if "portDefinitions" in app or not _chosen(definition.get("ports")):
-        definition.pop("ports", None)
-    return {
-        name: _without_assigned(value)
-        for name, value in definition.items()
-        if value not in (None, "", [], {}) and value != _DEFAULTS.get(name)
-    }
+    balanced = any(label.startswith("HAPROXY_") for label in app.get("labels") or ())
+    assigned = range(0) if app.get("requirePorts") or balanced else ASSIGNED
+    kept: App = _without_assigned(definition | _ports(app, assigned), assigned)
+    return kept
 
 
-def _chosen(ports: Sequence[int] | None) -> bool:
-    return any(port and port not in ASSIGNED for port in ports or ())
+def _ports(app: App, assigned: range) -> App:
+    """Return the field with the ports of an app; none for the default, one TCP port that Marathon assigns.
+
+    An empty list is kept: it means no port (AppNormalization.scala). With port mappings the field only repeats them.
+    """
+    if port_mappings_of(app):
+        return {}
+    if (definitions := app.get("portDefinitions")) is None:
+        numbers = [0 if port in assigned else port for port in app.get("ports") or ()]
+        return {} if app.get("ports") is None or numbers == [0] else {"ports": numbers}
+    ports = [{**port, "port": 0} if port.get("port") in assigned else port for port in definitions]
+    default = {"port": 0, "protocol": "tcp", "name": "default"}
+    if len(ports) == 1 and all(not value or value == default.get(name) for name, value in ports[0].items()):
+        return {}
+    return {"portDefinitions": ports}
 
 
-def _without_assigned(value: Any) -> Any:
-    """Return a value without null fields, and without the service ports that Marathon assigned."""
+def _without_assigned(value: Any, assigned: range) -> Any:
+    """Return a copy of a value without null fields, and without the service ports that Marathon assigned."""
     if isinstance(value, dict):
         return {
-            name: _without_assigned(inner)
+            name: _without_assigned(inner, assigned)
             for name, inner in value.items()
-            if inner is not None and not (name == "servicePort" and inner in (0, *ASSIGNED))
+            if inner is not None and not (name == "servicePort" and (inner == 0 or inner in assigned))
         }
-    return [_without_assigned(item) for item in value] if isinstance(value, list) else value
+    return [_without_assigned(item, assigned) for item in value] if isinstance(value, list) else value
 
 
 # secrets
 
 
-def _texts(name: str, value: Any) -> Iterator[tuple[str, str]]:
+def _secrets(definition: App) -> Iterator[tuple[Place, str]]:
+    """Yield each text of a definition that has a secret, with its place."""
+    for name, value in (definition.get("env") or {}).items():
+        if isinstance(value, str) and (is_secret(name, value) or _shows_secret(name, value)):
+            yield ("env", name), value
+    others = {name: value for name, value in definition.items() if name not in ("env", "secrets")}
+    yield from _masked_texts(others, mask_data(others), (), names_of_secrets(definition))
+
+
+def _shows_secret(name: str, value: str) -> bool:
+    line = f"{name}={value}"
+    return len(value) >= SHORTEST and mask(line) != line
+
+
+def _masked_texts(value: Any, masked: Any, place: Place, names: frozenset[str]) -> Iterator[tuple[Place, str]]:
+    """Yield the texts of `value` that differ in its `masked` form. `names`, of Marathon's secrets, are no secrets."""
     if isinstance(value, str):
-        yield name, value
-    elif isinstance(value, dict) and not is_reference(value):
-        for key, inner in value.items():
-            yield from _texts(key, inner)
+        if value != masked and len(value) >= SHORTEST and value not in names and place[-1] != "principal":
+            yield place, value
+    elif isinstance(value, dict):
+        for (name, inner), hidden in zip(value.items(), masked.values(), strict=False):
+            yield from _masked_texts(inner, hidden, (*place, name), names)
     elif isinstance(value, list):
-        for inner in value:
-            yield from _texts(name, inner)
+        for position, inner in enumerate(value):
+            yield from _masked_texts(inner, masked[position], (*place, position), names)
 
 
-def _shows_secret(name: str, text: str) -> bool:
-    line = f"{name}={text}"
-    return mask(line) != line
+def _can_be_referenced(text: str) -> bool:
+    """Whether a reference can stand for a text: only a line of some length can be masked."""
+    return len(text) >= SHORTEST and text.isprintable()
+
+
+def _dotted(place: Place) -> str:
+    return "".join(f"[{part}]" if isinstance(part, int) else f".{part}" for part in place).removeprefix(".")
 
 
 def _readable(app: str, place: str, hint: str) -> Finding:

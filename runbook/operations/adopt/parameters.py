@@ -54,7 +54,9 @@ def parameters(discovery: Discovery, access: Access, name: str, running: Sequenc
         draft.data["ssh"] = access.parameters
         for entry, host in zip(draft.data["hosts"], draft.hosts, strict=True):
             entry |= access.of_host(host.survey.login if host.survey else host.address)
-    if adopted.mysql:
+    if draft.having("marathon"):
+        draft.data["apps"] = adopted.apps  # also if empty: the default would add the document's demonstrations
+    if adopted.images:
         defaults = SiteParameters.model_construct().mysql
         passwords = {"password": str(defaults.password), "root_password": str(defaults.root_password)}
         draft.data["mysql"] = draft.data.get("mysql", {}) | passwords

@@ -3,18 +3,22 @@
 from __future__ import annotations
 
 import inspect
+import json
 import re
 import textwrap
 import typing
 from collections.abc import Iterator, Mapping
 from io import StringIO
+from pathlib import Path
 from typing import Any
 
 from pydantic import BaseModel
 from ruamel.yaml import YAML
 from ruamel.yaml.comments import CommentedMap, CommentedSeq
+from ruamel.yaml.scalarstring import DoubleQuotedScalarString
 
 from runbook.operations.adopt.draft import Location, Section
+from runbook.site.characters import lookalike
 from runbook.site.schema import SiteParameters
 
 HEADER = """\
@@ -23,6 +27,8 @@ HEADER = """\
 # others maintain.
 """
 WIDTH = 120
+MOST_IN_YAML = 20
+"""The largest number of apps under `apps`. Each chapter reads the parameters, and reads JSON 15 times as fast."""
 
 
 def text(data: Section, notes: Mapping[Location, str]) -> str:
@@ -40,6 +46,16 @@ def text(data: Section, notes: Mapping[Location, str]) -> str:
     return "\n".join(parts)
 
 
+def files(data: Section, notes: Mapping[Location, str], path: Path) -> dict[Path, str]:
+    """Return the content of each file to write: the parameter file `path`, and before it a JSON file for many apps."""
+    if len(data.get("apps", ())) <= MOST_IN_YAML:
+        return {path: text(data, notes)}
+    apps_path = path.with_name(f"{path.stem}.apps.json")
+    apps = [{"id": f"/{key}", **app} for key, app in data["apps"].items()]
+    rest = {name: value for name, value in data.items() if name != "apps"} | {"app_files": [apps_path.name]}
+    return {apps_path: json.dumps(apps, ensure_ascii=False, indent=2) + "\n", path: text(rest, notes)}
+
+
 def _dumped(section: CommentedMap) -> str:
     yaml, stream = YAML(), StringIO()
     yaml.width = 4096
@@ -52,6 +68,8 @@ def _commented(value: Any, model: type[BaseModel] | None, place: Location, notes
     """Return a value as ruamel.yaml writes it, with a comment for each field of `model`, and lists on one line."""
     if isinstance(value, float) and value.is_integer():
         return int(value)
+    if isinstance(value, str) and lookalike(value):
+        return DoubleQuotedScalarString(value)  # without quotes, the reader takes some for mistyped punctuation
     if isinstance(value, list | tuple):
         items = CommentedSeq(_commented(item, None, place, notes) for item in value)
         if not any(isinstance(item, Mapping) for item in value):
@@ -60,7 +78,7 @@ def _commented(value: Any, model: type[BaseModel] | None, place: Location, notes
     if not isinstance(value, Mapping):
         return value
     commented = CommentedMap()
-    for key, inner in value.items():
+    for key, inner in ((_commented(key, None, place, notes), inner) for key, inner in value.items()):
         known = model is not None and key in model.model_fields
         commented[key] = _commented(inner, _model(model, key) if model and known else None, (*place, key), notes)
         comment = notes.get((*place, key)) or (description_of(model, key) if model and known else "")
