@@ -30,6 +30,9 @@ def without_effect(site: SiteParameters, file: ParameterFile) -> Iterator[Proble
     for field, cause, remedy in _unused(site):
         if file.gives(field):
             yield file.problem(field, f"no effect, because {cause}", f"{remedy}, or remove it")
+    for name in site.artifacts.keys() - {site.marathon.artifact, site.zookeeper.artifact}:
+        hint = "name it in marathon.artifact or zookeeper.artifact, or remove it"
+        yield file.problem(("artifacts", name), "no effect, because no chapter installs it", hint)
     for position, host in enumerate(site.hosts):
         location = ("hosts", position, "ssh", "become_password")
         if host.ssh.become_password and host.ssh.become != "sudo" and location in file.lines:

@@ -34,7 +34,7 @@ from runbook.services.versions import inventory, review
 from runbook.services.versions.inventory import EARLIER, HostVersions, Inventory
 from runbook.services.versions.order import UpgradeOrder, pending, review_route, upgrades_daemons
 from runbook.services.versions.routes import UPGRADE, Hop, lost_storage, registry_notes, route
-from runbook.services.versions.table import Component, unsupported
+from runbook.services.versions.table import SUPPORTED, Component, Proof, unsupported
 from runbook.site import Role, Site
 
 ZOOKEEPER, MESOS, MARATHON, DOCKER, REGISTRY, MYSQL, MARIADB = Component
@@ -92,6 +92,10 @@ def planned(step: Step, state: str) -> Change:
 
 def test_the_page_prints_the_table() -> None:
     assert documentation.PAGE.read_text(encoding="utf-8") == documentation.page(), "run python -m docs.versions"
+
+
+def test_a_run_or_a_recording_names_its_release() -> None:
+    assert [row for row in SUPPORTED if row.proof is not Proof.READ and not row.basis] == []
 
 
 @pytest.mark.parametrize(

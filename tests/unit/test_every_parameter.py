@@ -1,0 +1,401 @@
+"""Every parameter has an effect: when it alone changes, a step, a check, a client or a message reacts.
+
+A case names the new value and the observer that must react. An observer calls the product and returns what it would
+send, decide or report; none returns the parameters themselves.
+"""
+
+from __future__ import annotations
+
+import copy
+import dataclasses
+import json
+import socket
+import typing
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import closing, nullcontext
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+from unittest.mock import MagicMock, patch
+
+import pandas as pd
+import pytest
+from pydantic import BaseModel
+from scripts_sent import steps_of
+
+from runbook.errors import GateRefused, ParameterError
+from runbook.records import notification
+from runbook.remote import routes
+from runbook.remote.gates import Approval
+from runbook.remote.login import Login
+from runbook.remote.modes import Mode
+from runbook.rollout import ensemble_lock
+from runbook.secrets import Secret
+from runbook.services.common.protection import Protection
+from runbook.services.marathon.apps import app_of
+from runbook.services.marathon.client import Marathon
+from runbook.services.mysql.steps import mysql_app
+from runbook.services.overview import Overview, preflight
+from runbook.services.registry.certificate import Certificate
+from runbook.services.versions.inventory import HostVersions
+from runbook.services.versions.review import review
+from runbook.services.zookeeper import checks as zookeeper_checks
+from runbook.services.zookeeper.chapter import ZooKeeper
+from runbook.services.zookeeper.config import ZooCfg
+from runbook.site import Site
+from runbook.site.own import OwnSection
+from runbook.site.schema import Parameters, SiteParameters
+
+Observer = Callable[[Path], object]
+Values = Mapping[str, object]
+
+ZERO, ONE = "0" * 64, "1" * 64
+FIRST, SECOND = "env:FIRST_SECRET", "env:SECOND_SECRET"
+ROLES = ["zookeeper", "mesos_master", "mesos_slave", "marathon", "docker"]
+BASE: dict[str, Any] = {
+    "name": "site",
+    "hosts": [
+        {"name": "node1", "address": "192.0.2.1", "roles": [*ROLES, "registry", "registry_web"]},
+        *({"name": f"node{number}", "address": f"192.0.2.{number}", "roles": ROLES} for number in (2, 3)),
+    ],
+    "mysql": {"password": FIRST, "root_password": FIRST},
+    "images": {
+        name: {"tag": f"{name}:2.8", "file": f"{name}.tar", "sha256": ZERO}
+        for name in ("mysql", "registry", "registry_web", "other")
+    },
+    "artifacts": {name: {"file": f"{name}.rpm", "sha256": ZERO} for name in ("marathon", "other")},
+}
+
+
+def write(directory: Path, values: Values) -> Path:
+    """Write BASE with these values, by their dotted names."""
+    data = json.loads(json.dumps(BASE))
+    for name, value in values.items():
+        *path, last = (int(part) if part.isdecimal() else part for part in name.split("."))
+        parent = data
+        for part in path:
+            parent = parent[part] if isinstance(part, int) else parent.setdefault(part, {})
+        parent[last] = copy.deepcopy(value)
+    file = directory / "site.yml"
+    file.write_text(json.dumps(data, indent=1))
+    return file
+
+
+def plain(value: object) -> object:
+    """Return what a step or a client holds, without functions and without the sections of parameters that it keeps."""
+    if isinstance(value, BaseModel):
+        return None
+    if isinstance(value, Secret):
+        return value.reveal()
+    if dataclasses.is_dataclass(value):
+        return {item.name: plain(getattr(value, item.name)) for item in dataclasses.fields(value)}
+    if isinstance(value, Mapping):
+        return {key: plain(item) for key, item in value.items()}
+    if isinstance(value, list | tuple):
+        return [plain(item) for item in value]
+    return None if callable(value) else value
+
+
+# observers
+
+
+def of_site(observe: Callable[[Site], object]) -> Observer:
+    return lambda file: observe(Site.load(file))
+
+
+def loading(file: Path) -> object:
+    """The problems for which the file is refused."""
+    try:
+        Site.load(file)
+    except ParameterError as error:
+        return str(error)
+    return None
+
+
+@of_site
+def steps(site: Site) -> object:
+    return [(step.label, plain(step)) for step in steps_of(site)]
+
+
+@of_site
+def login(site: Site) -> object:
+    first = Login.of(site.hosts[0])
+    return plain(first), [plain(secret and secret()) for secret in (first.passphrase, first.become_password)]
+
+
+@of_site
+def tunnel(site: Site) -> object:
+    routes.use(site)
+    return routes.through_ssh(site.hosts[0].address)
+
+
+@of_site
+def versions(site: Site) -> object:
+    output = "zookeeper_version=3.4.6.jar\ncgroup=2\n"
+    return [finding.evidence for finding in review(site, site.hosts[0], output, HostVersions.read(output), {})]
+
+
+@of_site
+def foreign_settings(site: Site) -> object:
+    chapter, member = ZooKeeper(site, Mode.PLAN), MagicMock(config=ZooCfg("forceSync=no\n"), command="")
+    with patch.multiple(chapter, hosts=MagicMock(), _running_members=lambda: {"node1": member}):
+        return chapter._foreign()
+
+
+@of_site
+def lock(site: Site) -> object:
+    with patch.object(ensemble_lock, "KazooClient") as client:
+        ensemble_lock.new_client(site, 10)
+    return client.call_args, ensemble_lock.znode(site, "lock")
+
+
+@of_site
+def written_znode(site: Site) -> object:
+    client = MagicMock(get=lambda path: (b"", None))
+    with patch.object(zookeeper_checks, "session", lambda members: nullcontext(client)):
+        zookeeper_checks.written_and_read(site)
+    return client.create.call_args.args[0].rpartition("/")[0]
+
+
+@of_site
+def mesos_client(site: Site) -> object:
+    return plain(Protection.of_mesos(site))
+
+
+@of_site
+def marathon_client(site: Site) -> object:
+    with Marathon.of(site) as marathon:
+        return marathon.url, marathon.announced("node1"), plain(Protection.of_marathon(site))
+
+
+@of_site
+def apps(site: Site) -> object:
+    return mysql_app(site), [app_of(site, name) for name in site.app_order()]
+
+
+@of_site
+def certificate(site: Site) -> object:
+    with pytest.raises(ParameterError) as refused:
+        Certificate.of(site)
+    return str(refused.value)
+
+
+@of_site
+def gate(site: Site) -> object:
+    try:
+        return Approval.of(site).ask("upgrade", "upgrade node1", pd.DataFrame({"host": ["node1"]}))
+    except GateRefused as refused:
+        return refused.message
+
+
+@of_site
+def own_section(site: Site) -> object:
+    return OwnSection("cache", Cache).of(site).size
+
+
+class Cache(Parameters):
+    """The section of a user's own chapter."""
+
+    size: int = 1
+
+
+def record(file: Path) -> object:
+    """What a chapter names its record, whose signatures it accepts, and whom it notifies."""
+    with patch.object(notification, "_run", return_value=None) as notify, closing(Overview.open(file)) as chapter:
+        second = chapter.hosts().approval.second
+        name = chapter.directory.name.split("-")[1]
+        chapter.finish()
+    return name, getattr(second, "allowed_signers", None), [call.args[0][0] for call in notify.call_args_list]
+
+
+# cases
+
+
+@dataclass(frozen=True)
+class Case:
+    """A new value, the observer that must react, and the values that the parameter needs in order to apply."""
+
+    value: object
+    observer: Observer = steps
+    given: Values = field(default_factory=dict)
+
+
+def ssh_cases(ssh: str) -> dict[str, Case]:
+    gateway = {f"{ssh}.gateway.address": "192.0.2.9"}
+    return {
+        f"{ssh}.config": Case("ssh_config", login),
+        f"{ssh}.user": Case("deploy", login),
+        f"{ssh}.port": Case(2222, login),
+        f"{ssh}.key": Case("key", login),
+        f"{ssh}.passphrase": Case(FIRST, login),
+        f"{ssh}.known_hosts": Case("hosts", login),
+        f"{ssh}.become": Case("sudo", login),
+        f"{ssh}.become_password": Case(FIRST, login, {f"{ssh}.become": "sudo"}),
+        f"{ssh}.gateway.address": Case("192.0.2.8", login, gateway),
+        f"{ssh}.gateway.user": Case("jump", login, gateway),
+        f"{ssh}.gateway.port": Case(2222, login, gateway),
+        f"{ssh}.gateway.key": Case("key", login, gateway),
+        f"{ssh}.tunnel": Case("always", tunnel),
+        f"{ssh}.relay": Case(True, login),
+    }
+
+
+def of_steps(section: str, **values: object) -> dict[str, Case]:
+    """Return the cases of a section whose changes show in the steps."""
+    return {f"{section}.{name}": Case(value) for name, value in values.items()}
+
+
+OWN = {"allowed_flags": ["logging_level"], "allowed_drop_ins": ["limits.conf"]}
+TWO_HOSTS = {"hosts.2.roles": ["docker"]}
+DOCKER_ONLY = {"hosts": [{"name": "node1", "address": "192.0.2.1", "roles": ["docker"]}]}
+HTTPS = {"marathon.https_port": 8443, "mesos.slave.ports": "[8700-9000]"}
+TLS = {
+    "registry.tls": {"certificate": "c.pem", "key": "k.pem", "ca": "ca.pem"},
+    "registry_web.variables": "url",
+    "registry.security": "tls",
+}
+USER = {**TLS, "registry.user": "deploy", "registry.password": FIRST}
+APPROVED = {"approvals": [{"gate": "upgrade"}]}
+SIGNERS = {**DOCKER_ONLY, "approvers": 2, "allowed_signers": "signers"}
+
+CASES: dict[str, Case] = {
+    "name": Case("other", record, DOCKER_ONLY),
+    **ssh_cases("ssh"),
+    **ssh_cases("hosts.0.ssh"),
+    "ssh.alias": Case("first", loading),
+    "hosts.0.ssh.alias": Case("first", login, {"ssh.config": "ssh_config"}),
+    "hosts.0.name": Case("node2", loading),
+    **of_steps("hosts.0", address="192.0.2.7", myid=9),
+    "hosts.0.roles": Case(["docker"], loading),
+    "hosts.0.observer": Case(True, steps, {"zookeeper.allow_even": True}),
+    **of_steps("hosts.0.slave", cpus=3, mem=3000, attributes={"rack": "r1"}),
+    **of_steps("zookeeper", home="/opt/zk", conf_dir="/etc/zk", data_dir="/srv/zk", log_dir="/var/log/zk"),
+    **of_steps("zookeeper", pid_dir="/run/zk", client_port=2182, quorum_port=2889, election_port=3889),
+    **of_steps("zookeeper", tick_time=3000, init_limit=11, sync_limit=6),
+    **of_steps("zookeeper", artifact="other", user="zookeeper", start_at_boot=True),
+    "zookeeper.allowed_settings": Case(["forceSync"], foreign_settings),
+    "zookeeper.version": Case("3.8.4", versions),
+    "zookeeper.allow_even": Case(True, loading, TWO_HOSTS),
+    "zookeeper.lock_path": Case("/locks", lock),
+    "zookeeper.lock_digest": Case(FIRST, lock),
+    "zookeeper.check_path": Case("/checks", written_znode),
+    **of_steps("mesos", package="other", version="1.0.4-1", zk_path="/other", cluster="other", zk_digest=FIRST),
+    "mesos.packaging": Case("apache"),
+    "mesos.credentials": Case(FIRST, mesos_client),
+    "mesos.https": Case(True, mesos_client),
+    "mesos.ca": Case("ca.pem", mesos_client, {"mesos.https": True}),
+    **of_steps("mesos.master", port=8151, work_dir="/srv/master", log_dir="/var/log/other", **OWN),
+    "mesos.master.allow_even": Case(True, loading, TWO_HOSTS),
+    **of_steps("mesos.slave", port=5052, work_dir="/srv/slave", containerizers="mesos", ports="[8700-9000]", **OWN),
+    **of_steps("mesos.slave", executor_registration_timeout="9mins", cpus=3, mem=3000, attributes={"rack": "r1"}),
+    "mesos.slave.allow_cgroup_v2": Case(True, versions),
+    **of_steps("syslog", config="/etc/rsyslog.d/other.conf", log_dir="/var/log/other", programs=["marathon"]),
+    **of_steps("marathon", artifact="other", package="other", version="1.1.7-1", http_port=8081, **OWN),
+    **of_steps("marathon", zk_path="/other", libprocess_port=9190, zk_digest=FIRST),
+    "marathon.credentials": Case(FIRST, marathon_client),
+    "marathon.https_port": Case(8444, marathon_client, HTTPS),
+    "marathon.disable_http": Case(True, marathon_client, HTTPS),
+    "marathon.ca": Case("ca.pem", marathon_client, HTTPS),
+    **of_steps("docker", package="docker-ce", version="25.0.5-1", allowed_drop_ins=["proxy.conf"]),
+    **of_steps("mysql", password=SECOND, root_password=SECOND),
+    "mysql.app": Case("database", apps),
+    "mysql.image": Case("other", apps),
+    "mysql.cpus": Case(2, apps),
+    "mysql.mem": Case(2048, apps),
+    "mysql.instances": Case(2, loading),
+    "mysql.container_port": Case(3307, apps),
+    "mysql.host_port": Case(8500, apps),
+    "mysql.user": Case("shop", apps),
+    "mysql.database": Case("shop", apps),
+    "mysql.volume": Case("/srv/mysql", apps),
+    "mysql.host": Case("node2", apps),
+    **of_steps("registry", image="other", container="other", port=8300, container_port=5001),
+    **of_steps("registry", data_dir="/srv/registry", delete_enabled=False),
+    "registry.security": Case("insecure", steps, TLS),
+    **{f"registry.tls.{name}": Case("other.pem", certificate, TLS) for name in ("certificate", "key", "ca")},
+    "registry.user": Case("other", steps, USER),
+    "registry.password": Case(SECOND, steps, USER),
+    **of_steps("registry_web", image="other", container="other", port=8300, container_port=8081, variables="url"),
+    "open_ports": Case("8000-8100", loading),
+    **of_steps("images.other", tag="other:2", file="moved.tar", sha256=ONE),
+    **of_steps("artifacts.marathon", file="moved.rpm", sha256=ONE),
+    "apps": Case({"shop": {"cmd": "true"}}, apps),
+    "app_files": Case(["shop.json"], apps),
+    "approvals.0.gate": Case("kill-task", gate, APPROVED),
+    "approvals.0.reason": Case("planned", gate, APPROVED),
+    "approvals.0.until": Case("2001-01-01", gate, APPROVED),
+    "approvals.0.hosts": Case(["node2"], gate, APPROVED),
+    "approvals.0.plan": Case(ONE, gate, APPROVED),
+    "require_reason": Case(True, loading, APPROVED),
+    "approvers": Case(2, gate, {**APPROVED, "allowed_signers": "signers"}),
+    "allowed_signers": Case("other_signers", record, SIGNERS),
+    "own_gates": Case(["flush-cache"], loading, {"approvals": ["flush-cache"]}),
+    "own": Case({"cache": {"size": 2}}, own_section),
+    "notify": Case("page-operator", record, DOCKER_ONLY),
+}
+KEYS = {"hosts": "0", "approvals": "0", "images": "other", "artifacts": "marathon"}
+"""The element of each list or mapping of sections that the cases change."""
+
+
+def parameters(model: type[BaseModel], prefix: str = "") -> Iterator[str]:
+    """Yield the dotted name of every parameter that is not a section."""
+    for name, declared in model.model_fields.items():
+        kinds = (declared.annotation, *typing.get_args(declared.annotation))
+        if section := next((kind for kind in kinds if isinstance(kind, type) and issubclass(kind, BaseModel)), None):
+            element = f"{KEYS[name]}." if name in KEYS else ""
+            yield from parameters(section, f"{prefix}{name}.{element}")
+        else:
+            yield f"{prefix}{name}"
+
+
+@pytest.fixture(autouse=True)
+def surroundings(working_directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(socket.socket, "connect", lambda *_: pytest.fail("an observer contacts a host"))
+    monkeypatch.setenv("FIRST_SECRET", "heron:first-password")
+    monkeypatch.setenv("SECOND_SECRET", "heron:second-password")
+    (working_directory / "ssh_config").write_text("Host first\n  HostName 192.0.2.99\nHost *\n  User operator\n")
+    (working_directory / "shop.json").write_text('{"id": "shop", "cmd": "true"}')
+    (working_directory / "ca.pem").touch()
+
+
+def test_every_parameter_has_a_case() -> None:
+    assert set(parameters(SiteParameters)) == set(CASES), "add a case for each new parameter to CASES"
+
+
+@pytest.mark.parametrize("name", CASES)
+def test_something_reacts_to(name: str, working_directory: Path) -> None:
+    case = CASES[name]
+    before = case.observer(write(working_directory, case.given))
+    assert case.observer(write(working_directory, {**case.given, name: case.value})) != before
+
+
+@pytest.mark.parametrize("name", {case.observer: name for name, case in CASES.items()}.values())
+def test_no_observer_reacts_to_an_unrelated_parameter(name: str, working_directory: Path) -> None:
+    """Otherwise it would prove nothing: it is unsteady, or it shows the parameters themselves."""
+    case = CASES[name]
+    before = case.observer(write(working_directory, case.given))
+    assert case.observer(write(working_directory, {**case.given, "open_ports": "7999-9100"})) == before
+
+
+@pytest.mark.parametrize(
+    ("values", "fields"),
+    [
+        ({}, []),
+        ({**TLS, "registry.security": "insecure"}, ["registry.tls"]),
+        ({"ssh.become_password": FIRST}, ["ssh.become_password"]),
+        ({"ssh.become_password": FIRST, "hosts.1.ssh.become": "sudo"}, []),
+        ({"hosts.1.ssh.become_password": FIRST}, ["hosts[1].ssh.become_password"]),
+        ({"allowed_signers": "signers"}, ["allowed_signers"]),
+        ({"artifacts.spare": {"file": "spare.rpm", "sha256": ZERO}}, ["artifacts.spare"]),
+        ({"hosts.0.roles": ROLES, "registry.port": 8300}, ["registry"]),
+    ],
+)
+def test_check_warns_of_what_other_values_leave_without_effect(
+    values: Values, fields: list[str], working_directory: Path
+) -> None:
+    site = Site.load(write(working_directory, {"zookeeper.artifact": "other", **values}))
+    assert [problem.field for problem in site.without_effect()] == fields
+    result = preflight.Preflight(site.name, (), {}, tuple(site.without_effect()))
+    assert result.ok
+    assert result.heading.endswith("1 warning" if fields else "0 warnings")
+    assert ("no effect" in repr(result)) is bool(fields)
