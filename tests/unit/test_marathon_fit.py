@@ -5,9 +5,12 @@ from __future__ import annotations
 from types import SimpleNamespace
 from typing import Any, cast
 
+import msgspec
 import pandas as pd
 import pytest
 
+from runbook.board.readers import reason_to_wait, slaves_frame
+from runbook.board.state import ClusterState, SlaveRecord
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.diagnose import explain
 from runbook.services.marathon.fit import fit_table, seen_by
@@ -73,3 +76,11 @@ def test_marathon_1_1_reads_numeric_attributes_as_empty(version: str, expected: 
     on_first = {"slaveId": "S0", "host": "node0"}
     assert fits({"constraints": [["rack", "UNIQUE"]]}, racks, on_first) == [False, expected]
     assert fits({"constraints": [["rack", "CLUSTER", "1"]]}, racks) == [expected, False]
+
+
+def test_the_board_keeps_the_reservations_of_a_slave() -> None:
+    entry = {"id": "S0", "hostname": "node0", "resources": ALL, "reserved_resources": {"public": ALL}}
+    slave = msgspec.convert(entry, SlaveRecord)
+    assert list(slave.reserved_resources) == ["public"]
+    table = slaves_frame(cast(ClusterState, SimpleNamespace(slaves=[slave])))
+    assert reason_to_wait(APP | {"acceptedResourceRoles": ["*"]}, (), table) == "none of 1 slave has room: roles on 1"
