@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import tarfile
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
@@ -35,6 +36,7 @@ from runbook.services.versions.inventory import EARLIER, HostVersions, Inventory
 from runbook.services.versions.order import UpgradeOrder, pending, review_route, upgrades_daemons
 from runbook.services.versions.routes import UPGRADE, Hop, lost_storage, registry_notes, route
 from runbook.services.versions.table import SUPPORTED, Component, Proof, unsupported
+from runbook.services.zookeeper.install import Installation
 from runbook.site import Role, Site
 
 ZOOKEEPER, MESOS, MARATHON, DOCKER, REGISTRY, MYSQL, MARIADB = Component
@@ -400,6 +402,17 @@ def test_preflight_judges_pinned_installed_and_newest_versions(
     findings = review.review(described, member, output, versions, hops)
     expected = [] if severity is None else [(severity, True)]
     assert [(finding.severity, evidence in finding.evidence) for finding in findings] == expected
+
+
+def test_an_archive_of_an_unsupported_zookeeper_is_not_installed(tmp_path: Path) -> None:
+    with tarfile.open(tmp_path / "zk.tgz", "w:gz") as archive:
+        archive.addfile(tarfile.TarInfo("zookeeper/zookeeper-3.3.6.jar"))
+    text = "name: t\nhosts: [{name: a, address: 192.0.2.1, roles: [zookeeper]}]\nzookeeper: {allow_even: true}\n"
+    described = Site.parse(
+        f"{text}artifacts: {{zookeeper: {{file: zk.tgz, sha256: '{'0' * 64}'}}}}", tmp_path / "t.yml"
+    )
+    with pytest.raises(StepFailed, match=r"3\.3\.6 is not supported"):
+        Installation(described).plan("installed=\njava=yes\nstaged=\n")
 
 
 def test_cluster_check_reports_unfit_versions_and_awaited_restarts(cluster: Cluster) -> None:

@@ -11,10 +11,12 @@ from runbook.errors import StepFailed
 from runbook.remote.probes import values
 from runbook.remote.shell import facts, heredoc, quote
 from runbook.remote.step import ANYTHING, Change, Step, Upload, artifact_path
+from runbook.services.versions.routes import require_hop
+from runbook.services.versions.table import Component
 from runbook.services.zookeeper import process
 from runbook.services.zookeeper.config import pid_file
 from runbook.services.zookeeper.process import JAVA
-from runbook.site import Site
+from runbook.site import Site, zookeeper_archive
 
 MARKER = ".runbook-archive"
 """The file in `zookeeper.home` with the SHA-256 of the archive from which it was installed."""
@@ -105,6 +107,8 @@ class Installation(Step):
             return None
         if refusal := self._refusal(state):
             raise StepFailed(*refusal)
+        if version := zookeeper_archive.version(upload.local):
+            require_hop(Component.ZOOKEEPER, "", version)
         uploads = () if current["staged"] == upload.sha256 else (upload,)
         summary = f"{'upload and ' if uploads else ''}install {upload.local.name}"
         return Change(summary, f"+{self.site.zookeeper.home}: {upload.local.name}\n", uploads=uploads)
