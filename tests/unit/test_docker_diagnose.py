@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import subprocess
+
 import pytest
 from docker_payloads import recorded
 from mesos_site import site
 
 from runbook.errors import HostUnreachable
 from runbook.remote.hosts import Output
-from runbook.services.docker.diagnose import KNOWN, findings, question
+from runbook.services.docker.diagnose import KNOWN, LAST_START, findings, question
 from runbook.services.docker.known_failures import OF_DAEMON, OF_STARTS
 
 
@@ -112,3 +114,10 @@ def test_running_daemon_that_starts_no_container_has_a_cause(text: str, cause: s
 def test_warning_of_a_healthy_daemon_is_no_finding() -> None:
     line = 'msg="failed to retrieve docker-init version: exec: "docker-init": executable file not found in $PATH"'
     assert causes(f"docker=yes\nline={line}\n") == []
+
+
+def test_log_has_the_start_before_one_that_just_began() -> None:
+    log = "Starting Docker\\nold cause\\nStarting Docker\\ncause\\nStarting Docker\\n"
+    script = f"journalctl() {{ printf '{log}'; }}\n{LAST_START}"
+    done = subprocess.run(["sh", "-c", script], capture_output=True, text=True, check=True)
+    assert done.stdout.splitlines() == ["Starting Docker", "cause", "Starting Docker"]

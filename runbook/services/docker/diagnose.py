@@ -63,8 +63,9 @@ def question(site: Site) -> str:
 
 LAST_START = f"""\
 journalctl -q -o cat --no-pager -n 60 -u {UNIT} | cut -c 1-600 |
-  awk '/^Starting / {{ n = 0 }} {{ lines[n++] = $0 }} END {{ for (i = 0; i < n; i++) print lines[i] }}'"""
-"""The sh text that prints the end of Docker's log, without the lines of earlier starts."""
+  awk '/^Starting / {{ first = last; last = NR }} {{ lines[NR] = $0 }}
+    END {{ for (i = first ? first : 1; i <= NR; i++) print lines[i] }}'"""
+"""The sh text that prints Docker's log of its last two starts: systemd may just have begun another one."""
 _ENDS = "{{.State.ExitCode}} {{.State.OOMKilled}} {{.State.FinishedAt}} {{.HostConfig.Memory}} {{.Name}}"
 # `docker ps -a` lists the latest first.
 _QUESTION = """\

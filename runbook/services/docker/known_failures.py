@@ -102,8 +102,8 @@ OF_STARTS: tuple[KnownFailure, ...] = (
     ),
     _known(
         "log driver fails",
-        r"[Ff]ailed to initialize logging driver",
-        "Docker's log driver cannot reach its destination, so no container starts",
+        r"[Ff]ailed to initialize logging driver|error looking up logging plugin",
+        "Docker's log driver is unknown or cannot reach its destination, so no container starts",
         f"start the destination that the message names, or correct log-driver and log-opts in {SETTINGS}",
     ),
     _known(
