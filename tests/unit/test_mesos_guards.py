@@ -278,7 +278,7 @@ class Rollout:
             monkeypatch.setattr(module, "forecasts", lambda *_: {"node1": self.forecast})
         monkeypatch.setattr(guards, "in_place", lambda *_: CheckOutcome(True, ""))
         monkeypatch.setattr(MasterEnsemble, "ask", lambda *_: masters(2, 2, 2))
-        monkeypatch.setattr(slaves, "registration", lambda _: CheckOutcome(True, "registered"))
+        monkeypatch.setattr(slaves, "registration", lambda _, **options: CheckOutcome(True, "registered"))
         monkeypatch.setattr(Registrations, "ask", lambda _: Registrations({}, self.leader, entries={"node1": {}}))
         monkeypatch.setattr(Hosts, "run_checked", lambda *_: {"node1": self.log})
         self.applied: list[Step] = []
