@@ -403,7 +403,7 @@ def test_leftovers_are_named_with_their_data() -> None:
 
 @pytest.mark.parametrize("forecast", [replace(RESTARTING, differences=PORTS), Forecast("node1", tasks=())])
 def test_every_task_ends_before_its_slave_gets_a_new_id(forecast: Forecast) -> None:
-    step = slaves.start_steps(SITE, SITE.hosts[0], replace(forecast, work_dir="/w"), Mode.APPLY)[0]
+    _packaging, step, *_ = slaves.start_steps(SITE, SITE.hosts[0], replace(forecast, work_dir="/w"), Mode.APPLY)
     stateless = f"container=mesos-{OLD}.c2 web\nmounts=/mesos-{OLD}.c2 []\n"
     assert step.plan(f"latest={OLD}\n") is None
     change = step.plan(f"latest={OLD}\n{stateless}{EXECUTORS}")
