@@ -446,7 +446,7 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
         ),
         "services.overview.leftovers.table": ask(lambda hosts: leftovers.table(site, hosts)),
         "services.registry.chapter.RegistryChapter._up": ask_in(registry_chapter.RegistryChapter, "_up"),
-        "services.registry.chapter.RegistryChapter._diagnose": lambda: docker_diagnose.LAST_START,
+        "services.registry.chapter.RegistryChapter.explain_failure": lambda: docker_diagnose.LAST_START,
         "services.registry.checks.reached": ask(registry_checks.reached),
         "services.registry.checks.on_disk": ask(lambda hosts: registry_checks.on_disk(hosts, manifest, "1")),
         "services.registry.checks._push_and_pull": lambda: registry_checks.round_trip_script(

@@ -58,7 +58,7 @@ def operation(*gates: str, mode: Mode = Mode.APPLY, meanwhile: Callable[[], obje
         return GateAnswer(not gates or request.name in gates, "terminal")
 
     drain = DrainSlaves.included(replace(Hosts.of(SITE, mode=mode), approval=Approval(terminal=answer)))
-    drain._changes = lambda: None  # type: ignore[assignment, method-assign, return-value]  # it has no section
+    drain.changes = lambda: None  # type: ignore[assignment, method-assign, return-value]  # it has no section
     return drain
 
 

@@ -254,7 +254,7 @@ def sections(move: Move, monkeypatch: pytest.MonkeyPatch) -> list[str]:
     ran: list[str] = []
     for name in ("image", "trust", "run", "answers", "reached"):
         monkeypatch.setattr(RegistryChapter, name, lambda _, name=name: ran.append(name))
-    monkeypatch.setattr(MoveRegistry, "_changes", lambda _: None)
+    monkeypatch.setattr(MoveRegistry, "changes", lambda _: None)
     monkeypatch.setattr(LostHosts, "do_not_run", lambda _: CheckOutcome(True, "it is silent"))
     return ran
 

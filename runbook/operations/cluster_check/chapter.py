@@ -80,7 +80,7 @@ class ClusterCheck(Chapter):
         ]
         outputs, ensemble, scheduler, inventory = run_concurrently(lambda ask: ask(), asked, name="check")
         earlier = Baseline.before(self.directory.absolute(), self.site.name, now - limits.baseline_hours * 3600)
-        self._store(baseline.NAME, lambda: hosts.measured(outputs, now))
+        self.store(baseline.NAME, lambda: hosts.measured(outputs, now))
         judged = [item for name, output in outputs.items() for item in hosts.judge(name, output, limits, earlier, now)]
         judged += zookeeper.judge(ensemble, limits)
         judged += zookeeper.after_reboot(self.site, outputs)

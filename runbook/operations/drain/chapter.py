@@ -54,14 +54,14 @@ class SlaveOperation(Operation):
 
     def _drain(self, site: Site, host: HostParameters) -> None:
         """Move the tasks off a slave of `site`, and bring it down. All gates are asked before the first change."""
-        hosts = self._on([host])
+        hosts = self.on([host])
         with masters_of(site) as masters:
-            plan = self._agree(lambda: self._plan(site, masters, host), DrainPlan.requests)
-            self._api(MaintenanceMode(host, "draining"), masters)
+            plan = self.agree(lambda: self._plan(site, masters, host), DrainPlan.requests)
+            self.run_step(MaintenanceMode(host, "draining"), masters)
             if not plan.is_down:
                 self._move(site, host, plan)
-            self._api(MaintenanceMode(host, "down", [move.task for move in plan.interrupted], hosts=hosts), masters)
-            self._await(f"{host.name} runs no task", lambda: is_idle(site, masters, host, hosts), self._deadline)
+            self.run_step(MaintenanceMode(host, "down", [move.task for move in plan.interrupted], hosts=hosts), masters)
+            self.wait_until(f"{host.name} runs no task", lambda: is_idle(site, masters, host, hosts), self._deadline)
         if self.mode is not Mode.APPLY:
             self._planned = (*self._before(host), host.name)
 
@@ -100,7 +100,7 @@ class SlaveOperation(Operation):
 
     def _is_drainable(self, masters: Masters, host: HostParameters) -> CheckOutcome:
         machine = MachineState.ask(masters.leader(), host)
-        outcome = machine.accounts_for_tasks(self._on([host]), host.name)
+        outcome = machine.accounts_for_tasks(self.on([host]), host.name)
         if outcome.holds and machine.slave is None and machine.scheduled is None:
             hint = "start the slave (chapter 3), or skip this host: it receives no tasks while it is not registered"
             return CheckOutcome(False, "its slave is not registered, so its hostname in Mesos is unknown", hint=hint)
@@ -109,7 +109,7 @@ class SlaveOperation(Operation):
     def _require(self, precondition: Precondition) -> None:
         """Raise CheckFailed unless a claim holds, in a plan too, which must not show what an apply would refuse."""
         if self.mode is not Mode.VERIFY:
-            result = self._check(precondition.claim, precondition.probe, precondition.patience)
+            result = self.check(precondition.claim, precondition.probe, precondition.patience)
             if not result.holds:
                 raise CheckFailed(f"{result.name}: does not hold: {result.outcome.text}", result.outcome.hint)
 
@@ -140,19 +140,19 @@ class SlaveOperation(Operation):
         """Undo `_drain`, wherever it stopped. Raises LockHeld while a maintenance command runs for the host."""
         if self.mode is not Mode.VERIFY:
             refuse_running_commands(self.site, [host])
-        self._await(f"{host.name} answers", lambda: self._answers(host), self._deadline)
+        self.wait_until(f"{host.name} answers", lambda: self._answers(host), self._deadline)
         with masters_of(self.site) as masters:
             # A machine that is down refuses its slave, whereas a deactivated slave may need to run to finish its drain.
             if not MachineState.ask(masters.leader(), host).has_agent_calls:
-                self._api(MaintenanceMode(host, "up"), masters)
-        hosts = self._on([host])
+                self.run_step(MaintenanceMode(host, "up"), masters)
+        hosts = self.on([host])
         hosts.apply(lambda _: [started_slave(forecasts(self.site, hosts)[host.name])])
         self._reactivate(host)
         if (sizes := self._sizes(host)).sizes:
             forecast = DrainForecast.ask(self.site)
             self._note_outdated(sizes, forecast.apps, _surpluses(sizes, forecast, host))
         self._scale_back(self.site, host, sizes)
-        self._await(f"{host.name} accepts tasks", lambda: _accepts_tasks(self.site, host), self._deadline)
+        self.wait_until(f"{host.name} accepts tasks", lambda: _accepts_tasks(self.site, host), self._deadline)
 
     def _reactivate(self, host: HostParameters) -> None:
         """Wait until the leader lists a slave, and reactivate it if it is deactivated.
@@ -163,10 +163,10 @@ class SlaveOperation(Operation):
         def is_listed() -> CheckOutcome:
             return Registrations.ask(self.site).registered([host.name], or_deactivated=True)
 
-        self._await(f"{host.name} is registered", is_listed)
+        self.wait_until(f"{host.name} is registered", is_listed)
         if Registrations.ask(self.site).is_deactivated(host.name):
             with masters_of(self.site) as masters:
-                self._api(MaintenanceMode(host, "up"), masters)
+                self.run_step(MaintenanceMode(host, "up"), masters)
 
     def _scale_back(
         self, site: Site, host: HostParameters, sizes: OriginalSizes, approved: Collection[Surplus] = ()
@@ -178,7 +178,7 @@ class SlaveOperation(Operation):
             return [scaling_back(host.name, left) for app, left in surpluses.items() if left.now > most.get(app, 0)]
 
         if sizes.sizes:
-            for surplus in self._agree(lambda: _surpluses(sizes, DrainForecast.ask(site), host), requests).values():
+            for surplus in self.agree(lambda: _surpluses(sizes, DrainForecast.ask(site), host), requests).values():
                 step = ScaledBack(
                     self.site, surplus.app, surplus.before, surplus.now, force=True, deadline=self._deadline
                 )
@@ -193,7 +193,7 @@ class SlaveOperation(Operation):
                 emit(event="note", text=text)
 
     def _sizes(self, host: HostParameters) -> OriginalSizes:
-        return OriginalSizes.read(self._on([host]))
+        return OriginalSizes.read(self.on([host]))
 
     def _answers(self, host: HostParameters) -> CheckOutcome:
         self._sizes(host)
@@ -270,7 +270,7 @@ class DrainSlaves(SlaveOperation):
         Raises GateRefused, ApplyFailed, CheckFailed, StepFailed and ServiceError; later hosts are then not changed.
         """
         # A resumed run does not repeat a command that succeeded.
-        pending = [host for host in self._slaves if not self._stored(host.name)]
+        pending = [host for host in self._slaves if not self.stored(host.name)]
         for host in self._slaves:
             if host in pending:
                 if self._command:
@@ -282,8 +282,8 @@ class DrainSlaves(SlaveOperation):
                     self._maintain(host)
             if self._command and self.mode is Mode.APPLY:
                 self._return(host)
-                self._await(f"{host.name} is back", partial(takes_part, self.site, host), self._deadline)
-        return self._changes()
+                self.wait_until(f"{host.name} is back", partial(takes_part, self.site, host), self._deadline)
+        return self.changes()
 
     def _dispensable(self, host: HostParameters) -> Precondition:
         probe = partial(can_do_without, self.site, host)
@@ -301,13 +301,13 @@ class DrainSlaves(SlaveOperation):
         # A host whose command still runs looks well, but may reboot at any moment.
         refuse_running_commands(self.site, self.site.hosts)
         with command_lock(self.site, host) as lock, masters_of(self.site) as masters:
-            idle = partial(is_idle, self.site, masters, host, self._on([host]))
+            idle = partial(is_idle, self.site, masters, host, self.on([host]))
             preconditions = [Precondition(f"{host.name} is still drained", idle), self._dispensable(host)]
             result = run_command(host.name, words, preconditions, lock)
         if result.status is Status.FAILED:
             hint = f"{host.name} stays drained: repair it and run this again, or run the operation return_slaves"
             raise StepFailed(f"{result.summary}\n{result.diff}".rstrip(), hint)
-        self._store(host.name, lambda: "maintained")
+        self.store(host.name, lambda: "maintained")
 
 
 class ReturnSlaves(SlaveOperation):
@@ -331,7 +331,7 @@ class ReturnSlaves(SlaveOperation):
         """
         for host in self._slaves:
             self._return(host)
-        return self._changes()
+        return self.changes()
 
     @section("2", "State of the slaves")
     def slaves(self) -> Table:

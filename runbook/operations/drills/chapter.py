@@ -88,21 +88,21 @@ class FailoverDrill(Operation):
         In plan and verify mode, only check that the cluster is healthy. Raises GateRefused and ApplyFailed, and
         CheckFailed if the cluster is not healthy, does not react within the limit, or does not recover.
         """
-        healthy = self._check(HEALTHY, lambda: _health(self.site), deadline=30.0)
+        healthy = self.check(HEALTHY, lambda: _health(self.site), deadline=30.0)
         if self.mode is not Mode.APPLY:
             if healthy.holds and self.mode is Mode.PLAN:
                 self._approved_scenario()
-            self._check(REACTS, lambda: CheckOutcome.not_evaluated(f"`{self.mode}` causes no fault"))
+            self.check(REACTS, lambda: CheckOutcome.not_evaluated(f"`{self.mode}` causes no fault"))
             return healthy
         scenario = self._approved_scenario()
         observer = Observer(self.site)
         with observer.running():
             fault = self._cause(scenario, observer)
-            self._check("the cluster has recovered", lambda: _recovery(self.site, observer), RECOVERY)
+            self.check("the cluster has recovered", lambda: _recovery(self.site, observer), RECOVERY)
         lanes = [ServiceLane(ROLES[role].title, observer.samples[role], scenario.outage(role)) for role in ELECTED]
         self._availability = Availability(lanes, fault)
         canary(self.site, self.mode, self.hosts().approval, active=True)  # without offers no task is replaced
-        return self._check("the cluster is as before", lambda: _comparison(self.site, scenario, lanes), RECOVERY)
+        return self.check("the cluster is as before", lambda: _comparison(self.site, scenario, lanes), RECOVERY)
 
     @section("3", "Leaders over time")
     def timeline(self) -> Availability | None:
@@ -119,7 +119,7 @@ class FailoverDrill(Operation):
 
         def plan() -> Scenario:
             if shown:  # the answer may have taken long
-                self._await(f"{HEALTHY} after the approval", lambda: _health(self.site), 30.0)
+                self.wait_until(f"{HEALTHY} after the approval", lambda: _health(self.site), 30.0)
             shown.append(self._scenario())
             return shown[-1]
 
@@ -148,10 +148,10 @@ class FailoverDrill(Operation):
         try:
             hosts.apply(lambda host: [self._fault(scenario, host.name).begun(hosts.record, scenario.limit + WATCHDOG)])
             began, observer.hidden = observer.now, scenario.victims
-            self._check(REACTS, lambda: _reaction(self.site, scenario, observer), scenario.limit)
+            self.check(REACTS, lambda: _reaction(self.site, scenario, observer), scenario.limit)
             for host in scenario.hosts("mesos_slave"):
                 removed = partial(_removal, self.site, scenario, observer, host)
-                self._check(f"Mesos removes the slave of {host}", removed, TAKEOVER)
+                self.check(f"Mesos removes the slave of {host}", removed, TAKEOVER)
             return began, observer.now
         finally:
             self._undo(scenario, hosts)

@@ -76,8 +76,8 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
         self._approve()
         self._change_ensemble(lambda stage: stage.joining)
         if self._transition.changes("zookeeper"):
-            self._include(ZooKeeper, self.site, self.site.hosts).connection_string()
-        return self._changes()
+            self.include(ZooKeeper, self.site, self.site.hosts).connection_string()
+        return self.changes()
 
     @section("3", "Masters")
     def masters(self) -> Table:
@@ -87,9 +87,9 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
         joining, leaving = change.joining("mesos_master"), self._leaving_masters()
         if joining:
             announced = MasterEnsemble.ask(self.site).answering
-            unstarted = self._on(host for host in joining if host.name not in announced)
+            unstarted = self.on(host for host in joining if host.name not in announced)
             steps.require_empty(unstarted, replicated_log(self.site.mesos.master.work_dir))
-            self._include(MesosMasters, self.site, joining).install()  # before any old master is stopped
+            self.include(MesosMasters, self.site, joining).install()  # before any old master is stopped
         if joining and not leaving:
             self._count_voters(change.previous.having("mesos_master"), self.site.quorum)
         for position, host in enumerate(leaving):
@@ -98,7 +98,7 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
                 self._start_masters((joining[position],))
         if change.changes("mesos_master") or change.affected("mesos_master"):
             self._start_masters(self.site.having("mesos_master"))
-        return self._changes()
+        return self.changes()
 
     @section("4", "Marathon")
     def marathon(self) -> Table:
@@ -106,16 +106,16 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
         self._approve()
         change, site = self._transition, self._transition.overlap("marathon")
         if joining := change.joining("marathon"):
-            self._include(MarathonChapter, site, joining).install()
-            self._include(MesosMasters, site, joining).syslog()
+            self.include(MarathonChapter, site, joining).install()
+            self.include(MesosMasters, site, joining).syslog()
         if affected := change.affected("marathon"):
-            self._include(MarathonChapter, site, affected).start()
-        self._on(change.alive(change.leaving("marathon"))).rolling(
+            self.include(MarathonChapter, site, affected).start()
+        self.on(change.alive(change.leaving("marathon"))).rolling(
             [Service("marathon", running=False, enabled=False)],
             before=lambda host: Instances.ask(site).can_spare(host.name),
             until=lambda host: Instances.ask(site).led(),
         )
-        return self._changes()
+        return self.changes()
 
     @section("5", "Slaves")
     def slaves(self) -> Table:
@@ -123,29 +123,29 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
         self._approve()
         change = self._transition
         if joining := change.joining("mesos_slave"):
-            self._include(MesosSlaves, self.site, joining).install()
-            self._include(MesosMasters, self.site, joining).syslog()
+            self.include(MesosSlaves, self.site, joining).install()
+            self.include(MesosMasters, self.site, joining).syslog()
         if engines := change.joining("docker"):  # before the slaves start: their first task may need an image
-            docker = self._include(DockerHosts, self.site, engines)
+            docker = self.include(DockerHosts, self.site, engines)
             docker.install()
             docker.start()
             docker.load_images()
             if self.site.registry_address is not None:
-                self._include(RegistryChapter, self.site, engines).trust()
+                self.include(RegistryChapter, self.site, engines).trust()
         if affected := (*change.affected("mesos_slave"), *engines):
-            self._include(MesosSlaves, self.site, affected).start()
+            self.include(MesosSlaves, self.site, affected).start()
         for host in joining:  # one that an earlier change has drained and removed returns deactivated
             self._reactivate(host)
         for host in change.alive(change.leaving("mesos_slave")):
             self._remove_slave(host)
-        return self._changes()
+        return self.changes()
 
     @section("6", "Former members of ZooKeeper")
     def shrink_ensemble(self) -> Table:
         """Remove members one at a time. Their clients already have the new address."""
         self._approve()
         self._change_ensemble(lambda stage: not stage.joining)
-        return self._changes()
+        return self.changes()
 
     @section("7", "The cluster is complete")
     def complete(self) -> CheckResult:
@@ -153,7 +153,7 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
 
         Raises DriftFound if Marathon still counts tasks on a slave that is gone, as after the loss of a leader's host.
         """
-        result = self._check("all daemons take part", lambda: completeness(self.site), deadline=180.0)
+        result = self.check("all daemons take part", lambda: completeness(self.site), deadline=180.0)
         if result.holds and self.mode is not Mode.PLAN and (findings := self._stranded_tasks()):
             raise DriftFound("\n".join(item.summary for item in findings), findings.items[0].hint, result=findings)
         return result
@@ -171,12 +171,12 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
         hosts = self.hosts().only(*(set(change.table()["host"]) - change.lost))
 
         def plan() -> list[GateRequest]:  # again after the answers: a lost host may have come back meanwhile
-            self._check("the hosts answer, except the lost ones", lambda: _answering(hosts), deadline=0)
+            self.check("the hosts answer, except the lost ones", lambda: _answering(hosts), deadline=0)
             if change.lost:
-                self._check(CLAIM, change.losses.do_not_run, PATIENCE)
+                self.check(CLAIM, change.losses.do_not_run, PATIENCE)
             return list(self._requests())
 
-        self._agree(plan, lambda requests: requests)
+        self.agree(plan, lambda requests: requests)
         self._approved = True
 
     def _requests(self) -> Iterator[GateRequest]:
@@ -207,18 +207,18 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
 
     def _count_voters(self, hosts: Members, needed: int) -> None:
         site, names = self._transition.overlap("mesos_master"), ", ".join(host.name for host in hosts)
-        self._await(f"{needed} of {names} vote", lambda: masters.voters(site, self._on(hosts), needed), 180.0)
+        self.wait_until(f"{needed} of {names} vote", lambda: masters.voters(site, self.on(hosts), needed), 180.0)
 
     def _fence(self, host: HostParameters, later: Members) -> None:
         """Stop a master for good, provided that the site's masters and those replaced `later` keep the quorum."""
         change, address = self._transition, f"{ip_of(host)}:{self.site.mesos.master.port}"
         self._count_voters((*self.site.having("mesos_master"), *change.alive(later)), change.previous.quorum)
-        self._on(change.alive([host])).apply(steps.fenced_master(change.overlap("mesos_master"), self.hosts().record))
-        self._await(f"the master on {host.name} has left", lambda: masters.has_left(self.site, address))
+        self.on(change.alive([host])).apply(steps.fenced_master(change.overlap("mesos_master"), self.hosts().record))
+        self.wait_until(f"the master on {host.name} has left", lambda: masters.has_left(self.site, address))
 
     def _start_masters(self, hosts: Members) -> None:
         # Chapter 2 stops the slave of a host without that role; here it must run until it is drained.
-        chapter = self._include(MesosMasters, self._transition.overlap("mesos_slave"), hosts)
+        chapter = self.include(MesosMasters, self._transition.overlap("mesos_slave"), hosts)
         chapter.quorum()
         chapter.identities()
         chapter.settings()
@@ -228,7 +228,7 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
 
     def _remove_slave(self, host: HostParameters) -> None:
         site = self._transition.overlap("mesos_slave")
-        state = self._on([host]).run_checked(SLAVE_RUNS)[host.name].strip()
+        state = self.on([host]).run_checked(SLAVE_RUNS)[host.name].strip()
         if not state:
             hint = f"check `systemctl status {SLAVE}` there, then run this again"
             raise StepFailed(f"{host.name}: could not determine whether {SLAVE} runs", hint)
@@ -236,13 +236,15 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
         with masters_of(site) as clients:
             # A slave that runs may not have registered again yet after the restarts of the masters.
             if state not in STOPPED:
-                self._await(f"the leader lists {host.name}", lambda: _listed(MachineState.ask(clients.leader(), host)))
+                self.wait_until(
+                    f"the leader lists {host.name}", lambda: _listed(MachineState.ask(clients.leader(), host))
+                )
                 self._drain(site, host)
             else:  # executors outlive their slave
-                self._check(idle.claim, idle.probe, deadline=0)
-            self._on([host]).apply([Service(SLAVE, running=False, enabled=False, guard=lambda *_: [idle])])
+                self.check(idle.claim, idle.probe, deadline=0)
+            self.on([host]).apply([Service(SLAVE, running=False, enabled=False, guard=lambda *_: [idle])])
             if MachineState.ask(clients.leader(), host).scheduled is not None:
-                self._api(MaintenanceMode(host, "up"), clients)
+                self.run_step(MaintenanceMode(host, "up"), clients)
 
 
 def _listed(machine: MachineState) -> CheckOutcome:

@@ -63,14 +63,14 @@ class EnsembleOperation(Operation):
             if not selected(stage):
                 continue
             if position >= reached:
-                self._await(
+                self.wait_until(
                     "the earlier changes of the ensemble are complete", partial(self._has_reached, position - 1), 10.0
                 )
                 self._run_stage(stage, dynamic)
             if stage.leaving and stage.leaving.name in data:
                 site, directories = self._with(stage.after), data[stage.leaving.name]
                 retired = steps.retired_member(site, self.hosts().record, directories, self._alive)
-                self._on([stage.leaving]).apply(retired)
+                self.on([stage.leaving]).apply(retired)
 
     def _check_possible(self, stages: list[EnsembleStage], staying: Mapping[str, RunningMember], dynamic: bool) -> None:
         """Raise StepFailed if the running ZooKeeper cannot make these changes."""
@@ -86,14 +86,14 @@ class EnsembleOperation(Operation):
 
     def _run_stage(self, stage: EnsembleStage, dynamic: bool) -> None:
         if self._lost_member(stage):
-            self._await(CLAIM, self._transition.losses.do_not_run, PATIENCE)
+            self.wait_until(CLAIM, self._transition.losses.do_not_run, PATIENCE)
         if stage.joining:
             self._join(stage, stage.joining, dynamic)
         if dynamic:
             self._reconfigure(stage)
         else:
             self._restart(stage)
-        self._await("the ensemble commits transactions", partial(commits, self._with(stage.after)))
+        self.wait_until("the ensemble commits transactions", partial(commits, self._with(stage.after)))
 
     def _staying_members(self) -> dict[str, RunningMember]:
         joining = self._transition.joining("zookeeper")
@@ -128,18 +128,18 @@ class EnsembleOperation(Operation):
         """Start a new member, and wait until it follows the leader of the others."""
         site, member = self._with(stage.after), self._running_members((host,))[host.name]
         if not (member.pid and dynamic and member.config.dynamic_file):  # otherwise ZooKeeper maintains its files
-            self._await("a member leads", lambda: Ensemble.ask(site).led())
+            self.wait_until("a member leads", lambda: Ensemble.ask(site).led())
             # A member that returns still has the list from before it left, but no myid.
             if not (member.myid == str(host.myid) and self._lists(member.config, stage.after)):
                 for directory in steps.data_directories(site, host.name, member.config):
-                    steps.require_empty(self._on([host]), directory)
+                    steps.require_empty(self.on([host]), directory)
             if install := installation(site):
-                self._on([host]).apply(install, deadline=UPLOAD_DEADLINE)
+                self.on([host]).apply(install, deadline=UPLOAD_DEADLINE)
             if dynamic:
-                self._on([host]).apply([Lines(zoo_cfg_path(site), _DYNAMIC)])
+                self.on([host]).apply([Lines(zoo_cfg_path(site), _DYNAMIC)])
             daemon = with_unit(site, self._service(site, stage))
-            self._on([host]).apply([*identity(site, host), *settings(site, host), *daemon])
-        self._await(f"{host.name} serves", lambda: _serves(site, host))
+            self.on([host]).apply([*identity(site, host), *settings(site, host), *daemon])
+        self.wait_until(f"{host.name} serves", lambda: _serves(site, host))
 
     def _restart(self, stage: EnsembleStage) -> None:
         """Write the new list to each member that stays and restart it, the leader last."""
@@ -152,7 +152,7 @@ class EnsembleOperation(Operation):
         def member_steps(host: HostParameters) -> list[Step]:
             return [*settings(site, host, former=stage.leaving), self._service(site, stage)]
 
-        self._on(self._transition.alive(stage.staying)).rolling(
+        self.on(self._transition.alive(stage.staying)).rolling(
             member_steps,
             before=lambda host: _can_spare(self._ensemble(longer), host),
             until=lambda host: _serves(site, host),
@@ -169,29 +169,29 @@ class EnsembleOperation(Operation):
             return
         ensemble = self._ensemble(site)
         if not all(_can_spare(ensemble, other).holds for other in stage.staying):
-            self._on([host]).apply([service(site, hosts=self._alive)])
-            self._await(f"{host.name} serves", lambda: _serves(site, host))
+            self.on([host]).apply([service(site, hosts=self._alive)])
+            self.wait_until(f"{host.name} serves", lambda: _serves(site, host))
 
     def _hand_over(self, site: Site, host: HostParameters) -> None:
         """Make a leaving member a follower: a member does not follow a leader that is missing in its list."""
-        self._await("a member leads", lambda: Ensemble.ask(site).led())
+        self.wait_until("a member leads", lambda: Ensemble.ask(site).led())
         if Ensemble.ask(site)[host.name].mode != "leader":
             return
         running = service(site, hosts=self._alive)
-        self._on([host]).apply([replace(running, running=False)])
+        self.on([host]).apply([replace(running, running=False)])
         try:
-            self._await("another member leads", lambda: Ensemble.ask(site).led())
+            self.wait_until("another member leads", lambda: Ensemble.ask(site).led())
         finally:
-            self._on([host]).apply([running])
-        self._await(f"{host.name} serves", lambda: _serves(site, host))
+            self.on([host]).apply([running])
+        self.wait_until(f"{host.name} serves", lambda: _serves(site, host))
 
     def _reconfigure(self, stage: EnsembleStage) -> None:
         """Commit the new list. The leader refuses it unless a quorum of the new list is in sync."""
         site, host = self._with(stage.after), stage.joining or stage.leaving
         assert host is not None
         key = f"server.{host.myid}"
-        self._api(Reconfiguration(key, server_lines(site).get(key, ""), site.zookeeper.client_port), site)
-        self._await("a member leads", lambda: Ensemble.ask(site).led())
+        self.run_step(Reconfiguration(key, server_lines(site).get(key, ""), site.zookeeper.client_port), site)
+        self.wait_until("a member leads", lambda: Ensemble.ask(site).led())
 
     def _service(self, site: Site, stage: EnsembleStage) -> MemberService:
         return service(site, hosts=self._alive, former=self._lost_member(stage))
@@ -205,13 +205,13 @@ class EnsembleOperation(Operation):
 
     @property
     def _alive(self) -> Hosts:
-        return self._on(self._transition.alive(self.hosts()))
+        return self.on(self._transition.alive(self.hosts()))
 
     def _with(self, members: Members) -> Site:
         return self._transition.with_role("zookeeper", members)
 
     def _running_members(self, hosts: Members) -> dict[str, RunningMember]:
-        outputs = self._on(hosts).run_checked(RunningMember.probe(self.site))
+        outputs = self.on(hosts).run_checked(RunningMember.probe(self.site))
         return {host: RunningMember.parse(output) for host, output in outputs.items()}
 
 

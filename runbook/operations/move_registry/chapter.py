@@ -99,13 +99,13 @@ class MoveRegistry(Operation):
         """
         if self._lost.had_registry and not self._is_copied():
             self._abandon_images()
-        registry = self._include(RegistryChapter, self.site, self.site.hosts)
+        registry = self.include(RegistryChapter, self.site, self.site.hosts)
         registry.image()
         if not self._lost.had_registry:
             registry.trust()
         registry.run()
         registry.answers()
-        return self._changes()
+        return self.changes()
 
     @section("2", "Copy the images")
     def copy(self) -> Table:
@@ -115,7 +115,7 @@ class MoveRegistry(Operation):
         """
         if not (self._lost.had_registry or self._is_copied()):
             self._copy_tags()
-        return self._changes()
+        return self.changes()
 
     @section("3", "Move the clients")
     def clients(self) -> Table:
@@ -124,18 +124,18 @@ class MoveRegistry(Operation):
         If the former host is lost, first require the images of all apps, and make Docker trust the new address.
         """
         self._require_copy()
-        registry = self._include(RegistryChapter, self.site, self.site.hosts)
+        registry = self.include(RegistryChapter, self.site, self.site.hosts)
         if self._lost.had_registry:  # a restart of Docker ends tasks, whose replacements may need their image
             self._refuse_missing({app: image for app, _, image in self._app_images() if not self._provide(image)})
             registry.trust()
         registry.reached()
         if self.site.having("registry_web"):
-            web = self._include(RegistryWeb, self.site, self.site.hosts)
+            web = self.include(RegistryWeb, self.site, self.site.hosts)
             web.image()
             web.run()
             web.answers()
         self._move_apps()
-        return self._changes()
+        return self.changes()
 
     @section("4", "Retire the former registry")
     def retire(self) -> Table:
@@ -144,16 +144,16 @@ class MoveRegistry(Operation):
             summary = "left as it is; to stop it, run this again with retire=true"
             summary = "its host is lost" if self._lost.had_registry else summary
             StepResult(self._former.members[0].name, "former registry", Status.SKIPPED, summary).record()
-            return self._changes()
+            return self.changes()
         self._require_copy()
         if not self._lost.had_registry:
             unused = Precondition("the former registry is no longer needed", self._is_unused, patience=0.0)
-            self._await(unused.claim, unused.probe, unused.patience)  # also before the gate, to spare the question
+            self.wait_until(unused.claim, unused.probe, unused.patience)  # also before the gate, to spare the question
             self._former.apply([retired_container(self._previous.registry.container, (unused,))])
         spared = {host.name for host in self.site.having("registry_web")} | self._lost.names
-        former = self._on(host for host in self._previous.having("registry_web") if host.name not in spared)
+        former = self.on(host for host in self._previous.having("registry_web") if host.name not in spared)
         former.apply([retired_container(self._previous.registry_web.container)])
-        return self._changes()
+        return self.changes()
 
     def _copy_tags(self) -> None:
         """Copy the tags. Both gates are asked while the former registry still accepts pushes."""
@@ -171,12 +171,12 @@ class MoveRegistry(Operation):
                 if overwritten:
                     yield overwriting(overwritten, source)
 
-            writable, overwritten = self._agree(plan, requests)
+            writable, overwritten = self.agree(plan, requests)
             if writable:
                 self._former.apply([Absent(MOVED), Absent(ABANDONED)])
             self._former.apply([steps.container(self._previous, read_only=True, gate=None, note="read-only")])
-            self._await("the former registry answers", lambda: checks.answers(self._previous, None))
-            self._api(CopiedTags(source, tags_of(source), overwritten), target)
+            self.wait_until("the former registry answers", lambda: checks.answers(self._previous, None))
+            self.run_step(CopiedTags(source, tags_of(source), overwritten), target)
         self._former.apply([File(MOVED, f"{self.site.registry_address}\n")])
 
     def _freezing(self) -> GateRequest:
@@ -195,10 +195,10 @@ class MoveRegistry(Operation):
 
     def _abandon_images(self) -> None:
         def plan() -> GateRequest:
-            self._check(CLAIM, self._lost.do_not_run, PATIENCE)
+            self.check(CLAIM, self._lost.do_not_run, PATIENCE)
             return self._lost.abandonment()
 
-        self._agree(plan, lambda request: [request])
+        self.agree(plan, lambda request: [request])
         self._new.apply([File(ABANDONED, f"{self._previous.registry_address}\n")])
 
     def _move_apps(self) -> None:
@@ -239,7 +239,7 @@ class MoveRegistry(Operation):
             if source.find_digest(*name) is None:
                 return False
             if name.is_pinned:
-                self._api(CopiedImage(source, name), target)
+                self.run_step(CopiedImage(source, name), target)
         return name.is_pinned or (self.mode is not Mode.APPLY and not self._is_copied())
 
     def _is_unused(self) -> CheckOutcome:
@@ -252,11 +252,11 @@ class MoveRegistry(Operation):
 
     @property
     def _new(self) -> Hosts:
-        return self._on(self.site.having("registry"))
+        return self.on(self.site.having("registry"))
 
     @property
     def _former(self) -> Hosts:
-        return self._on(self._previous.having("registry"), self._previous)
+        return self.on(self._previous.having("registry"), self._previous)
 
     def _is_read_only(self) -> bool:
         (report,) = inspect(self._former, self._previous.registry.container, lines=1)

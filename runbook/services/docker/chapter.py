@@ -240,8 +240,8 @@ class DockerHosts(ChapterWithApps):
         if not self._has_marathon:
             return CheckResult(name, CheckOutcome(False, NO_MARATHON, evaluated=False), 0.0)
         if self._name == self.APP:
-            return self._check(name, probe, deadline)
+            return self.check(name, probe, deadline)
         return self._prove(name, lambda: probe() if (running := self._run_stand_in()).holds else running, deadline)
 
-    def _diagnose(self, section: str, error: ApplyFailed | CheckFailed) -> Findings:
+    def explain_failure(self, section: str, error: ApplyFailed | CheckFailed) -> Findings:
         return diagnose.explain(self.site, self.members)

@@ -92,11 +92,11 @@ class ChapterWithApps(Chapter):
         """
         if self.mode is not Mode.APPLY:
             reason = f"only `apply` proves this, with the temporary app {self.TEMPORARY}, which it removes afterwards"
-            return self._check(claim, lambda: CheckOutcome.not_evaluated(reason))
+            return self.check(claim, lambda: CheckOutcome.not_evaluated(reason))
         if self._scope.hosts:
-            return self._check(claim, lambda: CheckOutcome.not_evaluated(f"{NOT_SELECTED}: it needs all slaves"))
+            return self.check(claim, lambda: CheckOutcome.not_evaluated(f"{NOT_SELECTED}: it needs all slaves"))
         try:
-            return self._check(claim, probe, deadline)
+            return self.check(claim, probe, deadline)
         except BaseException:
             self._remove_temporary()
             raise
@@ -118,7 +118,7 @@ class ChapterWithApps(Chapter):
             app = listing.find(self.TEMPORARY)
         except SILENT as error:
             unknown = CheckOutcome.not_evaluated(error.message)
-            self._check("no temporary app is left behind", lambda: unknown)
+            self.check("no temporary app is left behind", lambda: unknown)
             return ()
         if app is None or not is_temporary(app):
             return ()

@@ -149,13 +149,13 @@ class MarathonChapter(ChapterWithApps):
     @section("4.2 leader", "One instance leads")
     def one_leader(self) -> CheckResult:
         """4.2, check: ZooKeeper, every instance that answers, and the leader itself agree on the leader."""
-        return self._check("one instance leads", lambda: self._instances().led(), deadline=90.0)
+        return self.check("one instance leads", lambda: self._instances().led(), deadline=90.0)
 
     @section("4.2 instances", "Every instance answers")
     def every_instance(self) -> CheckResult:
         """4.2, check: every instance answers, has exactly one election znode, and names the same leader."""
         name = "every instance answers and names the leader"
-        return self._check(name, lambda: self._instances().complete(), deadline=90.0)
+        return self.check(name, lambda: self._instances().complete(), deadline=90.0)
 
     @section("4.2 state", "The instances")
     def instances(self) -> Table:
@@ -169,7 +169,7 @@ class MarathonChapter(ChapterWithApps):
         If it does not, findings from the logs of the Marathon instances and of the masters are shown.
         """
         name = "the framework is registered"
-        result = self._check(name, lambda: MarathonFramework.ask(self.site).registered(), deadline=60.0)
+        result = self.check(name, lambda: MarathonFramework.ask(self.site).registered(), deadline=60.0)
         if not result.holds and self.mode is Mode.VERIFY and (findings := self._diagnose_registration()):
             display(findings)
         return result
@@ -177,7 +177,7 @@ class MarathonChapter(ChapterWithApps):
     @section("4.2 store", "Marathon's data in ZooKeeper")
     def kept(self) -> CheckResult:
         """4.2, check: every znode of Marathon is smaller than 400 KB. ZooKeeper's limit is 1 MB."""
-        return self._check("no znode of Marathon is too large", self._stored_state, deadline=10)
+        return self.check("no znode of Marathon is too large", self._stored_state, deadline=10)
 
     # 4.3
 
@@ -241,7 +241,7 @@ class MarathonChapter(ChapterWithApps):
         if self._is_temporary(name) and text == GREETING:
             return self._prove(f"an app answers '{text}'", self._stand_in_answers)
         claim = f"{app_id(name)} answers '{text}'"
-        return self._check(claim, lambda: checks.answers(self.site, name, text), deadline=60.0)
+        return self.check(claim, lambda: checks.answers(self.site, name, text), deadline=60.0)
 
     @section(_about("scale"), "Scale to {instances} instances")
     def scale(self, name: str = HELLO, instances: int = 4) -> ApplyResult | CheckResult:
@@ -285,13 +285,13 @@ class MarathonChapter(ChapterWithApps):
         pid = drill.kill(self.hosts())
         claim = f"a task of {app_id(name)} that crashes comes back"
         with Marathon.of(self.site) as marathon:
-            return self._check(claim, lambda: drill.replaced(marathon.app(name), pid), deadline=120.0)
+            return self.check(claim, lambda: drill.replaced(marathon.app(name), pid), deadline=120.0)
 
     @section("4.3 hosts", "Lost hosts and their tasks")
     def lost_hosts(self) -> CheckResult:
         """4.3, check: no host is lost. If one is, the result lists the tasks that ran there and where they run now."""
         silent = [host for host, output in self.hosts().run(":", deadline=5.0).items() if output.error is not None]
-        return self._check("every host that runs tasks is available", lambda: self._losses(silent), deadline=30.0)
+        return self.check("every host that runs tasks is available", lambda: self._losses(silent), deadline=30.0)
 
     # operations beyond the document
 
@@ -440,7 +440,7 @@ class MarathonChapter(ChapterWithApps):
     def _skipped(self, name: str, reason: str) -> ApplyResult:
         return skipped(self.mode, DeployedApp.service, f"crash of {app_id(name)}", reason)
 
-    def _diagnose(self, section: str, error: ApplyFailed | CheckFailed) -> Findings | None:
+    def explain_failure(self, section: str, error: ApplyFailed | CheckFailed) -> Findings | None:
         """Return findings from the logs if a section of 4.2 failed; None for any other section."""
         if section == "4.2 framework":
             return self._diagnose_registration()

@@ -81,7 +81,7 @@ class MesosChapter(Chapter):
         columns = ["host", f"package {package}", f"{self.program} --version", "started at boot"]
         return Table(pd.DataFrame(rows, columns=columns), "installed", states=(columns[1],))
 
-    def _diagnose(self, section: str, error: ApplyFailed | CheckFailed) -> Findings:
+    def explain_failure(self, section: str, error: ApplyFailed | CheckFailed) -> Findings:
         """Return the known failures in the program's logs.
 
         If steps failed, only hosts on which the step `service PROGRAM` failed are searched.
@@ -214,7 +214,7 @@ class MesosMasters(MesosChapter):
             text = "it writes a line to each log: only in mode apply, or with active_checks"
             return CheckOutcome.not_evaluated(text)
 
-        return self._check("lines of each daemon reach its file", delivered, deadline=20.0)
+        return self.check("lines of each daemon reach its file", delivered, deadline=20.0)
 
     @section("2.2.7 lines", "Last lines of each log")
     def last_lines(self, lines: int = 4) -> Table:
@@ -224,7 +224,7 @@ class MesosMasters(MesosChapter):
     @section("2.2.7 election", "Log lines of the election")
     def election_lines(self) -> CheckResult:
         """Check that every master's current log names the leader, and that one log shows the registry's recovery."""
-        return self._check("the log of every master shows the election", self._election, deadline=150.0)
+        return self.check("the log of every master shows the election", self._election, deadline=150.0)
 
     def _election(self) -> CheckOutcome:
         reached = logs.reached_milestones(self.members, self.log_dir, self.program, ELECTION)
@@ -245,14 +245,14 @@ class MesosMasters(MesosChapter):
     @section("2.3", "One master leads")
     def one_leader(self) -> CheckResult:
         """Check that ZooKeeper and all masters that answer name the same leader, and that the leader works."""
-        return self._check("one master leads and works", lambda: MasterEnsemble.ask(self.site).led(), deadline=150.0)
+        return self.check("one master leads and works", lambda: MasterEnsemble.ask(self.site).led(), deadline=150.0)
 
     @section("2.3 masters", "Every master answers")
     def every_master(self) -> CheckResult:
         """Check that every master answers, has its log replica online, and runs with the desired flags."""
         selected = tuple(selected_for("the master runs with the desired flags", self.members))
         name = "every master answers and holds its log replica"
-        return self._check(name, lambda: masters_complete(self.site, selected))
+        return self.check(name, lambda: masters_complete(self.site, selected))
 
     @section("2.3 state", "State of the masters")
     def masters(self) -> Table:
@@ -326,7 +326,7 @@ class MesosSlaves(MesosChapter):
     @section("3.2 registration", "Every slave is registered")
     def registered(self) -> CheckResult:
         """Check that the leader lists every slave as active, and that the log of each slave confirms this."""
-        return self._check("every slave is registered", lambda: slaves.registration(self.members), deadline=90.0)
+        return self.check("every slave is registered", lambda: slaves.registration(self.members), deadline=90.0)
 
     @section("3.2 files", "Log files")
     def log_files(self) -> Table:

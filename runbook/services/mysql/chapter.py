@@ -46,7 +46,7 @@ class MySql(ChapterWithApps):
     OWN_APPS = "6.4 own"
     DEPLOYS = "6.2"
 
-    def _examine(self) -> None:
+    def examine_site(self) -> None:
         self.site.image(self.site.mysql.image)
 
     @section("6.1", "Image, data directory, passwords")
@@ -59,7 +59,7 @@ class MySql(ChapterWithApps):
     def nothing_is_in_the_way(self) -> CheckResult:
         """6.3, check: memory, port, resources, image, data directory. The deployment itself requires the same."""
         name = f"nothing keeps MySQL from starting on {self._host_name}"
-        return self._check(name, lambda: Prerequisites.ask(self.hosts()).outcome(), deadline=PATIENCE)
+        return self.check(name, lambda: Prerequisites.ask(self.hosts()).outcome(), deadline=PATIENCE)
 
     @section("6.2 definition", "The app")
     def definition(self) -> Table:
@@ -91,12 +91,12 @@ class MySql(ChapterWithApps):
     @section("6.4", "Where it runs")
     def runs(self) -> CheckResult:
         """6.4, check: the task is healthy, on the host with the data, in a container that matches the app."""
-        return self._check(f"MySQL runs on {self._host_name}", lambda: checks.runs(self.hosts()))
+        return self.check(f"MySQL runs on {self._host_name}", lambda: checks.runs(self.hosts()))
 
     @section("6.4.1", "Clients")
     def clients_agree(self) -> CheckResult:
         """6.4.1, check: PyMySQL on this machine and the container's own client log in and see the same data."""
-        return self._check(
+        return self.check(
             "clients here and in the container see the same databases",
             lambda: checks.agreement(self.site, self._clients()),
         )
@@ -153,7 +153,7 @@ class MySql(ChapterWithApps):
         """6.4: return why MySQL does not run or refuses clients."""
         return diagnose.explain(self.hosts())
 
-    def _diagnose(self, section: str, error: ApplyFailed | CheckFailed) -> Findings | None:
+    def explain_failure(self, section: str, error: ApplyFailed | CheckFailed) -> Findings | None:
         return Findings("MySQL's containers", diagnose.ended_containers(self.hosts())) if section == "6.2" else None
 
     # the parts

@@ -63,7 +63,7 @@ class RegistryChapter(ChapterWithApps):
 
     _surveyed: tuple[Survey, str] | None = None  # the content last read, and the number of repositories as text
 
-    def _examine(self) -> None:
+    def examine_site(self) -> None:
         self.certificate = Certificate.of(self.site)
         steps.credentials(self.site)
 
@@ -139,7 +139,7 @@ class RegistryChapter(ChapterWithApps):
     @section("7.4.1", "Container")
     def up(self) -> CheckResult:
         """7.4.1, check: the container is running."""
-        return self._check("the registry's container is running", self._up, deadline=30.0)
+        return self.check("the registry's container is running", self._up, deadline=30.0)
 
     @section("7.4.2", "Log")
     def log(self, lines: int = 8) -> Table:
@@ -154,7 +154,7 @@ class RegistryChapter(ChapterWithApps):
     @section("7.4.3", "API")
     def answers(self) -> CheckResult:
         """7.4.3, check: the registry answers at /v2/, and accepts the user and password of the parameters."""
-        return self._check("the registry answers", lambda: checks.answers(self.site, self.certificate), deadline=30.0)
+        return self.check("the registry answers", lambda: checks.answers(self.site, self.certificate), deadline=30.0)
 
     @section("7.4 reached", "Docker reaches the registry")
     def reached(self) -> CheckResult:
@@ -170,7 +170,7 @@ class RegistryChapter(ChapterWithApps):
         self._surveyed = None
         verifying = checks.only_stored(self.hosts())
         claim = "the image pushed earlier is complete" if verifying else "an image can be pushed and pulled back"
-        return self._check(claim, lambda: checks.round_trip(self.hosts()))
+        return self.check(claim, lambda: checks.round_trip(self.hosts()))
 
     @section("7.4.6 repositories", "Repositories")
     def repositories(self) -> Table:
@@ -275,7 +275,7 @@ class RegistryChapter(ChapterWithApps):
             self._surveyed = content, f"the first {count}" if len(names) > LISTED else count
         return self._surveyed
 
-    def _diagnose(self, section: str, error: ApplyFailed | CheckFailed) -> Findings | None:
+    def explain_failure(self, section: str, error: ApplyFailed | CheckFailed) -> Findings | None:
         """Return findings for each Docker that does not start: known causes, its log, and the backup to restore."""
         if not isinstance(error.result, ApplyResult):
             return None

@@ -38,7 +38,7 @@ class RegistryWeb(Chapter):
     title = "Registry web UI"
     needs = ("registry_web",)
 
-    def _examine(self) -> None:
+    def examine_site(self) -> None:
         steps.variables(self.site)
 
     @section("8.1", "Image")
@@ -76,7 +76,7 @@ class RegistryWeb(Chapter):
     @section("8.2 answer", "The web UI answers")
     def answers(self) -> CheckResult:
         """8.2, check: the web UI of each host answers this machine, directly or through SSH."""
-        return self._check("the web UI answers", self._answers, START_DEADLINE)
+        return self.check("the web UI answers", self._answers, START_DEADLINE)
 
     @section("8.2 list", "The web UI lists the registry")
     def lists(self) -> CheckResult:
@@ -84,7 +84,7 @@ class RegistryWeb(Chapter):
 
         Raises CheckFailed with a diagnosis.
         """
-        return self._check("the web UI lists what the registry has", self._lists, LIST_DEADLINE)
+        return self.check("the web UI lists what the registry has", self._lists, LIST_DEADLINE)
 
     @section("8.3.1", "Images and versions")
     def choice(self) -> Table:
@@ -94,7 +94,7 @@ class RegistryWeb(Chapter):
     @section("8.3.2", "Diagnosis")
     def diagnose(self) -> Findings:
         """8.3.2: diagnose whether web UI, registry, network or variables are at fault. Changes nothing."""
-        return self._diagnose()
+        return self.explain_failure()
 
     @section("8.3.2 logs", "Logs of both containers")
     def logs(self, lines: int = 5) -> Table:
@@ -107,7 +107,7 @@ class RegistryWeb(Chapter):
     @section("8.3.4", "Port")
     def port(self) -> CheckResult:
         """8.3.4, check: the web UI queries the address and port at which the registry is published."""
-        return self._check("the web UI queries the registry's address", self._queries, deadline=10.0)
+        return self.check("the web UI queries the registry's address", self._queries, deadline=10.0)
 
     # the parts
 
@@ -134,7 +134,7 @@ class RegistryWeb(Chapter):
         (registry,) = inspect(self.hosts("registry"), self.site.registry.container)
         return checks.queries_registry(self.site, self._inspect(), registry)
 
-    def _diagnose(self, section: str = "", error: ApplyFailed | CheckFailed | None = None) -> Findings:
+    def explain_failure(self, section: str = "", error: ApplyFailed | CheckFailed | None = None) -> Findings:
         """Return whether web UI, registry, network or variables are at fault."""
         return diagnose.diagnose(self.site, *diagnose.collect(self.site, self.hosts()))
 

@@ -40,7 +40,7 @@ class ZooKeeper(Chapter):
     def _members(self) -> Hosts:
         return self.hosts("zookeeper")
 
-    def _examine(self) -> None:
+    def examine_site(self) -> None:
         if self.mode is not Mode.VERIFY and install.is_declared(self.site):  # an installation is verified without it
             self.site.check_files(["zookeeper"])
         # In verify mode a different member list is drift. `change_members` runs this chapter between two of its stages.
@@ -127,7 +127,7 @@ class ZooKeeper(Chapter):
             return [*planned, *with_unit(self.site, service(self.site, differences, hosts=self._members))]
 
         if self.mode is Mode.APPLY:
-            self._store("marathon", lambda: _summary(before_restart(self.site)))
+            self.store("marathon", lambda: _summary(before_restart(self.site)))
         earlier, self._restarted = self._restarted, True  # a call that fails may have restarted members
         result = self._members.rolling(
             steps,
@@ -153,12 +153,12 @@ class ZooKeeper(Chapter):
     @section("1.2 members", "Every member serves")
     def every_member_serves(self) -> CheckResult:
         """Check that every member answers and is part of the quorum."""
-        return self._check("every member serves", lambda: Ensemble.ask(self.site).complete())
+        return self.check("every member serves", lambda: Ensemble.ask(self.site).complete())
 
     @section("1.2 leader", "One member leads")
     def one_leader(self) -> CheckResult:
         """Check that exactly one member leads, and that its followers are in sync."""
-        return self._check("one member leads", lambda: Ensemble.ask(self.site).led())
+        return self.check("one member leads", lambda: Ensemble.ask(self.site).led())
 
     @section("1.2 znodes", "All members have the same data")
     def members_agree(self) -> CheckResult:
@@ -168,9 +168,9 @@ class ZooKeeper(Chapter):
         show the same data.
         """
         if not self.may_act:
-            return self._check("all members have the same data", lambda: read_alike(self.site))
+            return self.check("all members have the same data", lambda: read_alike(self.site))
         name = "a znode written through one member is read through another"
-        return self._check(name, lambda: written_and_read(self.site))
+        return self.check(name, lambda: written_and_read(self.site))
 
     @section("1.2 Marathon", "Marathon after a restart of ZooKeeper")
     def marathon_works(self) -> CheckResult:
@@ -181,13 +181,13 @@ class ZooKeeper(Chapter):
         causes belong to chapters 2 to 4. Without a restart, only the framework is checked. The deployment and the
         offers are an active check. Raises CheckFailed, and GateRefused if the leader would have to abdicate.
         """
-        before = self._stored("marathon") or {}
+        before = self.stored("marathon") or {}
         restarted = self._restarted or self._scope.attempt > 1  # an earlier attempt may have restarted members
         if self.mode is Mode.APPLY and not restarted:
             return without_restart(self.site)
         if self.mode is Mode.APPLY and before.get("problem"):
             text = f"it did not work before the restart either: {before['problem']}"
-            return self._check(WORKS, lambda: CheckOutcome.not_evaluated(text))
+            return self.check(WORKS, lambda: CheckOutcome.not_evaluated(text))
         return canary(self.site, self.mode, self.hosts().approval, active=self.may_act, ran=before.get("ran", False))
 
     @section("1.2 logs", "Last lines of each log")
@@ -209,7 +209,7 @@ class ZooKeeper(Chapter):
         """Return why ZooKeeper does not start or serve on each host. Changes nothing."""
         return self._find_causes()
 
-    def _diagnose(self, section: str, error: ApplyFailed | CheckFailed) -> Findings | None:
+    def explain_failure(self, section: str, error: ApplyFailed | CheckFailed) -> Findings | None:
         return self._find_causes() if section == "1.2" else None
 
     def _find_causes(self) -> Findings:
