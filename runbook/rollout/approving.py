@@ -36,10 +36,10 @@ class Approving:
             return Consent(frozenset(self.gates), reason=self.reason)
         return Consent(frozenset(self.gates), self.plan.name, self.plan.consequences(chapter), self.reason)
 
-    def validate(self, notebooks: Iterable[NotebookNode]) -> None:
+    def validate(self, notebooks: Iterable[NotebookNode], own_gates: tuple[str, ...] = ()) -> None:
         """Raise ParameterError for a gate that these notebooks cannot have.
 
-        A notebook may name a gate of its own, or import a module that does.
+        A notebook may name a gate of its own, or import a module that does. `own_gates` are those of the parameters.
         """
         code = "\n".join(cell.source for nb in notebooks for cell in nb.cells if cell.cell_type == "code")
         if re.search(r"^\s*(from|import) (?!runbook\b(?!\.own\b))", code, re.MULTILINE):
@@ -48,7 +48,7 @@ class Approving:
         if problems := [
             Problem(COMMAND_LINE, 0, "--approve", f"there is no gate {gate!r}", _hint(gate))
             for gate in self.gates
-            if gate not in (*GATES, *own)
+            if gate not in (*GATES, *own, *own_gates)
         ]:
             raise ParameterError(problems)
 

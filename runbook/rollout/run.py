@@ -150,7 +150,7 @@ def rollout(
     prepared = {notebook: nb for notebook, nb in prepared.items() if notebook not in idle}
     if resumed is None:
         scope.refuse_unconcerned(site, map(needs, prepared.values()))
-    approving.validate(prepared.values())
+    approving.validate(prepared.values(), site.own_gates)
     numbers = {notebook.number for notebook in prepared}
     deploys = not numbers.isdisjoint(own_apps(site).values())
     site.check_secrets(numbers | {"4"} if deploys else numbers)  # the secrets of all apps count as those of chapter 4

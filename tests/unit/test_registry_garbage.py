@@ -343,3 +343,8 @@ def test_a_container_that_runs_no_command_is_not_an_old_registry() -> None:
 
 def test_an_unknown_number_of_used_blobs_is_not_0() -> None:
     assert str(read(dry_run(""))) == "no garbage"
+
+
+def test_an_invalid_digest_points_to_link_files() -> None:
+    with pytest.raises(StepFailed, match="look for a `link` file"):
+        read(dry_run("team/app\n", status=1, stderr="failed to mark: invalid checksum digest format"))

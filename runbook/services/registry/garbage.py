@@ -186,7 +186,7 @@ def read_dry_run(host: str, output: Output, name: str, untagged: bool) -> Garbag
             return Garbage(host)
         damaged = list(storage.damaged_files(host, output.stdout))
         causes = "".join(f"\n{finding.cause}: {finding.evidence}" for finding in damaged[:5])
-        hint = "; ".join(finding.hint for finding in damaged[:5]) or "correct what the message names"
+        hint = "; ".join(finding.hint for finding in damaged[:5]) or _fallback(message)
         more = f"; section 7.5 lists all {len(damaged)} damaged files" if damaged[5:] else ""
         raise DryRunFailed(f"{host}: the dry run failed:\n{message}{causes}", hint + more)
     sizes = {digest: int(length) for digest, length in map(str.split, values(output.stdout, "size"))}
@@ -205,6 +205,13 @@ def read_dry_run(host: str, output: Output, name: str, untagged: bool) -> Garbag
         tuple(sorted(set(_MANIFEST.findall(printed)))),
         int(marked[1]) if marked else None,
     )
+
+
+def _fallback(message: str) -> str:
+    """Return the hint for a failed dry run if no damaged file was found."""
+    if "invalid checksum digest" in message:
+        return "look for a `link` file without a valid digest in the repository that the dry run printed last"
+    return "correct what the message names"
 
 
 def find_conflict(images: Iterable[TaggedImage], garbage: frozenset[str], untagged: bool) -> tuple[str, str] | None:
