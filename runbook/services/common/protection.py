@@ -150,6 +150,8 @@ def _keep_digest(path: str, parameter: str) -> StepFailed:
 
 @dataclass(frozen=True)
 class _OpenUrl(File):
+    """A URL without credentials. It does not replace one that has them."""
+
     parameter: str = ""
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
