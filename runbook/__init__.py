@@ -32,6 +32,8 @@ if TYPE_CHECKING:
     from runbook.remote.step import Step as Step
     from runbook.secrets import SecretReference as SecretReference
     from runbook.site import Site as Site
+    from runbook.site.arguments import HostNames as HostNames
+    from runbook.site.arguments import OperationArguments as OperationArguments
     from runbook.site.own import OwnSection as OwnSection
     from runbook.site.schema import Parameters as Parameters
     from runbook.steps import Absent as Absent
@@ -64,6 +66,7 @@ _PUBLIC = {
     "remote.step": ("Change", "StateStep", "Step"),
     "secrets": ("SecretReference",),
     "site": ("Site",),
+    "site.arguments": ("HostNames", "OperationArguments"),
     "site.own": ("OwnSection",),
     "site.schema": ("Parameters",),
     "steps": ("Absent", "Command", "Directory", "File", "Lines", "Package", "Service"),

@@ -57,7 +57,9 @@ from runbook.rollout.scope import Scope
 from runbook.rollout.supervision import Supervisor, Terms
 from runbook.secrets import redact
 from runbook.site import Role, Site
+from runbook.site.arguments import NOTEBOOK, OperationArguments, validated
 from runbook.site.own import sections_of
+from runbook.site.schema import Parameters
 from runbook.stdio import print_note
 from runbook.steps import api
 from runbook.workspace import chapters, shipped_sections
@@ -66,7 +68,6 @@ if TYPE_CHECKING:
     from runbook.findings import Findings
     from runbook.remote.hosts import Hosts
 
-NOTEBOOK = Path("notebook")  # the file name shown in a `Problem` with a notebook's parameters
 RENEWAL = 30.0
 """Seconds between two attempts to take the lock in ZooKeeper while the ensemble does not answer."""
 RERUN = "fix the errors above and rerun the chapter; completed steps are skipped"
@@ -148,6 +149,9 @@ class Chapter(metaclass=OpensParameterFile):
     title: ClassVar[str]
     needs: ClassVar[tuple[Role, ...]] = ()
     parameters: ClassVar[frozenset[str]] = frozenset({"site_file", "mode", "yes"})
+    Arguments: ClassVar[type[Parameters]] = OperationArguments
+    """The model of what an operation accepts besides `parameters`. `configure` keeps an instance as `arguments`."""
+    arguments: Any
     takes_lock: ClassVar[bool] = True
     """Whether the chapter holds the lock of the cluster, in mode `apply`, for as long as it is open."""
     ends_with_error: ClassVar[bool] = True
@@ -190,7 +194,7 @@ class Chapter(metaclass=OpensParameterFile):
 
         `site_file` is looked up in the working directory and its parents. `mode` is `plan`, `apply` or `verify`; `yes`
         approves all gates; `active_checks` allows checks in `verify` mode to write something temporary (`may_act`).
-        `arguments` are the parameters of an operation, as its method `configure` describes them.
+        `arguments` are the parameters of an operation, as its class `Arguments` describes them.
 
         The environment variable RUNBOOK_RECORD names the record to continue. Without it a new record is begun in
         `outputs/`, and its path is printed. In mode `apply` the chapter holds the lock of the cluster until `finish()`,
@@ -213,8 +217,13 @@ class Chapter(metaclass=OpensParameterFile):
         chapter._begin()
         return chapter
 
-    def configure(self) -> None:
-        """Validate and keep the parameters of an operation, without contacting a host. Raises ParameterError."""
+    def configure(self, *values: Any, **given: Any) -> None:
+        """Validate and keep the arguments of an operation, without contacting a host. Raises ParameterError.
+
+        `values` are in the order of the fields of `Arguments`. Extend it for checks that the model cannot make.
+        """
+        names = list(self.Arguments.model_fields)[: len(values)]
+        self.arguments = validated(self.Arguments, dict(**dict(zip(names, values, strict=True)), **given), self.site)
 
     @classmethod
     def included(cls, hosts: Hosts) -> Self:

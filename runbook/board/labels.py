@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from runbook.chapter import NOTEBOOK
 from runbook.errors import ParameterError, Problem
 from runbook.pages.texts import PageTexts
+from runbook.site.arguments import NOTEBOOK
 
 LANGUAGES = ("en", "zh")
 

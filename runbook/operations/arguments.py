@@ -1,21 +1,29 @@
-"""Validate the parameters of an operation's notebook."""
+"""Checks of an operation's arguments that its model cannot make, because they relate several values or files."""
 
 from __future__ import annotations
 
-import math
 from collections.abc import Mapping, Sequence
 from types import TracebackType
-from typing import Self
+from typing import Annotated, Self
 
-from pydantic import ValidationError
+from pydantic import BeforeValidator
+from pydantic_core import PydanticCustomError
 
-from runbook.chapter import NOTEBOOK
 from runbook.errors import ParameterError, Problem
 from runbook.paths import upwards
 from runbook.site import HostParameters, Site
-from runbook.site.errors import record_errors
-from runbook.site.own import Model
-from runbook.site.source import ParameterFile
+from runbook.site.arguments import NOTEBOOK, ArgumentsT, Metavar, above_zero, named_hosts, validated
+from runbook.site.values import refusal
+
+
+def _previous_file(value: object) -> str:
+    if not value or not isinstance(value, str):
+        raise refusal("no file is named", "name a copy of the parameter file from before the change: -p previous=FILE")
+    return value
+
+
+PreviousFile = Annotated[str, BeforeValidator(_previous_file), Metavar("FILE")]
+"""The name of the parameter file from before a change; `previous_site` reads it."""
 
 
 class Validation:
@@ -32,14 +40,9 @@ class Validation:
             raise ParameterError(self.problems)
 
     @staticmethod
-    def model(kind: type[Model], given: Mapping[str, object]) -> Model:
-        """Return the parameters of a notebook as an instance of a model. Raises ParameterError."""
-        file = ParameterFile(NOTEBOOK, dict(given))
-        try:
-            return kind.model_validate(file.data, context=file)
-        except ValidationError as error:
-            record_errors(error, file, kind)
-            raise ParameterError(file.problems) from None
+    def model(kind: type[ArgumentsT], given: Mapping[str, object]) -> ArgumentsT:
+        """Return values that name no hosts as an instance of a model. Raises ParameterError."""
+        return validated(kind, given)
 
     def refuse(self, name: str, message: str, hint: str) -> None:
         """Add a problem with the parameter `name`."""
@@ -47,24 +50,25 @@ class Validation:
 
     def number(self, name: str, value: object) -> float:
         """Return a value that must be a number above 0."""
-        if isinstance(value, int | float) and not isinstance(value, bool) and 0 < value < math.inf:
-            return value
-        self.refuse(name, f"{value!r} is not a number above 0", "write a number")
-        return 0
+        try:
+            return above_zero(value)
+        except PydanticCustomError as error:
+            self.add(name, error)
+            return 0
 
     def hosts(
         self, name: str, value: object, known: Sequence[HostParameters], noun: str = "host", *, required: bool = False
     ) -> list[HostParameters]:
         """Return the hosts named in a list or comma-separated string. Messages call a `known` host `noun`."""
-        words = value if isinstance(value, list | tuple) else str(value or "").split(",")
-        names = list(dict.fromkeys(filter(None, (str(word).strip() for word in words))))
-        by_name = {host.name: host for host in known}
-        choice = f"its {noun}s are {', '.join(by_name) or 'none'}"
-        if missing := [word for word in names if word not in by_name]:
-            self.refuse(name, f"the site has no {noun} {', '.join(missing)}", choice)
-        elif required and not names:
-            self.refuse(name, f"no {noun} is named", f"name at least one of {', '.join(by_name)}: -p {name}=NAME")
-        return [by_name[word] for word in names if word in by_name]
+        try:
+            return list(named_hosts(name, value, known, noun, required=required))
+        except PydanticCustomError as error:
+            self.add(name, error)
+            return []
+
+    def add(self, name: str, error: PydanticCustomError) -> None:
+        """Add the `refusal` of a validator as a problem with the parameter `name`."""
+        self.refuse(name, **(error.context or {}))
 
 
 def previous_site(site: Site, file: object) -> Site:
@@ -73,9 +77,10 @@ def previous_site(site: Site, file: object) -> Site:
     Raises ParameterError if the file is refused, describes another cluster, or renames or readdresses a host.
     """
     with Validation() as validation:
-        if not file or not isinstance(file, str):
-            hint = "name a copy of the parameter file from before the change: -p previous=FILE"
-            validation.refuse("previous", "no file is named", hint)
+        try:
+            _previous_file(file)
+        except PydanticCustomError as error:
+            validation.add("previous", error)
     previous = Site.load(upwards(str(file)))
     previous.check_secrets(())
     with Validation() as validation:

@@ -9,7 +9,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Protocol, cast
 
 from runbook import events
-from runbook.chapter import NOTEBOOK, Chapter
+from runbook.chapter import Chapter
 from runbook.errors import ChapterFailed, GateRefused, Problem
 from runbook.pages.gate import PageApproval
 from runbook.pages.session import ActionRun, ActionSession
@@ -20,6 +20,7 @@ from runbook.remote.results import ApplyResult, StepResult
 from runbook.rollout.holder import Holder
 from runbook.rollout.lock import SiteLock
 from runbook.site import Site
+from runbook.site.arguments import NOTEBOOK
 from runbook.steps import api
 
 if TYPE_CHECKING:

@@ -19,7 +19,7 @@ from runbook.rollout.notebooks import Notebook
 from runbook.site import Site
 from runbook.site.own import sections_of
 
-_CHAPTER = ("open", "number", "configure")  # `Chapter` is in a layer above
+_CHAPTER = ("open", "number", "configure", "Arguments")  # `Chapter` is in a layer above
 
 
 def chapter_of(notebook: Notebook) -> type[Any] | None:
@@ -56,9 +56,9 @@ def validate(site: Site, notebooks: Iterable[Notebook], parameters: Mapping[str,
     if problems := problems + _undeclared(site, own.beside(next(iter(chosen)).path.parent), chosen.values()):
         raise ParameterError(set(problems))
     for notebook, kind in chosen.items():
-        if model := getattr(kind, "Arguments", None):
+        if fields := kind.Arguments.model_fields:
             given = {**notebook.defaults, **parameters}
-            kind(site).configure(**{name: given[name] for name in model.model_fields if name in given})
+            kind(site).configure(**{name: given[name] for name in fields if name in given})
 
 
 def validate_sections(site: Site, notebooks: Path) -> None:

@@ -31,11 +31,10 @@ class ClusterCheck(Chapter):
     title = "Cluster check"
     takes_lock = False
 
-    _gauges: Sequence[Gauge] = ()
+    Arguments = Thresholds
+    arguments: Thresholds
 
-    def configure(self, **thresholds: Any) -> None:
-        """Set thresholds by their names in `Thresholds`. Raises ParameterError."""
-        self._limits = Thresholds.of(thresholds)
+    _gauges: Sequence[Gauge] = ()
 
     @section("1", "Findings")
     def findings(self) -> Findings:
@@ -44,7 +43,7 @@ class ClusterCheck(Chapter):
         The measured numbers are stored in the record, for the next check. Raises DriftFound in verify mode if there is
         any finding.
         """
-        judged = self._judged(self._limits)
+        judged = self._judged(self.arguments)
         self._gauges = [item for item in judged if isinstance(item, Gauge)]
         findings = [item for item in judged if isinstance(item, Finding)]
         result = Findings(self.site.name, tuple(sorted(findings, key=lambda item: ORDER.index(item.severity))))

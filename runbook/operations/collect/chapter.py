@@ -15,7 +15,6 @@ from runbook.concurrency import run_concurrently
 from runbook.errors import CheckFailed
 from runbook.events import emit
 from runbook.findings import Finding, Findings
-from runbook.operations.arguments import Validation
 from runbook.operations.collect import findings, gathering, page, znodes
 from runbook.operations.collect.bundle import Bundle
 from runbook.operations.collect.masking import masked
@@ -25,6 +24,7 @@ from runbook.remote.hosts import Output
 from runbook.remote.probes import skew
 from runbook.remote.shell import facts
 from runbook.site import HostParameters
+from runbook.site.arguments import HostNames, Moment, OperationArguments, Positive
 from runbook.views.tables import Table
 from runbook.wording import size
 
@@ -61,33 +61,26 @@ class CollectDiagnostics(Chapter):
 
     _findings: tuple[Finding, ...] = ()
 
-    def configure(
-        self,
-        hosts: object = "",
-        hours: object = 6,
-        around: object = "",
-        source_seconds: object = 20,
-        source_mb: object = 5,
-    ) -> None:
-        """Set what to collect. Raises ParameterError.
+    class Arguments(OperationArguments):
+        hosts: HostNames = ()
+        """The hosts to collect from. Without it, all hosts."""
+        hours: Positive = 6
+        """Hours of logs before and after the time of the failure."""
+        around: Moment = None
+        """The time of the failure in UTC, such as "2016-05-12 14:30". Without it, now."""
+        source_seconds: Positive = 20
+        """Seconds after which a source is ended; the others continue."""
+        source_mb: Positive = 5
+        """Megabytes that are kept of the end of each source."""
 
-        `hosts`: names separated by commas (default: all). `around`: the time of the failure, in UTC (default: now).
-        `hours`: hours of logs before and after that time. `source_seconds`, `source_mb`: the time-out and the
-        size limit of each source.
-        """
-        with Validation() as validation:
-            named = validation.hosts("hosts", hosts, self.site.hosts) or self.site.hosts
-            span = 3600 * validation.number("hours", hours)
-            seconds = math.ceil(validation.number("source_seconds", source_seconds))
-            most = int(MEGABYTE * validation.number("source_mb", source_mb))
-            try:
-                moment = datetime.fromisoformat(str(around)) if around else datetime.now(UTC)
-            except ValueError:
-                validation.refuse(
-                    "around", f"{around!r} is not a time", "write it in UTC, for instance 2016-05-12 14:30"
-                )
-        centre = (moment if moment.tzinfo else moment.replace(tzinfo=UTC)).timestamp()
-        self._extent = Extent(named, int(centre - span), int(centre + span) + 1, seconds, most)
+    arguments: Arguments
+
+    def configure(self, *values: object, **given: object) -> None:
+        super().configure(*values, **given)
+        arguments = self.arguments
+        centre, span = (arguments.around or datetime.now(UTC)).timestamp(), 3600 * arguments.hours
+        limits = math.ceil(arguments.source_seconds), int(MEGABYTE * arguments.source_mb)
+        self._extent = Extent(arguments.hosts or self.site.hosts, int(centre - span), int(centre + span) + 1, *limits)
 
     @section("1", "Collect")
     def collect(self) -> Table:

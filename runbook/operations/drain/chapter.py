@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import shlex
-import shutil
 from collections.abc import Collection, Mapping
 from copy import deepcopy
 from functools import partial
@@ -12,7 +11,6 @@ from itertools import takewhile
 from runbook.chapter import section
 from runbook.errors import CheckFailed, StepFailed
 from runbook.events import emit
-from runbook.operations.arguments import Validation
 from runbook.operations.drain.command import LABEL, command_lock, refuse_running_commands, run_command
 from runbook.operations.drain.placement import DrainForecast, Effect, moves_table
 from runbook.operations.drain.plan import DRAIN, INTERRUPT, DrainPlan, scaling_back
@@ -37,6 +35,7 @@ from runbook.services.mesos.forecast import forecasts
 from runbook.services.mesos.maintenance import MachineState, MaintenanceMode, is_idle
 from runbook.services.mesos.tables import slaves_table
 from runbook.site import HostParameters, Site
+from runbook.site.arguments import LocalCommand, OperationArguments, Positive, SlaveNames
 from runbook.views.tables import Table
 from runbook.wording import plural
 
@@ -233,33 +232,30 @@ class DrainSlaves(SlaveOperation):
     title = "Drain slaves"
     needs = ("mesos_slave",)
 
-    def configure(self, hosts: object = "", command: object = "", minutes: object = 5) -> None:
-        """Set the slaves to drain, in their order, and the `minutes` that each deployment may take.
+    class Arguments(OperationArguments):
+        hosts: SlaveNames
+        """The slaves to drain, in this order."""
+        command: LocalCommand = ()
+        """A command on this machine that maintains a drained host, and gets its name and address as arguments. The host
+        is then returned before the next one is drained. Without it, all hosts stay drained."""
+        minutes: Positive = 5
+        """How long each deployment may take."""
 
-        `command` runs on this machine for each drained host, with its name and address as further arguments; the host
-        is then returned before the next one is drained. Raises ParameterError.
-        """
-        with Validation() as validation:
-            self._slaves = validation.hosts("hosts", hosts, self.site.having("mesos_slave"), "slave", required=True)
-            self._deadline = 60 * validation.number("minutes", minutes)
-            try:
-                self._command = shlex.split(str(command or ""))
-            except ValueError as error:
-                validation.refuse("command", str(error).lower(), "quote its words as in a shell")
-            else:
-                if self._command and shutil.which(self._command[0]) is None:
-                    message = f"{self._command[0]} is not an executable file on this machine"
-                    validation.refuse("command", message, "name the program by its absolute path")
+    arguments: Arguments
+
+    def configure(self, *values: object, **given: object) -> None:
+        super().configure(*values, **given)
+        self._deadline = 60 * self.arguments.minutes
 
     @section("1", "Which tasks move where")
     def forecast(self) -> Table:
         """Return what becomes of each task of the slaves. Changes nothing. Raises ServiceError."""
         placement, moves = DrainForecast.ask(self.site), []
-        for host in self._slaves:  # with a command, each host is back before the next one is drained
-            moves += (deepcopy(placement) if self._command else placement).drain(host.name)
+        for host in self.arguments.hosts:  # with a command, each host is back before the next one is drained
+            moves += (deepcopy(placement) if self.arguments.command else placement).drain(host.name)
         interrupted = sum(move.effect is not Effect.MOVES for move in moves)
         caption = f"{plural(len(moves), 'task')}, {interrupted} interrupted"
-        if unlisted := [host.name for host in self._slaves if placement.slave_id(host.name) is None]:
+        if unlisted := [host.name for host in self.arguments.hosts if placement.slave_id(host.name) is None]:
             caption += f"; not included, because the leader does not list them: {', '.join(unlisted)}"
         return Table(moves_table(moves), caption, states=("effect",))
 
@@ -270,17 +266,17 @@ class DrainSlaves(SlaveOperation):
         Raises GateRefused, ApplyFailed, CheckFailed, StepFailed and ServiceError; later hosts are then not changed.
         """
         # A resumed run does not repeat a command that succeeded.
-        pending = [host for host in self._slaves if not self.stored(host.name)]
-        for host in self._slaves:
+        pending = [host for host in self.arguments.hosts if not self.stored(host.name)]
+        for host in self.arguments.hosts:
             if host in pending:
-                if self._command:
+                if self.arguments.command:
                     self._planned = ()  # the earlier hosts are back
                     for later in pending if host is pending[0] else [host]:
                         self._require(self._dispensable(later))
                 self._drain(self.site, host)
-                if self._command:
+                if self.arguments.command:
                     self._maintain(host)
-            if self._command and self.mode is Mode.APPLY:
+            if self.arguments.command and self.mode is Mode.APPLY:
                 self._return(host)
                 self.wait_until(f"{host.name} is back", partial(takes_part, self.site, host), self._deadline)
         return self.changes()
@@ -294,7 +290,7 @@ class DrainSlaves(SlaveOperation):
 
         Raises LockHeld or CheckFailed if it must not run, and StepFailed if it fails.
         """
-        words = [*self._command, host.name, host.address]
+        words = [*self.arguments.command, host.name, host.address]
         if self.mode is not Mode.APPLY:
             StepResult(host.name, LABEL, Status.WOULD_CHANGE, f"{mask(shlex.join(words))}, then return it").record()
             return
@@ -317,11 +313,17 @@ class ReturnSlaves(SlaveOperation):
     title = "Return slaves"
     needs = ("mesos_slave",)
 
-    def configure(self, hosts: object = "", minutes: object = 5) -> None:
-        """Set the slaves to return, and the `minutes` to wait for each host and its tasks. Raises ParameterError."""
-        with Validation() as validation:
-            self._slaves = validation.hosts("hosts", hosts, self.site.having("mesos_slave"), "slave", required=True)
-            self._deadline = 60 * validation.number("minutes", minutes)
+    class Arguments(OperationArguments):
+        hosts: SlaveNames
+        """The slaves to return, in this order."""
+        minutes: Positive = 5
+        """How long to wait for each host and its tasks."""
+
+    arguments: Arguments
+
+    def configure(self, *values: object, **given: object) -> None:
+        super().configure(*values, **given)
+        self._deadline = 60 * self.arguments.minutes
 
     @section("1", "Return, one slave at a time")
     def bring_up(self) -> Table:
@@ -329,7 +331,7 @@ class ReturnSlaves(SlaveOperation):
 
         Raises GateRefused, ApplyFailed, CheckFailed and ServiceError.
         """
-        for host in self._slaves:
+        for host in self.arguments.hosts:
             self._return(host)
         return self.changes()
 

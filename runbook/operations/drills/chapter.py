@@ -6,6 +6,7 @@ import math
 from collections import Counter
 from dataclasses import replace
 from functools import partial
+from typing import Annotated
 
 import pandas as pd
 
@@ -27,6 +28,7 @@ from runbook.services.marathon.client import Marathon
 from runbook.services.mesos.client import MesosMaster
 from runbook.services.zookeeper.marathon import canary
 from runbook.site import HostParameters, Role, Site
+from runbook.site.arguments import HostNames, Metavar, OperationArguments, one_of
 from runbook.site.roles import ROLES
 from runbook.views.availability import Availability, ServiceLane
 from runbook.views.tables import Table
@@ -49,14 +51,22 @@ class FailoverDrill(Operation):
 
     _availability: Availability | None = None
 
-    def configure(self, drill: object = "", host: object = "") -> None:
-        """Set the drill (a key of `DRILLS`) and, for a drill in `ON_A_HOST`, its host. Raises ParameterError."""
-        self._drill = str(drill)
+    class Arguments(OperationArguments):
+        drill: Annotated[str, one_of(DRILLS, "drill"), Metavar("|".join(DRILLS))] = "master-leader"
+        """The fault to cause: freeze a leader, a slave, all daemons of a host or a quorum, or cut off a host."""
+        host: Annotated[HostNames, Metavar("HOST")] = ()
+        """The host of the drills slave, host and partition."""
+
+    arguments: Arguments
+
+    def configure(self, *values: object, **given: object) -> None:
+        """Also refuse a drill that does not suit its host, or that the site would not survive."""
+        super().configure(*values, **given)
+        drill, named = self.arguments.drill, self.arguments.host
+        self._drill = drill
         with Validation() as validation:
-            if self._drill not in DRILLS:
-                validation.refuse("drill", f"{drill!r} is not a drill", f"use one of {', '.join(DRILLS)}")
-        with Validation() as validation:
-            named = validation.hosts("host", host, self.site.hosts, required=drill in ON_A_HOST)
+            if drill in ON_A_HOST and not named:
+                validation.hosts("host", "", self.site.hosts, required=True)
             self._host = named[0] if named else None
             roles = [role for role in DRILLS[self._drill] if not named or role in named[0].roles]
             if named and drill not in ON_A_HOST:
@@ -64,7 +74,8 @@ class FailoverDrill(Operation):
             elif len(named) > 1:
                 validation.refuse("host", "a drill affects one host", "name only one")
             elif not roles:
-                validation.refuse("host", f"{host} runs nothing that the drill {drill} affects", "name another host")
+                message = f"{named[0].name} runs nothing that the drill {drill} affects"
+                validation.refuse("host", message, "name another host")
             for role in roles:
                 count = sum(not (other.observer and role == "zookeeper") for other in self.site.having(role))
                 if count < _REDUNDANT[role]:

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from runbook.chapter import section
 from runbook.errors import DriftFound, HostUnreachable, StepFailed
 from runbook.findings import Findings
-from runbook.operations.arguments import with_former_hosts
+from runbook.operations.arguments import PreviousFile, with_former_hosts
 from runbook.operations.cluster_check.stranded import stranded_tasks
 from runbook.operations.drain.chapter import SlaveOperation
 from runbook.operations.lost import CLAIM, PATIENCE
@@ -35,6 +35,7 @@ from runbook.services.registry.chapter import RegistryChapter
 from runbook.services.zookeeper.chapter import ZooKeeper
 from runbook.services.zookeeper.marathon import canary
 from runbook.site import HostParameters
+from runbook.site.arguments import Names, OperationArguments
 from runbook.site.roles import ROLES
 from runbook.steps import Service
 from runbook.views.tables import Table
@@ -59,9 +60,18 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
 
     _approved = False
 
-    def configure(self, previous: object = "", lost: object = "") -> None:
-        """Set the earlier parameter file, and those of its hosts that are gone for good. Raises ParameterError."""
-        self._transition = Transition.of(self.site, previous, lost)
+    class Arguments(OperationArguments):
+        previous: PreviousFile
+        """The parameter file from before the change; SITE is the one after it."""
+        lost: Names = ()
+        """Hosts of the previous file that do not answer, and will never run again with their disks."""
+
+    arguments: Arguments
+
+    def configure(self, *values: object, **given: object) -> None:
+        """Also refuse a change that is not safe."""
+        super().configure(*values, **given)
+        self._transition = Transition.of(self.site, self.arguments.previous, self.arguments.lost)
         self._reachable = with_former_hosts(self.site, self._transition.previous)
         self.site.check_files([role for role in ROLES if self._transition.joining(role)])
 

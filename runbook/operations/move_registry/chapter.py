@@ -8,7 +8,7 @@ import pandas as pd
 
 from runbook.chapter import section
 from runbook.errors import StepFailed
-from runbook.operations.arguments import Validation, previous_site, with_former_hosts
+from runbook.operations.arguments import PreviousFile, Validation, previous_site, with_former_hosts
 from runbook.operations.lost import CLAIM, PATIENCE, LostHosts, images_from
 from runbook.operations.move_registry.steps import (
     AppImage,
@@ -37,6 +37,8 @@ from runbook.services.registry.client import Registry
 from runbook.services.registry.container import inspect
 from runbook.services.registry.garbage import require_desired_container
 from runbook.services.registry_web.chapter import RegistryWeb
+from runbook.site.arguments import Names, OperationArguments
+from runbook.site.values import Switch
 from runbook.steps import Absent, File
 from runbook.views.tables import Table
 from runbook.wording import plural
@@ -60,17 +62,26 @@ class MoveRegistry(Operation):
     title = "Move the registry"
     needs = ("registry",)
 
-    def configure(self, previous: object = "", retire: object = False, lost: object = "") -> None:
-        """Set the earlier parameter file, whether to stop the former registry, and the hosts that are gone for good.
+    class Arguments(OperationArguments):
+        previous: PreviousFile
+        """The parameter file from before the change; SITE is the one after it."""
+        retire: Switch = False
+        """Also stop the former registry. Otherwise it keeps serving pulls."""
+        lost: Names = ()
+        """Hosts of the previous file that do not answer, and will never run again with their disks."""
 
-        Raises ParameterError.
-        """
-        self._previous, self._retire = previous_site(self.site, previous), retire
+    arguments: Arguments
+
+    def configure(self, *values: object, **given: object) -> None:
+        """Also refuse two files that do not describe a move of the registry."""
+        super().configure(*values, **given)
+        previous = self.arguments.previous
+        self._previous = previous_site(self.site, previous)
         self._reachable = with_former_hosts(self.site, self._previous)
         self._prefix = f"{self._previous.registry_address}/"
         old, new = ([host.name for host in site.having("registry")] for site in (self._previous, self.site))
         with Validation() as validation:
-            self._lost = LostHosts.named(validation, self._previous, self.site, lost)
+            self._lost = LostHosts.named(validation, self._previous, self.site, self.arguments.lost)
             if old in (new, []):
                 hint = "in the site's file, give the role registry to the new host"
                 validation.refuse("previous", f"{previous} has no registry on another host", hint)
@@ -78,8 +89,6 @@ class MoveRegistry(Operation):
             if not (self._lost.names or set(new) <= {host.name for host in self._previous.having("docker")}):
                 hint = "give it the role docker first, with the operation change_members"
                 validation.refuse("previous", f"{new[0]} does not run Docker yet", hint)
-            if not isinstance(retire, bool):
-                validation.refuse("retire", f"expected true or false, got {retire!r}", "use True or False")
             for name, app in self.site.apps.items():
                 if image_of(app).startswith(self._prefix):
                     message = f"apps.{name} still has the image {image_of(app)}, which a rollout would restore"
@@ -140,7 +149,7 @@ class MoveRegistry(Operation):
     @section("4", "Retire the former registry")
     def retire(self) -> Table:
         """With `retire`, stop the former registry, and the web UI on hosts that lost that role. The data is kept."""
-        if not self._retire:
+        if not self.arguments.retire:
             summary = "left as it is; to stop it, run this again with retire=true"
             summary = "its host is lost" if self._lost.had_registry else summary
             StepResult(self._former.members[0].name, "former registry", Status.SKIPPED, summary).record()

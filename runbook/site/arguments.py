@@ -1,0 +1,167 @@
+"""The arguments of an operation: the base class of their model, the types of its fields, and their validation.
+
+    class Arguments(OperationArguments):
+        hosts: SlaveNames
+        "The slaves to restart, in this order."
+        minutes: Positive = 5
+        "How long each may take."
+
+A field without a default is required; the notebook has `""` for it. `runbook operate NAME --help` shows the fields.
+"""
+
+from __future__ import annotations
+
+import math
+import shlex
+import shutil
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Annotated, TypeVar
+
+from pydantic import BeforeValidator, ConfigDict, PlainValidator, ValidationError, ValidationInfo
+
+from runbook.errors import ParameterError
+from runbook.site.errors import record_errors
+from runbook.site.roles import Role
+from runbook.site.schema import HostParameters, Parameters
+from runbook.site.site import Site
+from runbook.site.source import ParameterFile
+from runbook.site.values import refusal, shortened
+
+NOTEBOOK = Path("notebook")
+"""The file name shown in a `Problem` with a notebook's parameters."""
+
+ArgumentsT = TypeVar("ArgumentsT", bound=Parameters)
+
+
+class OperationArguments(Parameters):
+    """Base class of the `Arguments` of an operation. The string below a field is its description."""
+
+    model_config = ConfigDict(use_attribute_docstrings=True, validate_default=True, defer_build=True)
+
+
+@dataclass(frozen=True)
+class Metavar:
+    """In an `Annotated` type: what the help shows in place of a value."""
+
+    text: str
+
+
+@dataclass
+class _Given(ParameterFile):
+    """The context of the validators."""
+
+    site: Site | None = None
+    required: Collection[str] = ()
+
+
+def validated(model: type[ArgumentsT], given: Mapping[str, object], site: Site | None = None) -> ArgumentsT:
+    """Return arguments as an instance of their model. Fields that name hosts need the `site`.
+
+    Raises ParameterError with the problems of all fields.
+    """
+    required = [name for name, field in model.model_fields.items() if field.is_required()]
+    file = _Given(NOTEBOOK, {**dict.fromkeys(required, ""), **given}, site=site, required=required)
+    try:
+        arguments = model.model_validate(file.data, context=file)
+    except ValidationError as error:
+        record_errors(error, file, model)
+    for name in required:
+        if file.data[name] == "" and not file.is_refused((name,)):
+            file.refuse((name,), "required parameter missing", f"set it with -p {name}=VALUE")
+    if file.problems:
+        raise ParameterError(file.problems)
+    return arguments
+
+
+def names_in(value: object) -> tuple[str, ...]:
+    """Return the names in a list or a comma-separated string, each once."""
+    words = value if isinstance(value, list | tuple) else str(value or "").split(",")
+    return tuple(dict.fromkeys(filter(None, (str(word).strip() for word in words))))
+
+
+def named_hosts(
+    name: str, value: object, known: Sequence[HostParameters], noun: str, *, required: bool
+) -> tuple[HostParameters, ...]:
+    """Return the hosts that the argument `name` names. Messages call a `known` host `noun`. Raises a `refusal`."""
+    names, by_name = names_in(value), {host.name: host for host in known}
+    if missing := [word for word in names if word not in by_name]:
+        raise refusal(f"the site has no {noun} {', '.join(missing)}", f"its {noun}s are {', '.join(by_name) or 'none'}")
+    if required and not names:
+        raise refusal(f"no {noun} is named", f"name at least one of {', '.join(by_name)}: -p {name}=NAME")
+    return tuple(by_name[word] for word in names)
+
+
+def hosts_with(role: Role | None, noun: str) -> PlainValidator:
+    """Return the validator of a field that names hosts with a role, or any hosts of the site."""
+
+    def validate(value: object, info: ValidationInfo) -> tuple[HostParameters, ...]:
+        given, name = info.context, str(info.field_name)
+        if not isinstance(given, _Given) or given.site is None:
+            raise TypeError(f"{name} names hosts: validate it with a site")
+        known = given.site.having(role) if role else given.site.hosts
+        return named_hosts(name, value, known, noun, required=name in given.required)
+
+    return PlainValidator(validate)
+
+
+def one_of(choices: Collection[str], noun: str) -> BeforeValidator:
+    """Return the validator of a field that has one of some words."""
+
+    def validate(value: object) -> object:
+        if not isinstance(value, str) or value not in choices:
+            raise refusal(f"{shortened(repr(value))} is not a {noun}", f"use one of {', '.join(choices)}")
+        return value
+
+    return BeforeValidator(validate)
+
+
+def above_zero(value: object) -> float:
+    """Return a finite number above 0. Raises a `refusal`."""
+    if isinstance(value, bool) or not isinstance(value, int | float) or not 0 < value < math.inf:
+        raise refusal(f"{shortened(repr(value))} is not a number above 0", "write a number")
+    return value
+
+
+def _not_negative(value: object, info: ValidationInfo) -> float:
+    if isinstance(value, bool) or not isinstance(value, int | float) or not value >= 0:
+        hint = f"write a number, for instance -p {info.field_name}=5"
+        raise refusal(f"{shortened(repr(value))} is not a number of at least 0", hint)
+    return value
+
+
+def _moment(value: object) -> datetime | None:
+    if not value:
+        return None
+    try:
+        moment = datetime.fromisoformat(str(value))
+    except ValueError:
+        hint = "write it in UTC, for instance 2016-05-12 14:30"
+        raise refusal(f"{shortened(repr(value))} is not a time", hint) from None
+    return moment if moment.tzinfo else moment.replace(tzinfo=UTC)
+
+
+def _command(value: object) -> tuple[str, ...]:
+    try:
+        words = shlex.split(str(value or ""))
+    except ValueError as error:
+        raise refusal(str(error).lower(), "quote its words as in a shell") from None
+    if words and shutil.which(words[0]) is None:
+        raise refusal(f"{words[0]} is not an executable file on this machine", "name the program by its absolute path")
+    return tuple(words)
+
+
+HostNames = Annotated[tuple[HostParameters, ...], hosts_with(None, "host"), Metavar("HOSTS")]
+"""Hosts of the site, given by their names: a list, or separated by commas."""
+SlaveNames = Annotated[tuple[HostParameters, ...], hosts_with("mesos_slave", "slave"), Metavar("SLAVES")]
+"""Likewise, hosts with the role mesos_slave."""
+Names = Annotated[tuple[str, ...], PlainValidator(names_in), Metavar("NAMES")]
+"""Any names: a list, or separated by commas."""
+Positive = Annotated[float, PlainValidator(above_zero)]
+NotNegative = Annotated[float, PlainValidator(_not_negative)]
+Moment = Annotated[datetime | None, PlainValidator(_moment), Metavar("TIME")]
+"""A time of ISO 8601, by default in UTC; None if it is empty."""
+LocalCommand = Annotated[tuple[str, ...], PlainValidator(_command), Metavar("COMMAND")]
+"""A command on this machine, quoted as in a shell; no words if it is empty."""
