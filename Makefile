@@ -86,7 +86,7 @@ $(VENV)/.third-party: rehearsal/tests/contract/third_party/requirements.txt | $(
 .PHONY: test
 test: environment ## everything: checks, unit, contract, lab and browser tests
 	@$(MAKE) --no-print-directory -j 2 lab check $(VENV)/.third-party
-	$(call need,$(CHROMIUM) shellcheck busybox:busybox-static dash jq ssh-agent:openssh-client)
+	$(call need,$(CHROMIUM) shellcheck busybox:busybox-static dash jq age ssh-agent:openssh-client)
 	$(BIN)/pytest --rerun-show-tracebacks -rfEsR --durations 15 -n 2 --no-loadscope-reorder \
 		tests/lab tests/unit tests/simulation rehearsal/tests/unit tests/browser tests/contract rehearsal/tests/contract
 

@@ -344,6 +344,10 @@ class RecordError(RunbookError):
     """A record cannot be written or read, or its chain of hashes is broken."""
 
 
+class BackupError(RunbookError):
+    """A backup or bundle cannot be written, found, decrypted or trusted."""
+
+
 class SigningError(RunbookError):
     """A key cannot sign, a signature or timestamp is not valid, or a file of allowed signers is damaged."""
 

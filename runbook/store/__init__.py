@@ -1,0 +1,13 @@
+"""A directory of backups: files by digest, and a manifest for each backup. docs/backup-format.md describes it.
+
+encryption  age, to SSH keys or age keys
+blobs       the files, written once and verified whenever they are read
+manifest    what one backup contains
+store       the directory: begin, list, read, verify and prune backups
+"""
+
+from runbook.store.encryption import Identities, Recipients
+from runbook.store.manifest import FORMAT, Entry, Manifest
+from runbook.store.store import Backup, BackupWriter, Store
+
+__all__ = ["FORMAT", "Backup", "BackupWriter", "Entry", "Identities", "Manifest", "Recipients", "Store"]

@@ -1,0 +1,181 @@
+"""Streams in the format of age (https://age-encryption.org/v1), by pyrage. The program `age` reads them."""
+
+from __future__ import annotations
+
+import io
+import queue
+import threading
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import IO, Any
+
+import pyrage
+
+from runbook.errors import BackupError
+from runbook.hashing import sha256
+from runbook.paths import NotText, decode, read_regular
+
+_LARGEST_KEY_FILE = 1 << 20
+_AHEAD = 32
+"""How many pieces (of 64 KiB, in age) are decrypted ahead of their reader."""
+
+
+@dataclass(frozen=True)
+class Recipients:
+    """The public keys to which files are encrypted, sorted and without comments. Without any, files are plain."""
+
+    keys: tuple[str, ...] = ()
+
+    @classmethod
+    def of(cls, given: Iterable[str | Path]) -> Recipients:
+        """Return the recipients from public keys (`age1…`, `ssh-ed25519 …`, `ssh-rsa …`) and files of such lines.
+
+        Raises BackupError for a key or file that cannot be used.
+        """
+        keys = set()
+        for item in map(str, given):
+            literal = item.startswith(("age1", "ssh-")) and not Path(item[:200]).exists()
+            lines = [item] if literal else _lines(_read(Path(item).expanduser()))
+            if not lines:
+                raise BackupError(f"{item}: no public key", "name a file such as ~/.ssh/id_ed25519.pub")
+            for line in lines:
+                key = " ".join(line.split()[: 2 if line.startswith("ssh-") else 1])
+                try:
+                    _recipient(key)
+                except pyrage.RecipientError:  # the message would quote what may be a private key
+                    hint = "give public keys of age (age1…) or SSH (Ed25519 or RSA), such as ~/.ssh/id_ed25519.pub"
+                    raise BackupError(f"{'a recipient' if literal else item}: not a public key", hint) from None
+                keys.add(key)
+        return cls(tuple(sorted(keys)))
+
+    @property
+    def id(self) -> str:
+        """A name for this set of keys."""
+        return sha256("\n".join(self.keys).encode())[:16] if self.keys else "plain"
+
+    def encrypt(self, chunks: Iterable[bytes], write: Callable[[bytes], object]) -> None:
+        """Pass the encrypted stream to `write`. Errors of `chunks` and `write` are raised unchanged."""
+        if not self.keys:
+            for chunk in chunks:
+                write(chunk)
+            return
+        source, sink = _Source(iter(chunks)), _Sink(write)
+        try:
+            pyrage.encrypt_io(source, sink, [_recipient(key) for key in self.keys])
+        except BaseException:
+            if cause := source.error or sink.error:
+                raise cause from None
+            raise
+        if sink.error:  # the last piece is written when pyrage drops its buffer, which ignores errors
+            raise sink.error
+
+
+@dataclass(frozen=True, repr=False)
+class Identities:
+    """Private keys that decrypt files."""
+
+    keys: tuple[Any, ...] = ()
+
+    @classmethod
+    def of(cls, paths: Iterable[str | Path]) -> Identities:
+        """Return the keys in files of age-keygen and private SSH keys. Raises BackupError."""
+        keys: list[Any] = []
+        for path in paths:
+            text = _read(Path(path).expanduser())
+            try:
+                if "PRIVATE KEY-----" in text:
+                    keys.append(pyrage.ssh.Identity.from_buffer(text.encode()))
+                else:
+                    keys += [pyrage.x25519.Identity.from_str(line) for line in _lines(text) or [""]]
+            except pyrage.IdentityError:
+                hint = "use a file of age-keygen, or a copy of the SSH key without a passphrase (ssh-keygen -p)"
+                raise BackupError(f"{path}: not a private key that can decrypt", hint) from None
+        return cls(tuple(keys))
+
+    def decrypt(self, file: IO[bytes]) -> Iterator[bytes]:
+        """Yield the content of an encrypted file. Raises BackupError for a wrong key or a damaged file."""
+        if not self.keys:
+            raise BackupError("the backup is encrypted", "name the private key with --identity")
+        pieces: queue.Queue[bytes | Exception | None] = queue.Queue(_AHEAD)
+        abandoned = threading.Event()
+
+        def put(piece: bytes) -> None:
+            if abandoned.is_set():
+                raise EOFError
+            pieces.put(piece)
+
+        def run() -> None:
+            try:
+                pyrage.decrypt_io(file, _Sink(put), list(self.keys))
+            except Exception as error:  # noqa: BLE001 (raised by the reader)
+                pieces.put(error)
+            else:
+                pieces.put(None)
+
+        thread = threading.Thread(target=run, name="decrypt", daemon=True)
+        thread.start()
+        try:
+            while isinstance(piece := pieces.get(), bytes):
+                yield piece
+        finally:
+            abandoned.set()
+            with suppress(queue.Empty):  # make room for what the thread is about to put
+                while True:
+                    pieces.get_nowait()
+            thread.join()
+        if piece is not None:
+            wrong_key = "no matching keys" in str(piece).lower()
+            message = "none of the given keys decrypts the backup" if wrong_key else f"cannot be decrypted: {piece}"
+            raise BackupError(message, "name the key of one of its recipients with --identity") from piece
+
+
+class _Source(io.RawIOBase):
+    """Chunks as a file. It keeps their error, which pyrage would turn into a text."""
+
+    def __init__(self, chunks: Iterator[bytes]) -> None:
+        self._chunks, self._rest = chunks, memoryview(b"")
+        self.error: BaseException | None = None
+
+    def read(self, size: int = -1) -> bytes:
+        try:
+            self._rest = self._rest or memoryview(next(filter(None, self._chunks), b""))
+        except BaseException as error:
+            self.error = error
+            raise
+        size = len(self._rest) if size < 0 else size
+        piece, self._rest = self._rest[:size], self._rest[size:]
+        return bytes(piece)
+
+
+class _Sink(io.RawIOBase):
+    """A function as a file. It keeps its error, like `_Source`."""
+
+    def __init__(self, write: Callable[[bytes], object]) -> None:
+        self._write = write
+        self.error: BaseException | None = None
+
+    def write(self, data: Any) -> int:
+        try:
+            self._write(bytes(data))
+        except BaseException as error:
+            self.error = self.error or error
+            raise
+        return len(data)
+
+
+def _recipient(key: str) -> Any:
+    return (pyrage.ssh.Recipient if key.startswith("ssh-") else pyrage.x25519.Recipient).from_str(key)
+
+
+def _read(path: Path) -> str:
+    try:
+        return decode(read_regular(path, _LARGEST_KEY_FILE))
+    except (OSError, NotText) as error:
+        reason = error.strerror if isinstance(error, OSError) else error
+        raise BackupError(f"{path}: cannot be read: {reason}", "name a file with a key") from error
+
+
+def _lines(text: str) -> list[str]:
+    return [line for line in map(str.strip, text.splitlines()) if line and not line.startswith("#")]

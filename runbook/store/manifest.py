@@ -1,0 +1,96 @@
+"""What one backup contains. A manifest is not encrypted: it has names, sizes and digests, and no content."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import Annotated, Any
+
+import msgspec
+
+from runbook.errors import BackupError
+
+FORMAT = 1
+"""The format of stores and manifests."""
+
+Digest = Annotated[str, msgspec.Meta(pattern=r"\A[0-9a-f]{64}\Z")]
+EntryName = Annotated[str, msgspec.Meta(pattern=r"\A(?!(.*/)?\.\.?(/|\Z))[^/\x00-\x1f]+(/[^/\x00-\x1f]+)*\Z")]
+"""A relative path without `.` and `..`, which therefore stays below any directory."""
+
+
+class Entry(msgspec.Struct, frozen=True, omit_defaults=True):
+    """One file of a backup: `sha256` and `size` of its content, and the digest under which it is `stored`.
+
+    `facts`: what its part records about it; never a secret.
+    """
+
+    sha256: Digest
+    size: int
+    stored: Digest
+    facts: dict[str, Any] = {}  # msgspec copies it
+
+
+class Manifest(msgspec.Struct, frozen=True):
+    """One backup.
+
+    `parts`: a summary of each part that was saved whole, such as `registry`. `failures`: the reason for each part that
+    was not. `uncovered`: what the cluster has and this backup was not asked to save. `recipients`: the public keys;
+    none if the files are not encrypted. `record`: the name of the record of the run.
+    """
+
+    format: int
+    id: str
+    site: str
+    started: datetime
+    finished: datetime
+    runbook: str
+    record: str
+    recipients: tuple[str, ...]
+    parts: dict[str, dict[str, Any]]
+    failures: dict[str, str]
+    uncovered: tuple[str, ...]
+    entries: dict[EntryName, Entry]
+
+    @property
+    def complete(self) -> bool:
+        """Whether everything that was asked for was saved."""
+        return not self.failures
+
+    @property
+    def size(self) -> int:
+        """The bytes of all contents, each counted once."""
+        return sum({entry.sha256: entry.size for entry in self.entries.values()}.values())
+
+    def serialize(self) -> bytes:
+        """Return the content of manifest.json."""
+        return msgspec.json.format(msgspec.json.encode(self, order="deterministic"), indent=1) + b"\n"
+
+    @classmethod
+    def parse(cls, data: bytes, place: object) -> Manifest:
+        """Return the manifest in a file. Raises BackupError, with `place` in its message."""
+        check_format(data, place)
+        try:
+            return msgspec.json.decode(data, type=cls)
+        except msgspec.MsgspecError as error:
+            raise BackupError(f"{place}: damaged: {error}", "use another backup") from error
+
+
+class _Versioned(msgspec.Struct):
+    format: int
+
+
+def check_format(data: bytes, place: object) -> None:
+    """Raise BackupError unless a JSON object has a format that this version reads."""
+    try:
+        number = msgspec.json.decode(data, type=_Versioned).format
+    except msgspec.MsgspecError as error:
+        raise BackupError(f"{place}: damaged: {error}", "use another backup") from error
+    if number != FORMAT:
+        raise BackupError(f"{place}: format {number} is not known to this version", "use a later runbook")
+
+
+def check_name(name: str) -> None:
+    """Raise BackupError unless `name` can name an entry."""
+    try:
+        msgspec.convert(name, EntryName)
+    except msgspec.ValidationError:
+        raise BackupError(f"{name!r} cannot name a file of a backup", "use a relative path without . and ..") from None
