@@ -6,6 +6,7 @@ engine.py   the life cycle of steps on one host: probe, plan, change, probe agai
 session.py  the connection to one host, with login.py, connection.py, transport.py, known_hosts.py, sudo.py, uploads.py
 shell.py    quoting, and the framing that joins many pieces into one script
 queries.py  commands whose output the probes of many steps share
+streams.py  large binary output and input of a script
 relay.py    uploads that hosts pass on to each other
 results.py  the results of a call, hosts x steps
 checks.py   claims about the cluster, polled until they hold

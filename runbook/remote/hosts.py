@@ -145,6 +145,10 @@ class Hosts:
         for gateway in self._fleet.gateways:
             gateway.close()
 
+    def session(self, name: str) -> SshSession:
+        """Return the connection to a host of the site, for the functions of `streams.py`."""
+        return self._fleet.sessions[name]
+
     def run(self, script: str, deadline: float = 60.0) -> dict[str, Output]:
         """Run a read-only sh script on all hosts at once, and return its outputs by host name.
 

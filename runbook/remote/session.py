@@ -189,8 +189,22 @@ class SshSession:
             status = self._converse(self._channel(deadline), script, reader, on_beat)
         transcript = reader.close()
         if not transcript.done or transcript.broken or transcript.lacking(pieces):
-            raise self._broken_off(status, transcript)
+            raise self.broken_off(status, transcript)
         return transcript
+
+    def start(self, script: str, deadline: float) -> paramiko.Channel:
+        """Start /bin/sh as root, send it `script`, and return the channel, which the caller reads and closes.
+
+        Its standard input stays open. Other calls do not wait for it. Raises HostUnreachable or one of its subclasses.
+        """
+        with self._turn, self._limited(deadline, TranscriptReader("")):
+            channel = self._channel(deadline)
+            try:
+                self._send_script(channel, script)
+            except BaseException:
+                channel.close()
+                raise
+            return channel
 
     @contextmanager
     def _limited(self, deadline: float, reader: TranscriptReader) -> Iterator[Watchdog]:
@@ -235,19 +249,7 @@ class SshSession:
         Raises EOFError if the channel closed before the exit status and all of the output had arrived.
         """
         with channel:
-            if self.login.become:
-                password = self.login.become_password().reveal() if self.login.become_password else ""
-                self._start(channel, SUDO)
-                script = f"{password}\n{script}"
-            else:
-                self._start(channel, "/bin/sh -s")
-            try:
-                channel.sendall(script.encode())
-            except OSError:
-                if not channel.exit_status_ready() and not channel.closed:
-                    raise
-                # The program ended without reading all of the script (sudo refused); its output names the reason.
-            else:
+            if self._send_script(channel, script):
                 channel.shutdown_write()
             _drain(channel, reader, on_beat)
             if not channel.exit_status_ready() or (status := channel.recv_exit_status()) == -1:
@@ -256,6 +258,22 @@ class SshSession:
             if channel.closed and not channel.eof_received and not reader.done:
                 raise EOFError("it ended before all of the output had arrived")
             return status & 0xFF
+
+    def _send_script(self, channel: paramiko.Channel, script: str) -> bool:
+        """Start the shell, and return whether it took all of the script."""
+        if self.login.become:
+            password = self.login.become_password().reveal() if self.login.become_password else ""
+            self._start(channel, SUDO)
+            script = f"{password}\n{script}"
+        else:
+            self._start(channel, "/bin/sh -s")
+        try:
+            channel.sendall(script.encode())
+        except OSError:
+            if not channel.exit_status_ready() and not channel.closed:
+                raise
+            return False  # the program ended early (sudo refused); its output names the reason
+        return True
 
     def _start(self, channel: paramiko.Channel, command: str) -> None:
         """Start a command. Raises LoginShellFailed if sshd refuses to run one for this login."""
@@ -325,7 +343,7 @@ class SshSession:
 
     # errors
 
-    def _broken_off(self, status: int, transcript: Transcript) -> RunbookError:
+    def broken_off(self, status: int, transcript: Transcript) -> RunbookError:
         """Return the error for a script that ended with exit status `status` but did not run completely."""
         noise = mask(transcript.noise.strip())
         if status == BUSY:

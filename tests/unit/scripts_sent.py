@@ -49,6 +49,7 @@ from runbook.remote.modes import Mode
 from runbook.remote.session import exclusive_prologue
 from runbook.remote.shell import Piece, compose, heredoc, question
 from runbook.remote.step import Change, Step, Upload, artifact_path
+from runbook.remote.streams import with_input
 from runbook.remote.sudo import SUDO_TEXT
 from runbook.remote.uploads import placing
 from runbook.rollout import anchors
@@ -520,6 +521,7 @@ def collected() -> dict[str, str]:
     made["frame"] = compose(pieces, MARKER, f"RUNBOOK_BACKUP=/x\n{exclusive_prologue(5)}")
     made["address of a name"] = lookup_script("node1.example.org")
     made["sudo"] = SUDO_TEXT
+    made["input of a stream"] = with_input("cat > /x && input_complete")
     unique = {text: name for name, text in reversed(made.items())}
     return {name: text for text, name in reversed(unique.items())}
 

@@ -60,6 +60,7 @@ def test_only_the_core_creates_pieces() -> None:
         "remote.hosts.Hosts.run.run_on",
         "remote.relay._run",
         "remote.session.SshSession._sha256_of",
+        "remote.streams._Stream.start",
         "services.common.addresses._resolved_on",
     }
 

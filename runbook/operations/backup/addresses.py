@@ -1,0 +1,43 @@
+"""The addresses of the hosts when a backup was made, and now. A host is identified by its name."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from runbook.services.common.addresses import ip_of
+from runbook.site import Site
+from runbook.store import Backup, BackupWriter
+
+ENTRY = "hosts.json"
+"""The entry that every backup has: `address`, `ip` and `roles` by the name of the host."""
+
+
+def save_addresses(writer: BackupWriter, site: Site) -> None:
+    """Add `ENTRY` to a backup."""
+    hosts = {host.name: {"address": host.address, "ip": ip_of(host), "roles": list(host.roles)} for host in site.hosts}
+    writer.add_json(ENTRY, hosts)
+
+
+@dataclass(frozen=True)
+class MovedAddresses:
+    """The new address for each old one that has changed."""
+
+    new: Mapping[str, str]
+
+    @classmethod
+    def of(cls, backup: Backup, site: Site) -> MovedAddresses:
+        """Compare the hosts of a backup with those of the same names in a site. Raises BackupError."""
+        saved, new = backup.json(ENTRY), {}
+        for host in site.hosts:
+            if (old := saved.get(host.name)) and old["address"] != host.address:
+                new |= {old["ip"]: ip_of(host), old["address"]: host.address}
+        return cls({old: address for old, address in new.items() if old != address})
+
+    def replace(self, text: str) -> str:
+        """Return a text with each whole old address replaced, once: two hosts may have swapped theirs."""
+        if not self.new:
+            return text
+        pattern = rf"(?<![\w.-])({'|'.join(map(re.escape, self.new))})(?![\w-]|\.\w)"
+        return re.sub(pattern, lambda match: self.new[match[1]], text)

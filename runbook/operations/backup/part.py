@@ -1,0 +1,109 @@
+"""A part of a backup: one kind of thing that is saved, such as the apps or the database.
+
+The operations run the parts. They take the lock, check the backup, ask at the gates, save what is overwritten, call
+`begin_change` and record the results, so a part does none of this.
+"""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Any, ClassVar
+
+from runbook.operations.backup.selection import Selection
+from runbook.remote.checks import CheckOutcome, Precondition
+from runbook.remote.gate_request import GateRequest
+from runbook.remote.hosts import Hosts
+from runbook.store import Backup, BackupWriter
+
+
+@dataclass(frozen=True)
+class Difference:
+    """One thing that a restore would change: a row of its results. `host` may be a service, such as `marathon`.
+
+    `overwrites`: whether something is lost by the change, which must be saved first.
+    """
+
+    host: str
+    subject: str
+    summary: str
+    diff: str = ""
+    overwrites: bool = True
+
+
+@dataclass(frozen=True)
+class RestorePlan:
+    """What the restore of a part would do now. Subclass it to pass more to `restore`.
+
+    `requests` name all that would be destroyed. Their text must stay the same while the consequences do, and must not
+    depend on whether an earlier part is restored yet. `notes`: what the operator should know, such as what is left.
+    """
+
+    differences: tuple[Difference, ...] = ()
+    requests: tuple[GateRequest, ...] = ()
+    notes: tuple[str, ...] = ()
+
+
+class Part(ABC):
+    """Something that is saved. The names of its entries begin with `name` and a slash.
+
+    Methods raise a RunbookError if they cannot do all of their work.
+    """
+
+    name: ClassVar[str]
+
+    def __init__(self, hosts: Hosts, selection: Selection) -> None:
+        self.hosts = hosts
+        self.site = hosts.site
+        self.selection = selection
+
+    def applies(self) -> bool:
+        """Return whether the site has such a thing, from the parameters and the selection alone."""
+        return True
+
+    @abstractmethod
+    def preview(self) -> str:
+        """Return in a line what `save` would save now, such as `12 apps`. Changes nothing."""
+
+    @abstractmethod
+    def save(self, writer: BackupWriter) -> dict[str, Any]:
+        """Add the entries of what is selected, and return a summary for the manifest, which is not encrypted.
+
+        Its key `text` is a line like that of `preview`. What is left out is named in `writer.uncovered`.
+        """
+
+    def prove(self, backup: Backup) -> CheckOutcome | None:
+        """Load the part into a scratch server, compare, and remove the server. None if the part has no such proof."""
+        return None
+
+
+class RestorablePart(Part):
+    """A part that `restore` writes back to the cluster."""
+
+    on_request: ClassVar[bool] = False
+    """Whether it is restored only if the selection names it."""
+
+    def needs(self, backup: Backup) -> list[str]:
+        """Return the entries that the restore reads. Raises BackupError if the backup lacks something selected."""
+        return backup.names(f"{self.name}/")
+
+    @abstractmethod
+    def plan(self, backup: Backup) -> RestorePlan:
+        """Compare what is selected with the backup. Changes nothing. Called again after each gate."""
+
+    def preconditions(self, backup: Backup, plan: RestorePlan) -> Sequence[Precondition]:
+        """Return the claims that must hold just before `restore`, when the earlier parts are restored."""
+        return ()
+
+    def save_overwritten(self, writer: BackupWriter, plan: RestorePlan) -> dict[str, Any]:
+        """Like `save`, but it need only save what `plan` overwrites, so that a restore of it undoes the plan."""
+        return self.save(writer)
+
+    @abstractmethod
+    def restore(self, backup: Backup, plan: RestorePlan) -> None:
+        """Carry out a plan that is current, approved and has differences. After a failure, a rerun must continue."""
+
+    def compare(self, backup: Backup) -> Sequence[Difference]:
+        """Return what differs from the backup: in mode `verify`, and after `restore`, when nothing may."""
+        return self.plan(backup).differences

@@ -1,0 +1,31 @@
+"""What a backup or a restore is limited to."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True)
+class Selection:
+    """The parts that were named, and the things within them. Without any it selects everything.
+
+    parts: names of whole parts, such as `database` or `znodes`.
+    apps: ids of apps, with the leading slash, for the part `apps`.
+    images: `REPOSITORY` or `REPOSITORY:TAG`, for the part `registry`.
+    hosts: names of hosts, for the part `configuration`.
+    data: ids of apps, for the part `data`. A backup saves the data directories of these apps only.
+
+    A part that is selected and whose tuple is empty takes all that it has.
+    """
+
+    parts: tuple[str, ...] = ()
+    apps: tuple[str, ...] = ()
+    images: tuple[str, ...] = ()
+    hosts: tuple[str, ...] = ()
+    data: tuple[str, ...] = ()
+
+    @property
+    def named(self) -> frozenset[str]:
+        """The parts that were named, or of which something was."""
+        within = {"apps": self.apps, "registry": self.images, "configuration": self.hosts, "data": self.data}
+        return frozenset(self.parts).union(part for part, names in within.items() if names)

@@ -1,0 +1,271 @@
+"""Large binary output and input of a script on a host, as chunks. Memory does not grow with the data.
+
+    for chunk in read_stream(hosts.session("node1"), "tar -C /etc -cf - mesos", "read /etc/mesos"): ...
+    write_stream(session, "cat > /x.part && input_complete && mv /x.part /x", chunks, "write /x")
+
+Scripts run as root, like all others. Each has its own channel on the host's connection, so several can run at once.
+POSIX sh has no `pipefail`: a script with a pipe must itself fail if the first command does.
+"""
+
+from __future__ import annotations
+
+import select
+import time
+from collections.abc import Generator, Iterable, Iterator
+from dataclasses import dataclass, field
+
+import paramiko
+
+from runbook.errors import HostTimeout, HostUnreachable, StepFailed
+from runbook.events import emit
+from runbook.remote.connection import reason_of
+from runbook.remote.heartbeat import BEAT, BEATING
+from runbook.remote.session import EOF_GRACE, SshSession, exclusive_prologue
+from runbook.remote.shell import Piece, TranscriptReader, compose, new_marker, question
+from runbook.secrets import mask
+from runbook.wording import duration, size
+
+SILENCE = 300.0
+"""Default number of seconds for which a script may transfer nothing and not `beat`."""
+CHUNK = 1 << 20
+_KEPT = 1 << 15
+"""Bytes that are kept of the beginning of a text, and of its end."""
+
+# A cut connection looks like the end of the input. So the input is sent in frames, each after a line with its size, and
+# ends with the size 0. `head -c` of coreutils reads no more than it prints.
+_WITH_INPUT = """\
+_ended=$(mktemp) || exit 1
+trap 'rm -f "$_ended"' EXIT
+input_complete() {{ [ -s "$_ended" ] || {{ echo "the input is incomplete" >&2; return 1; }}; }}
+_frames() {{
+  while read -r _size; do
+    if [ "$_size" = 0 ]; then echo yes > "$_ended"; return; fi
+    head -c "$_size" 2>/dev/null || return
+  done
+}}
+_script() {{ :
+{script}
+}}
+_frames <&8 | _script 8<&-
+"""
+
+
+def read_stream(
+    session: SshSession, script: str, label: str, *, total: int = 0, silence: float = SILENCE
+) -> Generator[bytes, None, None]:
+    """Yield the standard output of a read-only script. Closing the generator closes the script's output.
+
+    label: what is transferred, for progress and errors. total: the expected bytes, for progress.
+    silence: seconds without output after which it fails. The script may call the functions of `heartbeat.BEATING`.
+
+    Raises StepFailed if the script's exit status is not 0, HostUnreachable if the connection is cut, HostTimeout, and
+    BecomeFailed. The output is whole only if the iteration ends without an error.
+    """
+    with _Stream(session, label, total, silence) as stream:
+        stream.start(question(script)).shutdown_write()
+        for chunk in stream.output():
+            stream.count(len(chunk))
+            yield chunk
+        stream.conclude()
+
+
+def write_stream(
+    session: SshSession,
+    script: str,
+    chunks: Iterable[bytes],
+    label: str,
+    *,
+    total: int = 0,
+    silence: float = SILENCE,
+    exclusive: bool = True,
+) -> str:
+    """Run a script with `chunks` as its standard input, and return its output (of a long one, beginning and end).
+
+    If `chunks` raises an error or the connection is cut, the script sees an early end of its input. So before it puts
+    anything in place, it must call the sh function `input_complete`, which fails unless all input has been read.
+    `exclusive`: wait for other scripts that change the host. The caller calls `begin_change`.
+
+    Raises what `read_stream` and `chunks` do, and StepFailed if the script ends before all input was sent.
+    """
+    prologue = "exec 8<&0\n" + (exclusive_prologue(max(1, int(silence) - 2)) if exclusive else "")
+    printed = _Excerpt()
+    with _Stream(session, label, total, silence) as stream:
+        channel = stream.start(with_input(script), prologue)
+        # Until the script runs, the shell may read ahead, and would take the input for more of the script.
+        while not (stream.has_begun or stream.has_ended):
+            printed.add(stream.receive(wait=True))
+        is_sent = all(stream.send(frame, printed) for frame in _frames(chunks))
+        channel.shutdown_write()
+        for chunk in stream.output():
+            printed.add(chunk)
+        stream.conclude()
+    if not is_sent:
+        raise StepFailed(f"{session.name}: {label}: the script ended before it had read all of its input")
+    return printed.text()
+
+
+def with_input(script: str) -> str:
+    """Return the sh text that runs `script` on the frames from descriptor 8."""
+    return _WITH_INPUT.format(script=script.rstrip("\n"))
+
+
+def _frames(chunks: Iterable[bytes]) -> Iterator[bytes]:
+    """Yield the chunks in frames of about `CHUNK` bytes: each costs the host a process."""
+    pending = bytearray()
+    for chunk in chunks:
+        pending += chunk
+        if len(pending) >= CHUNK:
+            yield b"%d\n%b" % (len(pending), pending)
+            pending.clear()
+    if pending:
+        yield b"%d\n%b" % (len(pending), pending)
+    yield b"0\n"
+
+
+@dataclass
+class _Excerpt:
+    """The beginning and the end of a text of any length."""
+
+    _kept: bytearray = field(default_factory=bytearray)
+
+    def add(self, data: bytes) -> None:
+        self._kept += data
+        if len(self._kept) > 2 * _KEPT:
+            self._kept[_KEPT:-_KEPT] = b"\n...\n"
+
+    def text(self) -> str:
+        return self._kept.decode("utf-8", "backslashreplace")
+
+
+class _Stream:
+    """A running script of one piece (`shell.compose`), whose output is separated from its framing as it arrives."""
+
+    _channel: paramiko.Channel
+
+    def __init__(self, session: SshSession, label: str, total: int, silence: float) -> None:
+        self._session, self._label, self._total, self._silence = session, label, total, silence
+        self._marker = new_marker()
+        self._begin, self._end = f"\n{self._marker} begin 0\n".encode(), f"\n{self._marker} end 0 ".encode()
+        self._framing, self._errors = _Excerpt(), _Excerpt()
+        self._held = b""  # output that may be the first part of a line of the framing
+        self._done, self._reported = 0, 0.0
+        self._active = time.monotonic()
+        self._is_started = self._is_past_output = False
+        self.has_begun = self.has_ended = False
+
+    def __enter__(self) -> _Stream:
+        return self
+
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        if self._is_started:
+            self._channel.close()
+
+    def start(self, script: str, prologue: str = "") -> paramiko.Channel:
+        """Start the script. In braces the shell reads all of it first, and never reads a command after it."""
+        text = compose([Piece("0", script)], self._marker, BEATING + prologue)
+        self._channel = self._session.start(f"{{\n{text}}}\n", time.monotonic() + self._silence)
+        self._is_started = True
+        self._channel.settimeout(0.2)
+        self._poll = select.poll()
+        self._poll.register(self._channel.fileno(), select.POLLIN)
+        return self._channel
+
+    def output(self) -> Iterator[bytes]:
+        """Yield the rest of the piece's output."""
+        while not self.has_ended:
+            if chunk := self.receive(wait=True):
+                yield chunk
+                self._active = time.monotonic()  # the reader's time is not the script's silence
+
+    def receive(self, *, wait: bool) -> bytes:
+        """Return the output of the piece that has arrived, which may be none. Raises HostTimeout."""
+        channel = self._channel
+        is_last = channel.eof_received or channel.closed
+        errors = channel.recv_stderr(CHUNK) if channel.recv_stderr_ready() else b""
+        data = channel.recv(CHUNK) if channel.recv_ready() else b""
+        if data or BEAT.encode() in errors:
+            self._active = time.monotonic()
+            self.count(0)
+        self._errors.add(errors.replace(BEAT.encode(), b""))
+        idle = time.monotonic() - self._active
+        if not (data or errors):
+            # A daemon that the script started may keep the output open.
+            self.has_ended = is_last or (self._is_past_output and channel.exit_status_ready() and idle > EOF_GRACE)
+            if wait and not self.has_ended:
+                self._poll.poll(1000)
+        if idle > self._silence and not self.has_ended:
+            message = f"{self._place}: no progress for {duration(self._silence)} after {size(self._done)}"
+            raise HostTimeout(message, "check the host (load, disk, a hanging mount), then run again")
+        return self._unframed(data)
+
+    def _unframed(self, data: bytes) -> bytes:
+        data, self._held = self._held + data, b""
+        if not self.has_begun:
+            noise, line, data = data.partition(self._begin)
+            if not line:
+                self._framing.add(noise if self.has_ended else self._hold(noise))
+                return b""
+            self._framing.add(noise + line)
+            self.has_begun = True
+        if self._is_past_output:
+            self._framing.add(data)
+            return b""
+        output, line, rest = data.partition(self._end)
+        self._framing.add(line + rest)
+        self._is_past_output = bool(line)
+        return output if line else self._hold(output)
+
+    def _hold(self, data: bytes) -> bytes:
+        self._held = data[-len(self._begin) :]
+        return data[: -len(self._begin)]
+
+    def send(self, frame: bytes, printed: _Excerpt) -> bool:
+        """Send a frame, and return whether the script took it. What it prints meanwhile is added to `printed`."""
+        self._active, sent = time.monotonic(), 0
+        while sent < len(frame):
+            printed.add(self.receive(wait=False))
+            if self.has_ended or self._is_past_output:
+                return False
+            try:
+                count = self._channel.send(frame[sent : sent + _KEPT])
+            except TimeoutError:
+                continue
+            except (EOFError, OSError, paramiko.SSHException) as error:
+                if self._channel.closed:
+                    return False
+                raise self._cut(reason_of(error)) from error
+            self._active, sent = time.monotonic(), sent + count
+        self.count(len(frame) - frame.index(b"\n") - 1)
+        return True
+
+    def count(self, more: int) -> None:
+        """Add to the transferred bytes, and report them once a second."""
+        self._done += more
+        if time.monotonic() - self._reported >= 1:
+            self._reported = time.monotonic()
+            step = self._label if self._total else f"{self._label}: {size(self._done)}"
+            done = min(self._done, self._total)
+            emit(event="progress", host=self._session.name, step=step, done=done, total=self._total, unit="bytes")
+
+    def conclude(self) -> None:
+        """Raise an error unless the script ran to its end and succeeded."""
+        reader = TranscriptReader(self._marker)
+        reader.feed("out", self._framing.text())
+        reader.feed("err", self._errors.text())
+        transcript = reader.close()
+        frame = transcript.frames.get("0")
+        if frame is None or frame.status is None:
+            self._channel.status_event.wait(self._silence)
+            if self._channel.exit_status == -1:
+                raise self._cut("the script ended without an exit status")
+            raise self._session.broken_off(self._channel.exit_status & 0xFF, transcript)
+        if frame.status:
+            message = mask(frame.err.strip())[-2000:] or "no message"
+            raise StepFailed(f"{self._place}: exit status {frame.status}: {message}")
+
+    @property
+    def _place(self) -> str:
+        return f"{self._session.name}: {self._label}"
+
+    def _cut(self, reason: str) -> HostUnreachable:
+        return HostUnreachable(f"{self._place}: connection lost after {size(self._done)} ({reason})", "run again")
