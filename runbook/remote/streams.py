@@ -12,6 +12,7 @@ from __future__ import annotations
 import select
 import time
 from collections.abc import Generator, Iterable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 
 import paramiko
@@ -104,6 +105,30 @@ def write_stream(
     return printed.text()
 
 
+@contextmanager
+def serving(session: SshSession, script: str, label: str, *, silence: float = SILENCE) -> Iterator[None]:
+    """Keep a script running during a `with` block, such as one that provides a temporary server.
+
+    The block begins when the script prints something. The script then reads its standard input, which ends with the
+    block or with the connection, and cleans up. Raises what `read_stream` does.
+    """
+    with _Stream(session, label, 0, silence) as stream:
+        channel = stream.start(f"exec <&8 8<&-\n{script}", "exec 8<&0\n")
+        is_ready = False
+        while not (is_ready or stream.is_over):
+            is_ready = bool(stream.receive(wait=True))
+        try:
+            if is_ready:
+                yield
+        finally:
+            channel.shutdown_write()
+            for _ in stream.output():
+                continue
+        stream.conclude()
+    if not is_ready:
+        raise StepFailed(f"{session.name}: {label}: the script ended before it was ready")
+
+
 def with_input(script: str) -> str:
     """Return the sh text that runs `script` on the frames from descriptor 8."""
     return _WITH_INPUT.format(script=script.rstrip("\n"))
@@ -160,6 +185,11 @@ class _Stream:
         if self._is_started:
             self._channel.close()
 
+    @property
+    def is_over(self) -> bool:
+        """Whether the piece has ended, or the connection."""
+        return self.has_ended or self._is_past_output
+
     def start(self, script: str, prologue: str = "") -> paramiko.Channel:
         """Start the script. In braces the shell reads all of it first, and never reads a command after it."""
         text = compose([Piece("0", script)], self._marker, BEATING + prologue)
@@ -172,6 +202,7 @@ class _Stream:
 
     def output(self) -> Iterator[bytes]:
         """Yield the rest of the piece's output."""
+        self._active = time.monotonic()
         while not self.has_ended:
             if chunk := self.receive(wait=True):
                 yield chunk
@@ -216,15 +247,19 @@ class _Stream:
         return output if line else self._hold(output)
 
     def _hold(self, data: bytes) -> bytes:
-        self._held = data[-len(self._begin) :]
-        return data[: -len(self._begin)]
+        """Return the data without an end that may be the beginning of a line of the framing."""
+        start = data.rfind(b"\n", -len(self._begin))
+        if start < 0 or not (self._begin.startswith(data[start:]) or self._end.startswith(data[start:])):
+            return data
+        self._held = data[start:]
+        return data[:start]
 
     def send(self, frame: bytes, printed: _Excerpt) -> bool:
         """Send a frame, and return whether the script took it. What it prints meanwhile is added to `printed`."""
         self._active, sent = time.monotonic(), 0
         while sent < len(frame):
             printed.add(self.receive(wait=False))
-            if self.has_ended or self._is_past_output:
+            if self.is_over:
                 return False
             try:
                 count = self._channel.send(frame[sent : sent + _KEPT])

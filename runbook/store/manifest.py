@@ -34,7 +34,8 @@ class Manifest(msgspec.Struct, frozen=True):
 
     `parts`: a summary of each part that was saved whole, such as `registry`. `failures`: the reason for each part that
     was not. `uncovered`: what the cluster has and this backup was not asked to save. `recipients`: the public keys;
-    none if the files are not encrypted. `record`: the name of the record of the run.
+    none if the files are not encrypted. `record`: the name of the record of the run. `before_restore`: if it has
+    what a restore was about to overwrite, the name of the backup that was restored.
     """
 
     format: int
@@ -49,11 +50,17 @@ class Manifest(msgspec.Struct, frozen=True):
     failures: dict[str, str]
     uncovered: tuple[str, ...]
     entries: dict[EntryName, Entry]
+    before_restore: str = ""
 
     @property
     def complete(self) -> bool:
         """Whether everything that was asked for was saved."""
         return not self.failures
+
+    @property
+    def is_regular(self) -> bool:
+        """Whether it can be the last backup of its site: it is complete, and was not made by a restore."""
+        return self.complete and not self.before_restore
 
     @property
     def size(self) -> int:

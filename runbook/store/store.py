@@ -7,7 +7,7 @@ import os
 import shutil
 import threading
 import uuid
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
@@ -20,9 +20,11 @@ from filelock import FileLock, Timeout
 
 from runbook.concurrency import run_concurrently
 from runbook.errors import BackupError, RecordError
+from runbook.events import emit
 from runbook.hashing import sha256
 from runbook.paths import read_regular
 from runbook.records import files, signatures
+from runbook.signing.allowed_signers import AllowedSigners
 from runbook.signing.envelope import Envelope
 from runbook.store.blobs import Blobs, writing
 from runbook.store.encryption import Identities, Recipients
@@ -79,6 +81,7 @@ class Backup:
         """
 
         def fault(name: str) -> str | None:
+            emit(event="progress", host="", step=f"check {name}", done=0, total=0)
             if not self.identities.keys:
                 return self.blobs.fault(self.entry(name).stored)
             try:
@@ -100,6 +103,15 @@ class Backup:
         if faults := self.faults(names):
             listed = "\n".join(f"{name}: {text}" for name, text in list(faults.items())[:10])
             raise BackupError(f"backup {self.id} is damaged ({len(faults)} of its files):\n{listed}", _ANOTHER)
+
+    def signer(self, signers: AllowedSigners) -> str:
+        """Return who signed it with a key that was allowed then or is now. Raises BackupError if no such key did."""
+        times = self.manifest.finished, datetime.now(UTC)
+        answers = [signers.find(item.key.fingerprint, time) for item in self.envelope.signatures for time in times]
+        if who := next((who for who, _ in answers if who), None):
+            return who
+        reason = answers[0][1] if answers else "it is not signed"
+        raise BackupError(f"backup {self.id} has no signature that counts: {reason}", "find out who wrote it")
 
     def annotate(self, name: str, data: Any) -> None:
         """Keep something that was learned about the backup later, such as a proved restore. It is not signed."""
@@ -125,6 +137,7 @@ class BackupWriter:
     parts: dict[str, dict[str, Any]] = field(default_factory=dict)
     failures: dict[str, str] = field(default_factory=dict)
     uncovered: list[str] = field(default_factory=list)
+    before_restore: str = ""
     new_bytes: int = 0
     _counting: threading.Lock = field(default_factory=threading.Lock)
 
@@ -157,7 +170,8 @@ class BackupWriter:
             raise BackupError("nothing was saved", "; ".join(self.failures.values()) or "choose at least one part")
         name = f"{self.started:%Y%m%dT%H%M%SZ}-{self.site}-{uuid.uuid4().hex[:6]}"
         origin = name, self.site, self.started, datetime.now(UTC), version("runbook"), record, self.recipients.keys
-        content = Manifest(FORMAT, *origin, self.parts, self.failures, tuple(self.uncovered), self.entries).serialize()
+        contents = self.parts, self.failures, tuple(self.uncovered), self.entries
+        content = Manifest(FORMAT, *origin, *contents, self.before_restore).serialize()
         signed = signatures.envelopes({STATEMENT: _statement(content)}, note)
         root, staged = self.store.root, self.store.blobs.temporary / name
         with writing(root):
@@ -262,8 +276,8 @@ class Store:
                 damaged[name] = error
         return sorted(readable, key=lambda backup: backup.manifest.started), damaged
 
-    def find(self, reference: str = "last", site: str | None = None) -> Backup:
-        """Return a backup by the beginning of its name, or for `last` the newest complete one (of `site`, if given).
+    def find(self, reference: str = "last", site: str | None = None, parts: Collection[str] = ()) -> Backup:
+        """Return a backup by the beginning of its name, or for `last` the newest regular one of `site` with `parts`.
 
         Raises BackupError if there is none or several. `last` does not pass over a newer backup that is damaged.
         """
@@ -274,17 +288,25 @@ class Store:
                 raise BackupError(f"{self.root}: {len(matching) or 'no'} backups begin with {reference!r}", hint)
             return self.backup(matching[0])
         readable, damaged = self.backups()
-        complete = [item for item in readable if item.manifest.complete and site in (None, item.manifest.site)]
+        of_site = [item for item in readable if item.manifest.is_regular and site in (None, item.manifest.site)]
+        complete = [item for item in of_site if item.manifest.parts.keys() >= set(parts)]
         if newer := [error for name, error in damaged.items() if not complete or name[:16] >= complete[-1].id[:16]]:
             raise BackupError(newer[-1].message, hint)
         if not complete:
-            raise BackupError(f"{self.root}: no complete backup{f' of {site}' if site else ''}", hint)
+            having = f" with {', '.join(parts)}" if of_site else ""
+            raise BackupError(f"{self.root}: no complete backup{f' of {site}' if site else ''}{having}", hint)
         return complete[-1]
 
     def protected(self) -> set[str]:
-        """Return the names of the backups that are never removed: the last complete one of each site, for each part."""
-        complete = [backup.manifest for backup in self.backups()[0] if backup.manifest.complete]
-        return set({(item.site, part): item.id for item in complete for part in ("", *item.parts)}.values())
+        """Return the names of the backups that are never removed: each that `last` finds for some choice of parts."""
+        complete = [backup.manifest for backup in self.backups()[0] if backup.manifest.is_regular]
+        return {
+            item.id
+            for position, item in enumerate(complete, 1)
+            if not any(
+                later.site == item.site and later.parts.keys() >= item.parts.keys() for later in complete[position:]
+            )
+        }
 
     def remove(self, names: Sequence[str]) -> int:
         """Remove backups, and the files that no other backup has. Return the number of bytes that were freed.

@@ -14,6 +14,7 @@ class Selection:
     images: `REPOSITORY` or `REPOSITORY:TAG`, for the part `registry`.
     hosts: names of hosts, for the part `configuration`.
     data: ids of apps, for the part `data`. A backup saves the data directories of these apps only.
+    lock_tables: whether the dump may make writers wait, which tables other than InnoDB need.
 
     A part that is selected and whose tuple is empty takes all that it has.
     """
@@ -23,6 +24,7 @@ class Selection:
     images: tuple[str, ...] = ()
     hosts: tuple[str, ...] = ()
     data: tuple[str, ...] = ()
+    lock_tables: bool = False
 
     @property
     def named(self) -> frozenset[str]:
