@@ -25,10 +25,10 @@ import threading
 import time
 from collections.abc import Callable, Container, Iterable, Iterator
 from concurrent.futures import Future
-from contextlib import ExitStack, contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, Generic, NoReturn, TypeVar
+from typing import Any, Generic, NoReturn, Protocol, TypeVar
 from urllib.parse import urlencode, urljoin, urlsplit
 
 from requests.utils import parse_header_links
@@ -74,6 +74,16 @@ _CACHE_SIZE = 20_000  # manifests, and configurations
 
 Item = TypeVar("Item")
 Result = TypeVar("Result")
+
+
+class ImageSource(Protocol):
+    """What `Registry.copy` reads from: another registry, or a backup."""
+
+    def manifest(self, repository: str, reference: str) -> Manifest:
+        """Return the manifest of a digest."""
+
+    def blob(self, repository: str, digest: str) -> AbstractContextManager[Iterator[bytes]]:
+        """Open a blob."""
 
 
 @released_members
@@ -313,7 +323,7 @@ class Registry(HttpClient):
             self._mount(manifest, target)
         return self._put(manifest, target, tag)
 
-    def copy(self, source: Registry, manifest: Manifest, reference: str, copied: dict[str, str]) -> None:
+    def copy(self, source: ImageSource, manifest: Manifest, reference: str, copied: dict[str, str]) -> None:
         """Copy a manifest and everything it references from another registry into the repository of the same name.
 
         `reference` is its tag or digest in this registry. Blobs are streamed through this machine; their digests are
@@ -330,14 +340,14 @@ class Registry(HttpClient):
                 copied[blob.digest] = repository
         self._put(manifest, repository, reference)
 
-    def _copy_blob(self, source: Registry, repository: str, digest: str, present_in: str | None) -> None:
+    def _copy_blob(self, source: ImageSource, repository: str, digest: str, present_in: str | None) -> None:
         mount = {"mount": digest, "from": present_in} if present_in else None
         started = self._request("POST", f"/v2/{repository}/blobs/uploads/", params=mount, expect={201, 202})
         if started.status == 202:
             path = self._local_path(started, started.headers.get("location", ""))
             with source.blob(repository, digest) as pieces:
                 headers = {"Content-Type": "application/octet-stream"}
-                data = _reported(pieces, f"copy {repository}@{digest[:19]}")
+                data = reported(pieces, f"copy {repository}@{digest[:19]}")
                 self._request("PUT", path, params={"digest": digest}, data=data, headers=headers, expect={201})
 
     def _mount(self, manifest: Manifest, target: str) -> None:
@@ -523,14 +533,14 @@ class _Cache(Generic[Result]):
         return future
 
 
-def _reported(pieces: Iterable[bytes], step: str) -> Iterator[bytes]:
+def reported(pieces: Iterable[bytes], step: str) -> Iterator[bytes]:
     """Yield the pieces of a blob, and emit progress meanwhile, so that a large layer does not count as silence."""
-    done, reported = 0, time.monotonic()
+    done, last = 0, time.monotonic()
     for piece in pieces:
         done += len(piece)
-        if time.monotonic() - reported >= REPORT_INTERVAL:
+        if time.monotonic() - last >= REPORT_INTERVAL:
             emit(event="progress", host="", step=f"{step}: {size(done)}", done=0, total=0)
-            reported = time.monotonic()
+            last = time.monotonic()
         yield piece
 
 
