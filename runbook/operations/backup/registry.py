@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import cache
-from itertools import count
+from itertools import count, groupby
 from typing import Any
 
 import pandas as pd
@@ -120,18 +120,19 @@ class RegistryPart(RestorablePart):
         saved, report = SavedRegistry(backup), _progress("restore images", len(plan.images))
         copied: dict[str, str] = {}
 
-        def restore_repository(repository: str) -> None:
-            for name, (before, digest) in plan.images.items():
-                if name.repository == repository:
-                    manifest = saved.manifest(repository, digest)
-                    registry.copy(saved, manifest, digest, copied)  # the long part; it touches no tag
-                    if registry.find_digest(*name) not in (None, before, digest):
-                        raise StepFailed(f"{name} was pushed during the restore, and is kept", "run this again")
-                    registry.copy(saved, manifest, name.reference, copied)
-                    report()
+        def restore_in_turn(names: Iterable[ImageName]) -> None:
+            for name in names:
+                before, digest = plan.images[name]
+                manifest = saved.manifest(name.repository, digest)
+                registry.copy(saved, manifest, digest, copied)  # the long part; it touches no tag
+                if registry.find_digest(*name) not in (None, before, digest):
+                    raise StepFailed(f"{name} was pushed during the restore, and is kept", "run this again")
+                registry.copy(saved, manifest, name.reference, copied)
+                report()
 
+        repositories = groupby(sorted(plan.images), key=lambda name: name.repository)
         with Registry.of(self.site) as registry:
-            registry.map(restore_repository, sorted({name.repository for name in plan.images}))
+            registry.map(restore_in_turn, [list(names) for _, names in repositories])
 
     def _images(self, backup: Backup) -> dict[ImageName, str]:
         images = SavedRegistry(backup).images()

@@ -8,10 +8,9 @@ from contextlib import contextmanager
 
 from runbook.concurrency import poll
 from runbook.errors import NotReady, StepFailed
-from runbook.remote.changing import begin_change
 from runbook.remote.hosts import Hosts
 from runbook.remote.shell import quote
-from runbook.remote.streams import read_stream, write_stream
+from runbook.remote.streams import read_stream, serving
 from runbook.secrets import Secret, mask
 from runbook.services.mysql.client import Account
 from runbook.services.mysql.dumps import ContainedServer
@@ -25,29 +24,33 @@ START_TIMEOUT = 300.0
 _PORT = 3306
 _LABEL = "runbook.scratch=mysql"
 
-REMOVE = f"""\
-ids=$(docker ps -aq --filter label={_LABEL}) || exit 1
-for id in $ids; do docker rm -fv "$id" >/dev/null || exit 1; done
+# The container ends with the script's input, so also when the connection is cut. An earlier one may have outlived a
+# crash of the host. Events stay off: they would change the rows that are compared.
+_SERVE = """\
+remove() {{
+  for id in $(docker ps -aq --filter label={label}); do docker rm -fv "$id" >/dev/null || exit 1; done
+}}
+remove
+trap remove EXIT
+trap 'exit 1' HUP INT TERM
+docker inspect --type image {image} >/dev/null || exit 1
+MYSQL_ROOT_PASSWORD={password}; export MYSQL_ROOT_PASSWORD
+docker run -d --name {name} --label {label} --net none --memory {memory:.0f}m --cpu-shares 128 -v {data} \\
+  -e MYSQL_ROOT_PASSWORD {image} mysqld --event-scheduler=OFF || exit 1
+cat >/dev/null
 """
-"""The sh text that removes the container and its volume, also one that an interrupted run has left."""
 STATE = f"""\
 docker inspect --type container -f '{{{{.State.Running}}}}' {NAME} && docker logs --tail 5 {NAME} 2>&1
 """
 FREE = f"docker exec {NAME} df -Pk {DATA} | awk 'END {{ print $4 }}'\n"
 
 
-def start_script(site: Site) -> str:
-    """Return the sh text that starts the container. Its input is the password of root.
-
-    The data is in an anonymous volume. Events stay off: they would change the rows that are compared.
-    """
-    image = quote(site.image(site.mysql.image).tag)
-    return f"""{REMOVE}\
-IFS= read -r MYSQL_ROOT_PASSWORD && export MYSQL_ROOT_PASSWORD || exit 1
-docker inspect --type image {image} >/dev/null || exit 1
-docker run -d --name {NAME} --label {_LABEL} --net none --memory {site.mysql.mem:.0f}m --cpu-shares 128 -v {DATA} \\
-  -e MYSQL_ROOT_PASSWORD {image} mysqld --event-scheduler=OFF
-"""
+def serve_script(site: Site, password: Secret) -> str:
+    """Return the sh text that runs the container, with its data in an anonymous volume."""
+    image, memory = quote(site.image(site.mysql.image).tag), site.mysql.mem
+    return _SERVE.format(
+        name=NAME, label=_LABEL, image=image, memory=memory, data=DATA, password=quote(password.reveal())
+    )
 
 
 @contextmanager
@@ -56,12 +59,10 @@ def scratch_server(hosts: Hosts, room: int) -> Iterator[ContainedServer]:
 
     Raises NotReady if it does not start, or if its disk has less than `room` bytes free; StepFailed; HostUnreachable.
     """
-    host, password = data_host(hosts.site).name, secrets.token_hex(16)
+    host, password = data_host(hosts.site).name, Secret(secrets.token_hex(16))
     session = hosts.session(host)
-    server = ContainedServer(session, NAME, _PORT, Account("root", Secret(password)))
-    begin_change(host, f"container {NAME}")
-    try:
-        write_stream(session, start_script(hosts.site), [f"{password}\n".encode()], f"start {NAME}")
+    server = ContainedServer(session, NAME, _PORT, Account("root", password))
+    with serving(session, serve_script(hosts.site, password), f"run {NAME}"):
         if problem := poll(lambda: _problem(server), until=lambda text: not text, seconds=START_TIMEOUT, interval=1):
             raise NotReady(f"{NAME} does not answer: {problem}", "check the load and the memory of the host")
         free = int(_output(server, FREE) or 0) * 1024
@@ -69,8 +70,6 @@ def scratch_server(hosts: Hosts, room: int) -> Iterator[ContainedServer]:
             message = f"{host}: {NAME} may need {size(room)}, and Docker's disk has {size(free)} free"
             raise NotReady(message, "make room there")
         yield server
-    finally:
-        write_stream(session, f"cat >/dev/null\n{REMOVE}", [], f"remove {NAME}")
 
 
 def _problem(server: ContainedServer) -> str:

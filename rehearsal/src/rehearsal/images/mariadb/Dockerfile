@@ -5,9 +5,9 @@ FROM ${BASE} AS collected
 ARG STAGE
 LABEL runbook.lab.image=${STAGE}
 COPY collect /usr/local/bin/
-RUN apt-get update -q && apt-get install -y -q --no-install-recommends mariadb-server-core mariadb-client-core
+RUN apt-get update -q && apt-get install -y -q --no-install-recommends mariadb-server-core mariadb-client
 RUN collect /usr/sbin/mariadbd /usr/sbin/mysqld /usr/bin/mariadb /usr/bin/mysql /usr/bin/my_print_defaults \
-        /usr/bin/mariadb-install-db /usr/bin/mariadb-upgrade /usr/share/mysql
+        /usr/bin/mariadb-install-db /usr/bin/mariadb-upgrade /usr/bin/mariadb-dump /usr/bin/mysqldump /usr/share/mysql
 
 FROM ${USERLAND}
 RUN echo 'mysql:x:999:999::/var/lib/mysql:/bin/false' >>/etc/passwd && echo 'mysql:x:999:' >>/etc/group

@@ -1,0 +1,52 @@
+"""Read tar archives as streams. Nothing is unpacked on this machine."""
+
+from __future__ import annotations
+
+import io
+import tarfile
+from collections.abc import Iterable, Iterator
+from pathlib import PurePosixPath
+from typing import IO, Any
+
+from runbook.errors import BackupError
+
+
+def members(chunks: Iterable[bytes], name: str) -> Iterator[tuple[PurePosixPath, tarfile.TarInfo, IO[bytes] | None]]:
+    """Yield each member of the archive `name` with its relative path and, for a regular file, its content.
+
+    The content must be read before the next member. Raises what `chunks` do, and BackupError if the archive is
+    malformed, or if a member could be written outside of the archive's directory.
+    """
+    source = _Chunks(iter(chunks))
+    links: set[PurePosixPath] = set()
+    try:
+        with tarfile.open(fileobj=io.BufferedReader(source), mode="r|", bufsize=1 << 16) as archive:
+            while member := archive.next():
+                archive.members.clear()  # type: ignore[attr-defined]  # it would remember every member
+                path = PurePosixPath(member.name)
+                through_link = bool(links) and not links.isdisjoint((path, *path.parents))
+                if path.is_absolute() or ".." in path.parts or member.islnk() or through_link:
+                    raise BackupError(f"{name}: {member.name!r} may lead out of its directory", "use another backup")
+                if member.issym():
+                    links.add(path)
+                yield path, member, archive.extractfile(member) if member.isreg() else None
+    except tarfile.TarError as error:
+        raise BackupError(f"{name}: not a whole tar archive: {error}", "use another backup") from error
+    for _ in source.chunks:  # a source reports its failure at its end
+        continue
+
+
+class _Chunks(io.RawIOBase):
+    """Chunks as a file."""
+
+    def __init__(self, chunks: Iterator[bytes]) -> None:
+        self.chunks, self._rest = chunks, memoryview(b"")
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int:
+        self._rest = self._rest or memoryview(next(filter(None, self.chunks), b""))
+        count = min(len(buffer), len(self._rest))
+        buffer[:count], self._rest = self._rest[:count], self._rest[count:]
+        return count

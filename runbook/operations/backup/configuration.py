@@ -1,0 +1,240 @@
+"""The part `configuration`: the settings of the cluster's programs on each host, with owners and modes.
+
+A host's files are one tar archive. As single entries, each password file would have its SHA-256 in the manifest, which
+is not encrypted.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from pathlib import PurePosixPath
+from typing import Any
+
+import pandas as pd
+
+from runbook.concurrency import run_concurrently
+from runbook.errors import BackupError, RunbookError
+from runbook.operations.backup.archives import members
+from runbook.operations.backup.identity import HostIdentity
+from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
+from runbook.remote.diff import before_after, compare_values, unified_diff
+from runbook.remote.gate_request import GateRequest
+from runbook.remote.shell import quote
+from runbook.remote.streams import read_stream
+from runbook.secrets import SECRET_WORDS
+from runbook.services.docker import steps as docker
+from runbook.services.marathon import steps as marathon
+from runbook.services.mysql.steps import DIRECTORY as PASSWORDS
+from runbook.services.registry.steps import FILES as REGISTRY_FILES
+from runbook.services.syslog.steps import rotation_path
+from runbook.site import HostParameters, Site
+from runbook.steps import Directory, File
+from runbook.store import Backup, BackupWriter
+from runbook.wording import first, plural
+
+RESTORE_CONFIGURATION = "restore-configuration"
+"""The gate before files of a backup are written to hosts."""
+
+_LARGEST = 4 << 20
+"""Bytes up to which a file is compared and restored. Larger ones are no settings."""
+_SECRET = re.compile("|".join((*SECRET_WORDS, "key", "jaas")), re.IGNORECASE)
+_MESOS = ("mesos", "mesos-master", "mesos-slave", "mesos-agent")
+_UNITS = ("zookeeper", "mesos-master", "mesos-slave", "marathon", "docker")
+_ARCHIVE = """\
+cd / || exit 1
+set --
+for p in {paths}; do if [ -e "$p" ] || [ -L "$p" ]; then set -- "$@" "$p"; fi; done
+tar -cf - --hard-dereference -T /dev/null "$@"
+"""
+
+
+def known_paths(site: Site) -> tuple[str, ...]:
+    """Return the files and directories that are saved. A restore writes nowhere else."""
+    return (
+        *(f"{directory}/{name}" for directory in ("/etc", "/etc/default") for name in (*_MESOS, "marathon")),
+        *(f"/etc/systemd/system/{unit}.service{suffix}" for unit in _UNITS for suffix in ("", ".d")),
+        *(site.zookeeper.conf_dir, _myid(site), marathon.ENVIRONMENT, marathon.OPTIONS),
+        *("/etc/docker", "/etc/default/docker", *(path for path in docker.PATHS if "sysconfig" in path)),
+        *(REGISTRY_FILES, PASSWORDS, site.syslog.config, rotation_path(site)),
+    )
+
+
+def archive_script(site: Site) -> str:
+    """Return the sh text that prints the archive. It follows one link: Hadoop's distribution makes conf_dir one."""
+    paths = (f"{path}/." if path == site.zookeeper.conf_dir else path for path in known_paths(site))
+    return _ARCHIVE.format(paths=" ".join(quote(path.lstrip("/")) for path in paths))
+
+
+@dataclass(frozen=True)
+class ArchivedFile:
+    """`kind`: `file`, `directory`, or a description of what is not restored, such as `link to …`."""
+
+    kind: str
+    attributes: Mapping[str, str]
+    content: bytes = field(default=b"", repr=False)
+
+
+Files = Mapping[PurePosixPath, ArchivedFile]
+
+
+@dataclass(frozen=True)
+class ConfigurationPlan(RestorePlan):
+    """`steps`: those of each host, by its name."""
+
+    steps: Mapping[str, Sequence[File | Directory]] = field(default_factory=dict)
+
+
+class ConfigurationPart(RestorablePart):
+    """A restore writes files and directories. It removes nothing, creates no link, and restarts nothing."""
+
+    name = "configuration"
+
+    def preview(self) -> str:
+        counts = run_concurrently(lambda host: len(self._current(host)), self._selected())
+        return f"{plural(sum(counts), 'path')} on {plural(len(counts), 'host')}"
+
+    def save(self, writer: BackupWriter) -> dict[str, Any]:
+        return self._save(writer, self._selected())
+
+    def save_overwritten(self, writer: BackupWriter, plan: RestorePlan) -> dict[str, Any]:
+        assert isinstance(plan, ConfigurationPlan)
+        return self._save(writer, list(self.hosts.only(*plan.steps)))
+
+    def _save(self, writer: BackupWriter, hosts: Sequence[HostParameters]) -> dict[str, Any]:
+        def save_host(host: HostParameters) -> RunbookError | None:
+            try:
+                writer.add(_entry(host), self._archive(host))
+            except RunbookError as error:  # the other hosts are still saved
+                return error
+            return None
+
+        if errors := [error for error in run_concurrently(save_host, hosts) if error]:
+            raise BackupError("; ".join(error.message for error in errors), errors[0].hint)
+        return {"text": plural(len(hosts), "host"), "hosts": [host.name for host in hosts]}
+
+    def needs(self, backup: Backup) -> list[str]:
+        return [_entry(host) for host in self._restored(backup)]
+
+    def plan(self, backup: Backup) -> ConfigurationPlan:
+        hosts = self._restored(backup)
+        plans = run_concurrently(lambda host: self._plan_of(backup, host), hosts)
+        differences = tuple(difference for plan in plans for difference in plan.differences)
+        notes = [note for plan in plans for note in plan.notes]
+        notes += [f"{host.name}: the backup has no configuration" for host in self._selected() if host not in hosts]
+        question = f"write the configuration of backup {backup.id}; each daemon reads it at its next start"
+        rows = [(difference.host, difference.subject, difference.summary) for difference in differences]
+        request = GateRequest(RESTORE_CONFIGURATION, question, pd.DataFrame(rows, columns=["host", "path", "change"]))
+        steps = {name: own for plan in plans for name, own in plan.steps.items() if own}
+        return ConfigurationPlan(differences, (request,) if rows else (), tuple(notes), steps)
+
+    def restore(self, backup: Backup, plan: RestorePlan) -> None:
+        assert isinstance(plan, ConfigurationPlan)
+        self.hosts.only(*plan.steps).apply(lambda host: plan.steps[host.name], name="configuration")
+
+    def _plan_of(self, backup: Backup, host: HostParameters) -> ConfigurationPlan:
+        saved, current = _files(backup.chunks(_entry(host)), _entry(host)), self._current(host)
+        myid = saved.get(PurePosixPath(_myid(self.site)))
+        identity = HostIdentity.of(backup, self.site, host, myid.content if myid else None)
+        known = known_paths(self.site)
+        differences, steps, notes = [], [], []
+        for path, wanted in sorted(saved.items()):
+            present = current.get(path)
+            if wanted == present:
+                continue
+            if not any(path.is_relative_to(root) for root in known):
+                objection: str | None = "not a path of this site's configuration"
+            elif wanted.kind not in ("file", "directory"):
+                objection = f"it was a {wanted.kind}"
+            elif (objection := identity.objection(path, wanted.content)) and path.name == "zoo.cfg" and present:
+                wanted = replace(wanted, content=identity.merged_zoo_cfg(wanted.content, present.content))
+                objection = None
+                notes.append(f"{host.name}: {path} keeps its members and addresses")
+            if objection:
+                notes.append(f"{host.name}: {path} is left alone: {objection}")
+            elif wanted != present:
+                _require_plain_way(host, path, wanted, current)
+                steps.append(_step(path, wanted, present))
+                differences.append(_difference(host, path, wanted, present))
+        if kept := [str(path) for path in sorted(current.keys() - saved) if current[path].kind != "directory"]:
+            notes.append(f"{host.name}: files that are not in the backup are kept: {first(kept, 20)}")
+        return ConfigurationPlan(tuple(differences), (), tuple(notes), {host.name: steps})
+
+    def _selected(self) -> list[HostParameters]:
+        if unknown := set(self.selection.hosts) - {host.name for host in self.site.hosts}:
+            raise BackupError(f"the site has no host {min(unknown)}", "use the names of the parameter file")
+        return [host for host in self.hosts if not self.selection.hosts or host.name in self.selection.hosts]
+
+    def _restored(self, backup: Backup) -> list[HostParameters]:
+        """Return the selected hosts that the backup has. Raises BackupError if it lacks one that was named."""
+        lacking = [host for host in self._selected() if _entry(host) not in backup.manifest.entries]
+        if lacking and self.selection.hosts:
+            raise BackupError(f"backup {backup.id} has no configuration of {lacking[0].name}", "use another backup")
+        return [host for host in self._selected() if host not in lacking]
+
+    def _archive(self, host: HostParameters) -> Iterator[bytes]:
+        return read_stream(self.hosts.session(host.name), archive_script(self.site), "read the configuration")
+
+    def _current(self, host: HostParameters) -> Files:
+        return _files(self._archive(host), f"the configuration of {host.name}")
+
+
+def _entry(host: HostParameters) -> str:
+    return f"configuration/{host.name}.tar"
+
+
+def _myid(site: Site) -> str:
+    return f"{site.zookeeper.data_dir}/myid"
+
+
+def _files(chunks: Iterable[bytes], name: str) -> Files:
+    files = {}
+    for path, member, content in members(chunks, name):
+        owner, group = member.uname or str(member.uid), member.gname or str(member.gid)
+        mode = member.mode & (0o7777 if member.isdir() else 0o777)
+        attributes = {"mode": f"{mode:04o}", "owner": owner, "group": group}
+        if content and member.size <= _LARGEST:
+            file = ArchivedFile("file", attributes, content.read())
+        elif member.isdir():
+            file = ArchivedFile("directory", attributes)
+        elif member.issym():
+            file = ArchivedFile(f"link to {member.linkname}", {})
+        else:
+            file = ArchivedFile(f"file of {member.size} bytes" if content else "special file", {})
+        files["/" / path] = file
+    return files
+
+
+def _require_plain_way(host: HostParameters, path: PurePosixPath, wanted: ArchivedFile, current: Files) -> None:
+    """Raise BackupError if the host has something else at a path, or a link on the way to it."""
+    for place, kind in ((path, wanted.kind), *((parent, "directory") for parent in path.parents)):
+        if place in current and current[place].kind != kind:
+            message = f"{host.name}: {place} is a {current[place].kind}, and was a {kind}"
+            raise BackupError(message, "move it away; nothing is written through a link")
+
+
+def _is_secret(path: PurePosixPath, *files: ArchivedFile | None) -> bool:
+    """Return whether a content is never shown. A flag's file has the bare value, which no pattern would mask."""
+    is_private = any(file and not int(file.attributes["mode"], 8) & 0o004 for file in files)
+    return is_private or _SECRET.search(path.name) is not None
+
+
+def _step(path: PurePosixPath, wanted: ArchivedFile, present: ArchivedFile | None) -> File | Directory:
+    mode, owner, group = (wanted.attributes[name] for name in ("mode", "owner", "group"))
+    if wanted.kind == "directory":
+        return Directory(str(path), mode, owner, group)
+    return File(str(path), wanted.content, mode, owner, group, secret=_is_secret(path, wanted, present))
+
+
+def _difference(
+    host: HostParameters, path: PurePosixPath, wanted: ArchivedFile, present: ArchivedFile | None
+) -> Difference:
+    attributes = compare_values(present.attributes if present else {}, wanted.attributes)
+    content = ""
+    if wanted.kind == "file" and (present is None or present.content != wanted.content):
+        before = present.content if present else None
+        is_secret = _is_secret(path, wanted, present)
+        content = "(secret content)\n" if is_secret else unified_diff(str(path), before, wanted.content)
+    summary = "create" if present is None else "replace content" if content else f"set {', '.join(attributes)}"
+    return Difference(host.name, str(path), summary, content + before_after(attributes), present is not None)

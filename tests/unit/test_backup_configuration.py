@@ -1,0 +1,163 @@
+"""The part `configuration` on a host of the loopback, whose /etc is a directory of the test."""
+
+from __future__ import annotations
+
+import io
+import shutil
+import tarfile
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+from backup_parts import restored, saved, summaries
+from fleet import Fleet
+
+from runbook.errors import BackupError
+from runbook.operations.backup import configuration
+from runbook.operations.backup.addresses import ENTRY
+from runbook.operations.backup.configuration import ConfigurationPart
+from runbook.operations.backup.selection import Selection
+from runbook.remote.hosts import Hosts
+from runbook.store import Backup, Recipients, Store
+
+ARCHIVE = "configuration/node1.tar"
+FILES = {
+    "mesos-master/ip": "127.0.0.1\n",
+    "mesos-master/hostname": "master-a.example.org\n",
+    "mesos-master/quorum": "1\n",
+    "mesos-master/max_slave_ping_timeouts": "9\n",
+    "mesos-master/credentials": "otter-over-sand\n",
+    "docker/key.json": "{}",
+    "docker/certs.d/127.0.0.1:8600/ca.crt": "certificate",
+    "hdp/zoo.cfg": "maxClientCnxns=200\nserver.1=127.0.0.1:2888:3888\n",
+}
+
+
+@pytest.fixture
+def etc(tree: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """As with Hadoop's distribution, ZooKeeper's directory is a link."""
+    for name, content in FILES.items():
+        (tree / name).parent.mkdir(parents=True, exist_ok=True)
+        (tree / name).write_text(content)
+        (tree / name).chmod(0o644)
+    known = [f"{tree}/mesos-master", f"{tree}/docker", f"{tree}/absent"]
+    monkeypatch.setattr(configuration, "known_paths", lambda site: (*known, site.zookeeper.conf_dir))
+    (tree / "conf").symlink_to("hdp")
+    return tree
+
+
+@pytest.fixture
+def part(fleet: Fleet, etc: Path) -> Iterator[ConfigurationPart]:
+    with fleet.hosts() as hosts:
+        zookeeper = hosts.site.zookeeper.model_copy(update={"conf_dir": f"{etc}/conf"})
+        own: Hosts = replace(hosts, site=hosts.site.model_copy(update={"zookeeper": zookeeper}))
+        yield ConfigurationPart(own, Selection())
+
+
+def rewritten(backup: Backup, archive: bytes | None = None, **host: object) -> Backup:
+    """Return a backup with another archive, or in which the host had other facts."""
+    with Store.open(backup.blobs.root).writer("loopback", Recipients()) as writer:
+        writer.add(ARCHIVE, [archive or backup.read(ARCHIVE)])
+        writer.add_json(ENTRY, {"node1": backup.json(ENTRY)["node1"] | host})
+        return writer.finish()
+
+
+def test_contents_and_modes_come_back(part: ConfigurationPart, etc: Path, tmp_path: Path) -> None:
+    backup = saved(part, tmp_path / "store")
+    assert part.compare(backup) == ()
+    (etc / "mesos-master/max_slave_ping_timeouts").write_text("1\n")
+    (etc / "mesos-master/credentials").write_text("heron-under-ice\n")
+    (etc / "mesos-master/ip").chmod(0o666)
+    (etc / "mesos-master/later").write_text("")
+    (etc / "hdp/zoo.cfg").unlink()
+    shutil.rmtree(etc / "docker/certs.d")
+
+    plan = restored(part, backup)
+    assert {str(Path(path).relative_to(etc)): text for path, text in summaries(plan).items()} == {
+        **dict.fromkeys(("conf/zoo.cfg", "docker/certs.d", "docker/certs.d/127.0.0.1:8600"), "create"),
+        "docker/certs.d/127.0.0.1:8600/ca.crt": "create",
+        "mesos-master/credentials": "replace content",
+        "mesos-master/ip": "set mode",
+        "mesos-master/max_slave_ping_timeouts": "replace content",
+    }
+    diffs = "".join(difference.diff for difference in plan.differences)
+    assert "-1\n+9\n" in diffs
+    assert "otter" not in diffs
+    assert "heron" not in diffs
+    assert len(plan.requests[0].rows) == 7
+    assert {name: (etc / name).read_text() for name in FILES} == FILES
+    assert plan.notes == (f"node1: files that are not in the backup are kept: {etc}/mesos-master/later",)
+
+
+def test_rebuilt_host_keeps_its_identity(part: ConfigurationPart, etc: Path, tmp_path: Path) -> None:
+    """The host had the address 127.0.0.9, and was a master and a member."""
+    old = {"mesos-master/ip": "127.0.0.9\n", "hdp/zoo.cfg": "maxClientCnxns=200\nserver.1=127.0.0.9:2888:3888\n"}
+    for name, content in old.items():
+        (etc / name).write_text(content)
+    (etc / "docker/certs.d/127.0.0.1:8600").rename(etc / "docker/certs.d/127.0.0.9:8600")
+    then = {"address": "127.0.0.9", "ip": "127.0.0.9", "roles": ["zookeeper", "mesos_master"]}
+    backup = rewritten(saved(part, tmp_path / "store"), **then)
+    shutil.rmtree(etc / "docker/certs.d/127.0.0.9:8600")
+    own = {"mesos-master/ip": "127.0.0.1\n", "mesos-master/hostname": "new\n", "mesos-master/quorum": "2\n"}
+    own |= {"docker/key.json": '{"kid": "new"}'}
+    for name, content in {**own, "hdp/zoo.cfg": "server.2=127.0.0.1:2888:3888\nmaxClientCnxns=60\n"}.items():
+        (etc / name).write_text(content)
+    (etc / "mesos-master/max_slave_ping_timeouts").unlink()
+
+    plan = restored(part, backup)
+    assert [Path(path).name for path in summaries(plan)] == ["zoo.cfg", "max_slave_ping_timeouts"]
+    assert {name: (etc / name).read_text() for name in own} == own
+    assert (etc / "hdp/zoo.cfg").read_text() == "server.2=127.0.0.1:2888:3888\nmaxClientCnxns=200\n"
+    assert list((etc / "docker/certs.d").iterdir()) == []
+    assert f"node1: {etc}/mesos-master/ip is left alone: it has an old address" in plan.notes
+
+
+@pytest.mark.parametrize("name", ["mesos-master", "mesos-master/ip", "docker/certs.d"])
+def test_nothing_is_written_through_a_link(part: ConfigurationPart, etc: Path, tmp_path: Path, name: str) -> None:
+    backup = saved(part, tmp_path / "store")
+    (etc / name).rename(tmp_path / "elsewhere")
+    (etc / name).symlink_to(tmp_path / "elsewhere")
+    with pytest.raises(BackupError, match=f"{name} is a link to"):
+        part.plan(backup)
+
+
+def archive_of(*members: tuple[str, bytes]) -> bytes:
+    """Return an archive with empty members of these names and types."""
+    file = io.BytesIO()
+    with tarfile.open(fileobj=file, mode="w") as archive:
+        for name, kind in members:
+            member = tarfile.TarInfo(name)
+            member.type, member.linkname = kind, "elsewhere"
+            archive.addfile(member)
+    return file.getvalue()
+
+
+@pytest.mark.parametrize(
+    "members",
+    [
+        [("a/../../b", tarfile.REGTYPE)],
+        [("/a", tarfile.REGTYPE)],
+        [("a", tarfile.LNKTYPE)],
+        [("a", tarfile.SYMTYPE), ("./a/b", tarfile.REGTYPE)],
+    ],
+)
+def test_archive_that_leads_out_is_refused(
+    part: ConfigurationPart, tmp_path: Path, members: list[tuple[str, bytes]]
+) -> None:
+    with pytest.raises(BackupError, match="may lead out of its directory"):
+        part.plan(rewritten(saved(part, tmp_path / "store"), archive_of(*members)))
+
+
+def test_unknown_paths_and_links_are_left_alone(part: ConfigurationPart, etc: Path, tmp_path: Path) -> None:
+    inside = str(etc).lstrip("/")
+    archive = archive_of((f"{inside}/docker-other", tarfile.REGTYPE), (f"{inside}/docker/link", tarfile.SYMTYPE))
+    plan = part.plan(rewritten(saved(part, tmp_path / "store"), archive))
+    assert plan.differences == ()
+    assert sum("is left alone" in note for note in plan.notes) == 2
+
+
+def test_host_that_cannot_be_read_fails_the_part(part: ConfigurationPart, fleet: Fleet, tmp_path: Path) -> None:
+    fleet["node1"].program("tar", "echo 'tar: Input/output error' >&2; exit 2")
+    with pytest.raises(BackupError, match=r"node1: .* Input/output error"):
+        saved(part, tmp_path / "store")
