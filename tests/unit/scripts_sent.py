@@ -16,6 +16,7 @@ import re
 import string
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime
 from functools import cache
 from pathlib import Path
 from typing import Any, NoReturn, cast
@@ -32,6 +33,8 @@ from runbook.chapter import Chapter
 from runbook.hashing import sha256
 from runbook.operations.adopt import mistakes as adopt_mistakes
 from runbook.operations.adopt import survey as adopt_survey
+from runbook.operations.backup import configuration as backup_configuration
+from runbook.operations.backup import data as backup_data
 from runbook.operations.cluster_check import hosts as check_hosts
 from runbook.operations.cluster_check import zookeeper as check_zookeeper
 from runbook.operations.collect import gathering
@@ -82,7 +85,9 @@ from runbook.services.mysql import checks as mysql_checks
 from runbook.services.mysql import client as mysql_client
 from runbook.services.mysql import diagnose as mysql_diagnose
 from runbook.services.mysql import host as mysql_host
+from runbook.services.mysql import scratch as mysql_scratch
 from runbook.services.mysql import steps as mysql_steps
+from runbook.services.mysql.dumps import ContainedServer, ServerTables
 from runbook.services.mysql.places import DataPlaces
 from runbook.services.overview import host_report, leftovers
 from runbook.services.overview.chapter import Overview
@@ -484,6 +489,25 @@ def collecting(site: Site) -> str:
     return commands + gathering.script(sources, settings, 20, 1000)
 
 
+def _streamed_data(site: Site) -> Mapping[str, str]:
+    """Return the scripts that save and restore the database, configuration and data directories."""
+    server = ContainedServer(cast(Any, None), ID, 3306, mysql_client.Account("root", Secret("secret")))
+    directory = backup_data.AppDirectory("node1", "/opt/a b", "/wiki")
+    return {
+        "query of MySQL": server.query_script("SELECT 1;"),
+        "dump": server.dump_script(ServerTables(("x",), ()), lock=False),
+        "load of a dump": server.load_script(),
+        "scratch MySQL": mysql_scratch.serve_script(site, Secret("secret")),
+        "state of the scratch MySQL": mysql_scratch.STATE + mysql_scratch.FREE,
+        "archive of the configuration": backup_configuration.archive_script(site),
+        "state of a data directory": directory.examine_script(),
+        "users of a data directory": backup_data.MOUNTS,
+        "archive of a data directory": directory.archive_script(),
+        "unpacking of a data directory": with_input(directory.unpack_script()),
+        "swap of a data directory": directory.swap_script(datetime(2026, 1, 1, tzinfo=UTC)),
+    }
+
+
 def _rotation(site: Site) -> str:
     """Return the sh text that logrotate runs."""
     return "# postrotate\n" + syslog.rotation(site).partition("postrotate\n")[2].partition("endscript")[0]
@@ -521,6 +545,7 @@ def collected() -> dict[str, str]:
     made["frame"] = compose(pieces, MARKER, f"RUNBOOK_BACKUP=/x\n{exclusive_prologue(5)}")
     made["address of a name"] = lookup_script("node1.example.org")
     made["sudo"] = SUDO_TEXT
+    made |= _streamed_data(site())
     made["input of a stream"] = with_input("cat > /x && input_complete")
     unique = {text: name for name, text in reversed(made.items())}
     return {name: text for text, name in reversed(unique.items())}

@@ -5,6 +5,10 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
+from runbook.operations.backup.configuration import RESTORE_CONFIGURATION
+from runbook.operations.backup.data import RESTORE_DATA
+from runbook.operations.backup.database import RESTORE_DATABASE
+from runbook.operations.backup.registry import RESTORE_TAGS
 from runbook.operations.drain.chapter import DRAIN, INTERRUPT
 from runbook.operations.drills.scenario import DRILLS
 from runbook.operations.lost import ABANDON
@@ -37,6 +41,7 @@ def test_every_gate_is_documented() -> None:
         *(QUORUM, ACTIVATE, RESET, KILL, CHANGE, DELETE_APP, RESTART, RECREATE, DELETE_TAG, COLLECT),
         *(ABDICATE, DRAIN, INTERRUPT, MEMBERS, MOVE, RETIRE, OVERWRITE, ABANDON, RESTART_STATEFUL, MOVE_DATA),
         UPGRADE,
+        *(RESTORE_CONFIGURATION, RESTORE_TAGS, RESTORE_DATABASE, RESTORE_DATA),
         *(off(program, "")[-1].gate for program in ROLES),
         *(f"drill-{drill}" for drill in DRILLS),
     }

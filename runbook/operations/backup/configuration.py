@@ -123,7 +123,7 @@ class ConfigurationPart(RestorablePart):
         differences = tuple(difference for plan in plans for difference in plan.differences)
         notes = [note for plan in plans for note in plan.notes]
         notes += [f"{host.name}: the backup has no configuration" for host in self._selected() if host not in hosts]
-        question = f"write the configuration of backup {backup.id}; each daemon reads it at its next start"
+        question = "write the saved configuration; each daemon reads it at its next start"
         rows = [(difference.host, difference.subject, difference.summary) for difference in differences]
         request = GateRequest(RESTORE_CONFIGURATION, question, pd.DataFrame(rows, columns=["host", "path", "change"]))
         steps = {name: own for plan in plans for name, own in plan.steps.items() if own}

@@ -183,7 +183,7 @@ class DataPart(RestorablePart):
                 differences.append(Difference(target.host, f"data {target.path}", summary, diff, overwrites=False))
                 directories.append((entry, target))
                 rows.append((target.host, target.path, ", ".join(backup.entry(entry).facts["apps"]), summary))
-        question = f"put the data of backup {backup.id} in place; what is there becomes DIRECTORY.before-restore-TIME"
+        question = "put the saved data in place; what is there becomes DIRECTORY.before-restore-TIME"
         request = GateRequest(
             RESTORE_DATA, question, pd.DataFrame(rows, columns=["host", "directory", "app", "change"])
         )

@@ -87,19 +87,20 @@ class DatabasePart(RestorablePart):
         replaced = present.only(saved.databases)
         # A server may print a definition in other words than the dump from which it was just loaded.
         changed = saved.differences(DumpContents.read(server.dump(replaced)), definitions=not self._is_loaded)
-        existing = server.accounts()
-        accounts = {name: statements for name, statements in backup.json(ACCOUNTS).items() if name not in existing}
+        known, existing = backup.json(ACCOUNTS), server.account_statements()
+        accounts = {name: statements for name, statements in known.items() if name not in existing}
         overwrites = bool(changed and replaced.databases)
         differences = (
             *(Difference("mysql", str(section), text, overwrites=overwrites) for section, text in changed.items()),
             *(Difference("mysql", f"account {name}", "missing", overwrites=False) for name in accounts),
         )
-        kept = [name for name in present.databases if name not in saved.databases]
-        notes = (f"databases that are not in the backup are kept: {first(kept, 10)}",) if kept else ()
-        requests = (_request(backup, saved, replaced),) if overwrites else ()
-        if accounts:
-            notes += ("missing accounts are created with their grants; existing ones are not changed",)
-        return DatabasePlan(differences, requests, notes, saved.databases if changed else (), accounts)
+        notes = []
+        if kept := [name for name in present.databases if name not in saved.databases]:
+            notes.append(f"databases that are not in the backup are kept: {first(kept, 10)}")
+        if other := [name for name in known if name in existing and set(known[name][1:]) - set(existing[name])]:
+            notes.append(f"accounts that exist are not changed; other grants than in {ACCOUNTS}: {first(other, 10)}")
+        requests = (_request(saved, replaced),) if overwrites else ()
+        return DatabasePlan(differences, requests, tuple(notes), saved.databases if changed else (), accounts)
 
     def restore(self, backup: Backup, plan: RestorePlan) -> None:
         assert isinstance(plan, DatabasePlan)
@@ -134,15 +135,15 @@ def _described(tables: ServerTables, lock: bool) -> str:
     return f"{tables}, {'locked against writers during the dump' if lock else 'in one transaction'}"
 
 
-def _request(backup: Backup, saved: DumpContents, replaced: ServerTables) -> GateRequest:
+def _request(saved: DumpContents, replaced: ServerTables) -> GateRequest:
     """Name every table that is lost, equal ones too: apps may write to them until the dump is loaded."""
     rows = []
     for table in replaced.tables:
         section = DumpSection(table.database, "table" if table.engine else "view", table.name)
         rows.append((str(table), "replaced" if section in saved.sections else "dropped"))
     question = (
-        f"drop {first(replaced.databases, 10)} in MySQL, with all tables, routines and events, and load backup "
-        f"{backup.id}; stop the apps that write there first"
+        f"drop {first(replaced.databases, 10)} in MySQL, with all tables, routines and events, and load the dump; "
+        "stop the apps that write there first"
     )
     if replaced.without_transactions:
         question += "; all writers wait while the current tables are saved"

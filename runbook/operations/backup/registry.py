@@ -111,7 +111,7 @@ class RegistryPart(RestorablePart):
             changes = {name: (digest, images[name]) for name, (digest, is_equal) in states if not is_equal}
         differences = tuple(_difference(name, *digests) for name, digests in changes.items())
         rows = [(str(name), *digests) for name, digests in _replaced(changes).items()]
-        question = f"replace the images of {plural(len(rows), 'tag')} with those of backup {backup.id}"
+        question = f"replace the images of {plural(len(rows), 'tag')} with the saved ones"
         request = GateRequest(RESTORE_TAGS, question, pd.DataFrame(rows, columns=["tag", "now", "afterwards"]))
         return RegistryPlan(differences, (request,) if rows else (), images=changes)
 

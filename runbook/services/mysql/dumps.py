@@ -157,7 +157,7 @@ class ContainedServer:
         if end != _LAST_LINE:
             raise BackupError(f"{self.session.name}: the dump of MySQL ends before its last line", "run this again")
 
-    def accounts(self) -> list[str]:
+    def _accounts(self) -> list[str]:
         """Return the accounts, as `'user'@'host'`, except root and those of the server itself."""
         rows = self.rows(
             "SELECT CONCAT(QUOTE(user), '@', QUOTE(host)) FROM mysql.user"
@@ -167,7 +167,7 @@ class ContainedServer:
 
     def account_statements(self) -> dict[str, list[str]]:
         """Return for each account the statement that creates it, with the hash of its password, then its grants."""
-        names = self.accounts()
+        names = self._accounts()
         shown = "".join(f"SELECT ''; SHOW CREATE USER {name}; SHOW GRANTS FOR {name};" for name in names)
         statements: list[list[str]] = []
         for (line,) in self.rows(f"/*!80017 SET print_identified_with_as_hex = ON */;{shown}") if names else ():
