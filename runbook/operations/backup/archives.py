@@ -6,12 +6,14 @@ import io
 import tarfile
 from collections.abc import Iterable, Iterator
 from pathlib import PurePosixPath
-from typing import IO, Any
+from typing import Any, cast
 
 from runbook.errors import BackupError
 
+Member = tuple[PurePosixPath, tarfile.TarInfo, io.BufferedReader | None]
 
-def members(chunks: Iterable[bytes], name: str) -> Iterator[tuple[PurePosixPath, tarfile.TarInfo, IO[bytes] | None]]:
+
+def members(chunks: Iterable[bytes], name: str) -> Iterator[Member]:
     """Yield each member of the archive `name` with its relative path and, for a regular file, its content.
 
     The content must be read before the next member. Raises what `chunks` do, and BackupError if the archive is
@@ -29,7 +31,7 @@ def members(chunks: Iterable[bytes], name: str) -> Iterator[tuple[PurePosixPath,
                     raise BackupError(f"{name}: {member.name!r} may lead out of its directory", "use another backup")
                 if member.issym():
                     links.add(path)
-                yield path, member, archive.extractfile(member) if member.isreg() else None
+                yield path, member, cast("io.BufferedReader", archive.extractfile(member)) if member.isreg() else None
     except tarfile.TarError as error:
         raise BackupError(f"{name}: not a whole tar archive: {error}", "use another backup") from error
     for _ in source.chunks:  # a source reports its failure at its end
