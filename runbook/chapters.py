@@ -13,6 +13,9 @@ if TYPE_CHECKING:
     from runbook.board import ClusterBoard as ClusterBoard
     from runbook.chapter import Chapter
     from runbook.console import RegistryConsole as RegistryConsole
+    from runbook.operations.backup.restoring import Restore as Restore
+    from runbook.operations.backup.saving import BackUp as BackUp
+    from runbook.operations.backup.saving import ProveBackup as ProveBackup
     from runbook.operations.cluster_check import ClusterCheck as ClusterCheck
     from runbook.operations.collect import CollectDiagnostics as CollectDiagnostics
     from runbook.operations.drain import DrainSlaves as DrainSlaves
@@ -49,6 +52,9 @@ MODULES: Mapping[str, str] = {
     "ChangeMembers": "runbook.operations.members",
     "MoveRegistry": "runbook.operations.move_registry",
     "FailoverDrill": "runbook.operations.drills",
+    "BackUp": "runbook.operations.backup.saving",
+    "ProveBackup": "runbook.operations.backup.saving",
+    "Restore": "runbook.operations.backup.restoring",
 }
 """The module of each chapter, in the order of the document."""
 

@@ -31,6 +31,7 @@ EXIT_STATUSES: Mapping[str, str] = {
 COMMANDS: Mapping[str, str] = {
     "adopt": "adopt",
     "approve": "approve",
+    "backup": "backup",
     "board": "pages",
     "check": "rollout",
     "console": "pages",
@@ -40,6 +41,7 @@ COMMANDS: Mapping[str, str] = {
     "operate": "operate",
     "open": "workspace",
     "record": "record",
+    "restore": "backup",
     "rollout": "rollout",
     "status": "status",
 }

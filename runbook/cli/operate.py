@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from datetime import date
 from pathlib import Path
 from typing import Any
@@ -63,6 +63,13 @@ def _validated(name: str, site_file: Path, notebooks: Path, texts: dict[str, str
     return given
 
 
+def place_options(command: Callable[..., None]) -> Callable[..., None]:
+    """Add the options `--outputs` and `--notebooks` to a command."""
+    outputs = click.option("--outputs", type=DIRECTORY, help="Directory for the record.  [default: outputs]")
+    notebooks = click.option("--notebooks", type=DIRECTORY, help="Directory of the notebooks.  [default: notebooks]")
+    return outputs(notebooks(command))
+
+
 @click.command()
 @click.argument("name")
 @site_argument
@@ -76,8 +83,7 @@ def _validated(name: str, site_file: Path, notebooks: Path, texts: dict[str, str
 )
 @mode_option("plan shows what would happen; apply does it; verify reports problems.", "apply", "verify")
 @gate_options
-@click.option("--outputs", type=DIRECTORY, help="Directory for the record.  [default: outputs]")
-@click.option("--notebooks", type=DIRECTORY, help="Directory of the notebooks.  [default: notebooks]")
+@place_options
 @cell_timeout_option
 @click.pass_context
 def operate(ctx: click.Context, /, name: str, site: Path, parameters: dict[str, str], **options: Any) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random
 import socket
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from typing import Any
 
@@ -18,18 +18,23 @@ from runbook.remote.routes import open_connection
 CONNECT_TIMEOUT = 3.0
 """Seconds to wait for the connection to one member. kazoo would wait as long as the session lasts, and so lose it."""
 
+Connect = Callable[[float], socket.socket]
+
 
 class KazooClient(kazoo.client.KazooClient):  # type: ignore[misc]  # kazoo has no types
     """A client for `hosts` (`a:2181,b:2181`) that tries the members in `first` before the others.
 
     The order stays the same, so a member that is lost is tried again only after all others. `options` are kazoo's.
+    `connect` opens the connections, within the seconds that it is given, to a server that has no route.
     """
 
-    def __init__(self, hosts: str, *, first: Collection[str] = (), **options: Any) -> None:
+    def __init__(
+        self, hosts: str, *, first: Collection[str] = (), connect: Connect | None = None, **options: Any
+    ) -> None:
         members = hosts.split(",")
         random.shuffle(members)
         members.sort(key=lambda member: member not in first)
-        super().__init__(",".join(members), handler=_Handler(), randomize_hosts=False, **options)
+        super().__init__(",".join(members), handler=_Handler(connect), randomize_hosts=False, **options)
         self._connection._expand_client_hosts = self._members  # kazoo skips names that this machine cannot resolve
 
     def leave_member(self) -> None:
@@ -46,9 +51,13 @@ class KazooClient(kazoo.client.KazooClient):  # type: ignore[misc]  # kazoo has 
 
 
 class _Handler(SequentialThreadingHandler):  # type: ignore[misc]
+    def __init__(self, connect: Connect | None = None) -> None:
+        super().__init__()
+        self._connect = connect
+
     def create_connection(self, address: tuple[str, int], **_: Any) -> socket.socket:
         try:
-            return open_connection(*address, CONNECT_TIMEOUT)
+            return self._connect(CONNECT_TIMEOUT) if self._connect else open_connection(*address, CONNECT_TIMEOUT)
         except TunnelFailed as error:
             raise OSError(error.message) from error  # kazoo then tries the next member
 

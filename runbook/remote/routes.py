@@ -61,6 +61,11 @@ def open_connection(address: str, port: int, timeout: float) -> socket.socket:
     return _directly(address, port, timeout)
 
 
+def open_on_loopback(host: HostParameters, port: int, timeout: float) -> socket.socket:
+    """Return a socket to a port of a host's own loopback address, through SSH. Raises OSError and TunnelFailed."""
+    return _table.tunnel(host).open("127.0.0.1", port, timeout)
+
+
 def is_tunnelled(host: HostParameters) -> bool:
     """Return whether the parameters route the services of a host through SSH."""
     return host.ssh.tunnel == "always" or (host.ssh.tunnel == "auto" and not Login.of(host).is_direct)

@@ -32,6 +32,9 @@ CHUNK = 1 << 20
 _KEPT = 1 << 15
 """Bytes that are kept of the beginning of a text, and of its end."""
 
+KEEP_INPUT, TAKE_INPUT = "exec 8<&0\n", "exec <&8 8<&-\n"
+"""A piece has no standard input. The first text keeps it before the piece, and the second takes it there."""
+
 # A cut connection looks like the end of the input. So the input is sent in frames, each after a line with its size, and
 # ends with the size 0. `head -c` of coreutils reads no more than it prints.
 _WITH_INPUT = """\
@@ -88,7 +91,7 @@ def write_stream(
 
     Raises what `read_stream` and `chunks` do, and StepFailed if the script ends before all input was sent.
     """
-    prologue = "exec 8<&0\n" + (exclusive_prologue(max(1, int(silence) - 2)) if exclusive else "")
+    prologue = KEEP_INPUT + (exclusive_prologue(max(1, int(silence) - 2)) if exclusive else "")
     printed = _Excerpt()
     with _Stream(session, label, total, silence) as stream:
         channel = stream.start(with_input(script), prologue)
@@ -113,7 +116,7 @@ def serving(session: SshSession, script: str, label: str, *, silence: float = SI
     block or with the connection, and cleans up. Raises what `read_stream` does.
     """
     with _Stream(session, label, 0, silence) as stream:
-        channel = stream.start(f"exec <&8 8<&-\n{script}", "exec 8<&0\n")
+        channel = stream.start(f"{TAKE_INPUT}{script}", KEEP_INPUT)
         is_ready = False
         while not (is_ready or stream.is_over):
             is_ready = bool(stream.receive(wait=True))
@@ -140,10 +143,10 @@ def _frames(chunks: Iterable[bytes]) -> Iterator[bytes]:
     for chunk in chunks:
         pending += chunk
         if len(pending) >= CHUNK:
-            yield b"%d\n%b" % (len(pending), pending)
+            yield b"%d\n" % len(pending) + pending
             pending.clear()
     if pending:
-        yield b"%d\n%b" % (len(pending), pending)
+        yield b"%d\n" % len(pending) + pending
     yield b"0\n"
 
 
@@ -221,7 +224,8 @@ class _Stream:
         idle = time.monotonic() - self._active
         if not (data or errors):
             # A daemon that the script started may keep the output open.
-            self.has_ended = is_last or (self._is_past_output and channel.exit_status_ready() and idle > EOF_GRACE)
+            is_left_open = self._is_past_output and channel.exit_status_ready() and idle > EOF_GRACE
+            self.has_ended = bool(is_last or is_left_open)
             if wait and not self.has_ended:
                 self._poll.poll(1000)
         if idle > self._silence and not self.has_ended:

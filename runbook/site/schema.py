@@ -89,6 +89,8 @@ Gate = Literal[
     "restore-tags",
     "restore-database",
     "restore-data",
+    "restore-znodes",
+    "restore-mesos",
     "drill-zookeeper-leader",
     "drill-master-leader",
     "drill-marathon-leader",

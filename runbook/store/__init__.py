@@ -4,10 +4,12 @@ encryption  age, to SSH keys or age keys
 blobs       the files, written once and verified whenever they are read
 manifest    what one backup contains
 store       the directory: begin, list, read, verify and prune backups
+proofs      the result of loading a backup into scratch servers
+extraction  write the files of a backup to a directory
 """
 
 from runbook.store.encryption import Identities, Recipients
-from runbook.store.manifest import FORMAT, Entry, Manifest
+from runbook.store.manifest import FORMAT, BackupManifest, Entry
 from runbook.store.store import Backup, BackupWriter, Store
 
-__all__ = ["FORMAT", "Backup", "BackupWriter", "Entry", "Identities", "Manifest", "Recipients", "Store"]
+__all__ = ["FORMAT", "Backup", "BackupManifest", "BackupWriter", "Entry", "Identities", "Recipients", "Store"]

@@ -98,6 +98,10 @@ class Blobs:
                     previous = chunk
         except OSError as error:
             raise BackupError(f"{path}: {error.strerror}", "use another backup") from error
+        except BackupError as error:  # damage also makes the decryption fail, but no other key would help
+            if fault := self.fault(entry.stored):
+                raise BackupError(f"{path}: {fault}", "use another backup") from error
+            raise
         if content.hexdigest() != entry.sha256:
             raise BackupError(f"{path}: damaged: its content has another SHA-256", "use another backup")
         if previous:

@@ -29,7 +29,7 @@ class Entry(msgspec.Struct, frozen=True, omit_defaults=True):
     facts: dict[str, Any] = {}  # msgspec copies it
 
 
-class Manifest(msgspec.Struct, frozen=True):
+class BackupManifest(msgspec.Struct, frozen=True):
     """One backup.
 
     `parts`: a summary of each part that was saved whole, such as `registry`. `failures`: the reason for each part that
@@ -72,7 +72,7 @@ class Manifest(msgspec.Struct, frozen=True):
         return msgspec.json.format(msgspec.json.encode(self, order="deterministic"), indent=1) + b"\n"
 
     @classmethod
-    def parse(cls, data: bytes, place: object) -> Manifest:
+    def parse(cls, data: bytes, place: object) -> BackupManifest:
         """Return the manifest in a file. Raises BackupError, with `place` in its message."""
         check_format(data, place)
         try:

@@ -28,7 +28,7 @@ from runbook.signing.allowed_signers import AllowedSigners
 from runbook.signing.envelope import Envelope
 from runbook.store.blobs import Blobs, writing
 from runbook.store.encryption import Identities, Recipients
-from runbook.store.manifest import FORMAT, Entry, Manifest, check_format, check_name
+from runbook.store.manifest import FORMAT, BackupManifest, Entry, check_format, check_name
 
 MARKER = "store.json"
 MANIFEST = "manifest.json"
@@ -42,7 +42,7 @@ class Backup:
     """A backup in a store. `envelope` has the signatures of its manifest, which are valid."""
 
     directory: Path
-    manifest: Manifest
+    manifest: BackupManifest
     envelope: Envelope
     blobs: Blobs
     identities: Identities = field(default_factory=Identities)
@@ -99,7 +99,13 @@ class Backup:
     def require(self, names: Iterable[str] | None = None) -> None:
         """Raise BackupError unless these entries, or all, can be read and are intact. Call it before any change."""
         if self.manifest.recipients:
-            self.read(min(self.manifest.entries, key=lambda name: self.entry(name).size))  # names a wrong key once
+            by_size = sorted(self.manifest.entries, key=lambda name: self.entry(name).size)
+            intact = (name for name in by_size if self.blobs.fault(self.entry(name).stored) is None)
+            self.read(next(intact, by_size[0]))  # names a wrong key once
+        self.require_intact(names)
+
+    def require_intact(self, names: Iterable[str] | None = None) -> None:
+        """Raise BackupError if these entries, or all, have `faults`. It needs no key."""
         if faults := self.faults(names):
             listed = "\n".join(f"{name}: {text}" for name, text in list(faults.items())[:10])
             raise BackupError(f"backup {self.id} is damaged ({len(faults)} of its files):\n{listed}", _ANOTHER)
@@ -171,7 +177,7 @@ class BackupWriter:
         name = f"{self.started:%Y%m%dT%H%M%SZ}-{self.site}-{uuid.uuid4().hex[:6]}"
         origin = name, self.site, self.started, datetime.now(UTC), version("runbook"), record, self.recipients.keys
         contents = self.parts, self.failures, tuple(self.uncovered), self.entries
-        content = Manifest(FORMAT, *origin, *contents, self.before_restore).serialize()
+        content = BackupManifest(FORMAT, *origin, *contents, self.before_restore).serialize()
         signed = signatures.envelopes({STATEMENT: _statement(content)}, note)
         root, staged = self.store.root, self.store.blobs.temporary / name
         with writing(root):
@@ -261,7 +267,7 @@ class Store:
             content, envelope = files.read(directory / MANIFEST), Envelope.parse(files.read(directory / STATEMENT))
         except (OSError, ValueError, RecordError) as error:
             raise BackupError(f"backup {name} is damaged: {getattr(error, 'message', error)}", _ANOTHER) from error
-        manifest = Manifest.parse(content, directory / MANIFEST)
+        manifest = BackupManifest.parse(content, directory / MANIFEST)
         if envelope.payload != _statement(content) or envelope.invalid() or manifest.id != name:
             raise BackupError(f"backup {name} is damaged: its manifest was modified", _ANOTHER)
         return Backup(directory, manifest, envelope, self.blobs, self.identities)

@@ -35,6 +35,7 @@ from runbook.operations.adopt import mistakes as adopt_mistakes
 from runbook.operations.adopt import survey as adopt_survey
 from runbook.operations.backup import configuration as backup_configuration
 from runbook.operations.backup import data as backup_data
+from runbook.operations.backup import scratch_zookeeper, znodes
 from runbook.operations.cluster_check import hosts as check_hosts
 from runbook.operations.cluster_check import zookeeper as check_zookeeper
 from runbook.operations.collect import gathering
@@ -52,7 +53,7 @@ from runbook.remote.modes import Mode
 from runbook.remote.session import exclusive_prologue
 from runbook.remote.shell import Piece, compose, heredoc, question
 from runbook.remote.step import Change, Step, Upload, artifact_path
-from runbook.remote.streams import with_input
+from runbook.remote.streams import KEEP_INPUT, TAKE_INPUT, with_input
 from runbook.remote.sudo import SUDO_TEXT
 from runbook.remote.uploads import placing
 from runbook.rollout import anchors
@@ -388,6 +389,7 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
         "operations.adopt.mistakes.left_behind": ask(lambda hosts: list(adopt_mistakes.left_behind(site, hosts))),
         "operations.adopt.survey._daemons": lambda: adopt_survey.daemon_steps(site)["marathon"].probe(),
         "operations.adopt.survey.survey": lambda: f"(\n{adopt_survey.HOST}\n)\n{adopt_survey.CONTAINERS}",
+        "operations.backup.znodes.MarathonZnodes._is_stopped": lambda: znodes.UNIT_STATE,
         "operations.cluster_check.chapter.ClusterCheck._judged": lambda: (
             check_zookeeper.QUESTION + check_hosts.question(site)
         ),
@@ -544,6 +546,8 @@ def collected() -> dict[str, str]:
     ]
     made["frame"] = compose(pieces, MARKER, f"RUNBOOK_BACKUP=/x\n{exclusive_prologue(5)}")
     made["address of a name"] = lookup_script("node1.example.org")
+    made["scratch ZooKeeper"] = scratch_zookeeper.server_script(site(), 20000)
+    made["input of a script"] = KEEP_INPUT + TAKE_INPUT
     made["sudo"] = SUDO_TEXT
     made |= _streamed_data(site())
     made["input of a stream"] = with_input("cat > /x && input_complete")

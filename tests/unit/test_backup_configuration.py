@@ -17,7 +17,7 @@ from runbook.errors import BackupError
 from runbook.operations.backup import configuration
 from runbook.operations.backup.addresses import ENTRY
 from runbook.operations.backup.configuration import ConfigurationPart
-from runbook.operations.backup.selection import Selection
+from runbook.operations.backup.selection import BackupSelection
 from runbook.remote.hosts import Hosts
 from runbook.store import Backup, Recipients, Store
 
@@ -52,7 +52,7 @@ def part(fleet: Fleet, etc: Path) -> Iterator[ConfigurationPart]:
     with fleet.hosts() as hosts:
         zookeeper = hosts.site.zookeeper.model_copy(update={"conf_dir": f"{etc}/conf"})
         own: Hosts = replace(hosts, site=hosts.site.model_copy(update={"zookeeper": zookeeper}))
-        yield ConfigurationPart(own, Selection())
+        yield ConfigurationPart(own, BackupSelection())
 
 
 def rewritten(backup: Backup, archive: bytes | None = None, **host: object) -> Backup:

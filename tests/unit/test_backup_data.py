@@ -15,7 +15,7 @@ from sshserver import SshServer
 
 from runbook.errors import BackupError, CheckFailed, NotReady
 from runbook.operations.backup.data import DataPart
-from runbook.operations.backup.selection import Selection
+from runbook.operations.backup.selection import BackupSelection
 from runbook.services.marathon.client import Marathon
 from runbook.services.mysql import scratch
 from runbook.store import Backup
@@ -48,7 +48,7 @@ def part(fleet: Fleet, server: SshServer, app: dict[str, Any]) -> Iterator[DataP
     for name in ("docker", "sync"):
         server.program(name, "")
     with fleet.hosts() as hosts:
-        yield DataPart(hosts, Selection(data=("/wiki",)))
+        yield DataPart(hosts, BackupSelection(data=("/wiki",)))
 
 
 @pytest.fixture

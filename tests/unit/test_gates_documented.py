@@ -8,7 +8,9 @@ from pathlib import Path
 from runbook.operations.backup.configuration import RESTORE_CONFIGURATION
 from runbook.operations.backup.data import RESTORE_DATA
 from runbook.operations.backup.database import RESTORE_DATABASE
+from runbook.operations.backup.mesos import RESTORE_MESOS
 from runbook.operations.backup.registry import RESTORE_TAGS
+from runbook.operations.backup.znodes import RESTORE_ZNODES
 from runbook.operations.drain.chapter import DRAIN, INTERRUPT
 from runbook.operations.drills.scenario import DRILLS
 from runbook.operations.lost import ABANDON
@@ -42,6 +44,7 @@ def test_every_gate_is_documented() -> None:
         *(ABDICATE, DRAIN, INTERRUPT, MEMBERS, MOVE, RETIRE, OVERWRITE, ABANDON, RESTART_STATEFUL, MOVE_DATA),
         UPGRADE,
         *(RESTORE_CONFIGURATION, RESTORE_TAGS, RESTORE_DATABASE, RESTORE_DATA),
+        *(RESTORE_ZNODES, RESTORE_MESOS),
         *(off(program, "")[-1].gate for program in ROLES),
         *(f"drill-{drill}" for drill in DRILLS),
     }

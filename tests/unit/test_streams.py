@@ -14,7 +14,7 @@ from runbook import events
 from runbook.concurrency import poll
 from runbook.errors import BackupError, BecomeFailed, HostTimeout, HostUnreachable, StepFailed
 from runbook.remote.session import SshSession
-from runbook.remote.streams import CHUNK, read_stream, write_stream
+from runbook.remote.streams import CHUNK, read_stream, serving, write_stream
 
 DATA = random.Random(1).randbytes(3 * CHUNK + 17)
 PLACE = "cat > part && input_complete && mv part file && echo placed"
@@ -81,6 +81,14 @@ def test_a_script_may_print_much_while_it_reads(session: SshSession) -> None:
     printed = write_stream(session, "cat; echo end", [b"x" * 6 * CHUNK], "write")
     assert printed.endswith("xend\n")
     assert len(printed) < CHUNK
+
+
+def test_a_server_lives_as_long_as_the_block(server: SshServer, session: SshSession) -> None:
+    with serving(session, "touch up; echo ready; cat; rm up", "a server"):
+        assert (server.home / "up").exists()
+    assert not (server.home / "up").exists()
+    with pytest.raises(StepFailed, match="exit status 1: no port"), serving(session, "echo no port >&2; false", "x"):
+        pytest.fail("the server did not start")
 
 
 def test_streams_run_beside_each_other_and_report_progress(session: SshSession) -> None:

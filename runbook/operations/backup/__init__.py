@@ -1,6 +1,9 @@
 """Back up a cluster, and restore it. docs/backup-format.md describes what is written.
 
+- `saving`, `restoring`: the methods of the notebooks `backup`, `prove_backup` and `restore`.
+- `arguments`: what their parameters share, and how they find a backup.
 - `part`: what every part of a backup can do. `parts`: the list of them, in the order of restoring.
 - `selection`: what a run is limited to.
 - `addresses`: the addresses of the hosts when the backup was made, and now.
+- Each other module is a part, or serves one.
 """

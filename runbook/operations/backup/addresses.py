@@ -29,7 +29,8 @@ class MovedAddresses:
     @classmethod
     def of(cls, backup: Backup, site: Site) -> MovedAddresses:
         """Compare the hosts of a backup with those of the same names in a site. Raises BackupError."""
-        saved, new = backup.json(ENTRY), {}
+        saved = backup.json(ENTRY)
+        new: dict[str, str] = {}
         for host in site.hosts:
             if (old := saved.get(host.name)) and old["address"] != host.address:
                 new |= {old["ip"]: ip_of(host), old["address"]: host.address}

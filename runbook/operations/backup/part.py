@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, ClassVar
 
-from runbook.operations.backup.selection import Selection
+from runbook.operations.backup.selection import BackupSelection
 from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.gate_request import GateRequest
 from runbook.remote.hosts import Hosts
@@ -53,7 +53,7 @@ class Part(ABC):
 
     name: ClassVar[str]
 
-    def __init__(self, hosts: Hosts, selection: Selection) -> None:
+    def __init__(self, hosts: Hosts, selection: BackupSelection) -> None:
         self.hosts = hosts
         self.site = hosts.site
         self.selection = selection

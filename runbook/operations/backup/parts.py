@@ -2,21 +2,25 @@
 
 from __future__ import annotations
 
+from runbook.operations.backup.apps import AppDefinitions
 from runbook.operations.backup.configuration import ConfigurationPart
 from runbook.operations.backup.data import DataPart
 from runbook.operations.backup.database import DatabasePart
+from runbook.operations.backup.mesos import MesosSettings
+from runbook.operations.backup.parameters import ParameterFiles
 from runbook.operations.backup.part import Part
 from runbook.operations.backup.registry import RegistryPart
+from runbook.operations.backup.znodes import MarathonZnodes
 
 PARTS: tuple[type[Part], ...] = (
-    # parameters
+    ParameterFiles,
     # software
     ConfigurationPart,
-    # znodes
-    # mesos
+    MesosSettings,
     RegistryPart,
     DatabasePart,
     DataPart,
-    # apps
+    MarathonZnodes,
+    AppDefinitions,
 )
 """In the order of restoring: apps start when their images and data are back."""

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 
 @dataclass(frozen=True)
-class Selection:
+class BackupSelection:
     """The parts that were named, and the things within them. Without any it selects everything.
 
     parts: names of whole parts, such as `database` or `znodes`.

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Sequence
+from datetime import UTC, datetime
 from typing import Any
 
 from runbook.chapter import Chapter, section
 from runbook.concurrency import run_concurrently
 from runbook.errors import DriftFound
 from runbook.findings import Finding, Findings, Severity
-from runbook.operations.cluster_check import access, baseline, hosts, scheduling, zookeeper
+from runbook.operations.cluster_check import access, backups, baseline, hosts, scheduling, zookeeper
 from runbook.operations.cluster_check.baseline import Baseline
 from runbook.operations.cluster_check.scheduling import SchedulerNumbers
 from runbook.operations.cluster_check.thresholds import Thresholds
@@ -66,6 +67,19 @@ class ClusterCheck(Chapter):
         problems = [item for item in result if item.severity is Severity.PROBLEM]
         if problems and self.mode is Mode.VERIFY:
             raise DriftFound("\n".join(item.summary for item in problems), problems[0].hint, result=result)
+        return result
+
+    @section("4", "Backups")
+    def backups(self) -> Findings:
+        """Return how recent the last backup and the last proved restore are, and which hosts could be rebuilt.
+
+        Raises DriftFound in verify mode if the directory of the backups is named, and one of these is not in order.
+        """
+        found = backups.findings(self.hosts(), self.arguments, datetime.now(UTC))
+        result = Findings(f"{self.site.name}, backups", tuple(found))
+        wrong = [item for item in result if item.severity is not Severity.OK]
+        if wrong and self.arguments.backups and self.mode is Mode.VERIFY:
+            raise DriftFound("\n".join(item.summary for item in wrong), wrong[0].hint, result=result)
         return result
 
     def _judged(self, limits: Thresholds) -> list[Finding | Gauge]:

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any
+from typing import Annotated, Any
 
-from runbook.site.arguments import NotNegative, OperationArguments, validated
+from runbook.site.arguments import Metavar, NotNegative, OperationArguments, validated
 
 
 class Thresholds(OperationArguments):
@@ -41,6 +41,12 @@ class Thresholds(OperationArguments):
     """Age of a deployment of Marathon."""
     baseline_hours: NotNegative = 1
     """Minimum age of the earlier check with which numbers are compared."""
+    backups: Annotated[str, Metavar("DIR")] = ""
+    """The directory of the backups; without it, they are not examined."""
+    backup_hours: NotNegative = 26
+    """Age of the last complete backup."""
+    proof_days: NotNegative = 31
+    """Age of the last proved restore."""
 
     @classmethod
     def of(cls, values: Mapping[str, Any]) -> Thresholds:

@@ -18,8 +18,8 @@ from runbook.site import Site
 ANSWER_TIMEOUT = 3.0
 """Seconds to wait for one member; a healthy one answers within milliseconds."""
 
-_log = logging.getLogger("runbook.kazoo")
-_log.addHandler(logging.NullHandler())  # lost connections reach the caller as errors
+LOG = logging.getLogger("runbook.kazoo")
+LOG.addHandler(logging.NullHandler())  # lost connections reach the caller as errors
 
 
 @contextmanager
@@ -40,7 +40,7 @@ def session(members: str, timeout: float = 10.0, *, digests: Iterable[Secret] = 
                 raise type(failure)(f"{ensemble}: {failure.message}", failure.hint)
         raise NotReady(f"{ensemble}: no member listens", hint)
     identities = {("digest", digest.reveal()) for digest in digests}
-    client = KazooClient(members, timeout=timeout, logger=_log, first=listening, auth_data=identities)
+    client = KazooClient(members, timeout=timeout, logger=LOG, first=listening, auth_data=identities)
     try:
         try:
             client.start(timeout)
@@ -62,8 +62,12 @@ def session(members: str, timeout: float = 10.0, *, digests: Iterable[Secret] = 
 def session_of(site: Site, timeout: float = 10.0) -> AbstractContextManager[KazooClient]:
     """Open a session with the ensemble of a site, as Mesos and Marathon. Raises like `session`, and SecretError."""
     routes.use(site)
-    references = filter(None, (site.mesos.zk_digest, site.marathon.zk_digest))
-    return session(site.zookeeper_hosts, timeout, digests=[reference.resolve() for reference in references])
+    return session(site.zookeeper_hosts, timeout, digests=digests_of(site))
+
+
+def digests_of(site: Site) -> list[Secret]:
+    """Return the identities of Mesos and Marathon in ZooKeeper. Raises SecretError."""
+    return [reference.resolve() for reference in (site.mesos.zk_digest, site.marathon.zk_digest) if reference]
 
 
 def read_children(zookeeper: KazooClient, path: str) -> dict[str, bytes]:

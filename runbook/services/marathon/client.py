@@ -56,9 +56,11 @@ from runbook.services.marathon.apps import (
     AppDifference,
     app_id,
     body_of,
+    dependencies_of,
     depends_on_version,
     differences,
     dropped_fields,
+    minor_version,
     update_of,
     without_fields,
 )
@@ -203,6 +205,27 @@ class Marathon(HttpClient):
     def tasks(self, name: str | None = None) -> list[Json]:
         """Return the tasks of one app, or of all apps."""
         return self._list(self._send("GET", "/v2/tasks" if name is None else f"{_path(name)}/tasks"), "tasks")
+
+    def group_dependencies(self) -> dict[str, list[str]]:
+        """Return the absolute ids of the dependencies of each group that has any."""
+        try:
+            groups, dependencies = [self._object(self._send("GET", "/v2/groups"), "id")], {}
+        except NotFound:
+            return {}
+        while groups:
+            group = groups.pop()
+            groups += group.get("groups") or ()
+            dependencies[group["id"]] = dependencies_of(group)
+        return {name: needed for name, needed in dependencies.items() if needed}
+
+    def pods(self) -> list[Json]:
+        """Return the definitions of the pods, which exist from 1.4 on."""
+        if minor_version(str(self.info()["version"])) < (1, 4):
+            return []
+        try:
+            return list(self._send("GET", "/v2/pods").json())
+        except NotFound:
+            return []
 
     def deployments(self) -> list[Json]:
         """Return the running deployments, in the same form for all versions: `steps` is a list of lists of actions."""

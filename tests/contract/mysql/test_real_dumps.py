@@ -19,7 +19,7 @@ from sshserver import SshServer
 from runbook.errors import BackupError, StepFailed
 from runbook.operations.backup import database
 from runbook.operations.backup.database import DUMP, DatabasePart
-from runbook.operations.backup.selection import Selection
+from runbook.operations.backup.selection import BackupSelection
 from runbook.remote.hosts import Hosts
 from runbook.secrets import Secret
 from runbook.services.mysql.client import Account, MySqlServer
@@ -54,7 +54,7 @@ class Bench:
     sql: Callable[..., list[tuple[Any, ...]]]
 
     def part(self, **selection: Any) -> DatabasePart:
-        return DatabasePart(self.hosts, Selection(**selection))
+        return DatabasePart(self.hosts, BackupSelection(**selection))
 
 
 @pytest.fixture(scope="module")

@@ -17,7 +17,7 @@ from registry_daemon import OCI_INDEX, OCI_MANIFEST, Pusher, Running, digest, la
 
 from runbook.errors import BackupError, DigestMismatch, StepFailed
 from runbook.operations.backup.registry import RegistryPart, SavedRegistry
-from runbook.operations.backup.selection import Selection
+from runbook.operations.backup.selection import BackupSelection
 from runbook.operations.move_registry.steps import ImageName, tags_of
 from runbook.remote.hosts import Hosts
 from runbook.services.registry import Registry
@@ -44,7 +44,7 @@ def daemon(binary: Path, tmp_path: Path) -> Iterator[Running]:
 def part(daemon: Running, *images: str) -> RegistryPart:
     hosts = "hosts: [{name: a, address: 127.0.0.1, roles: [docker, registry]}]"
     text = f"name: real\n{hosts}\nopen_ports: 1024-65535\nregistry: {{port: {daemon.url.rpartition(':')[2]}}}"
-    return RegistryPart(Hosts.of(Site.parse(text, Path("real.yml"))), Selection(images=images))
+    return RegistryPart(Hosts.of(Site.parse(text, Path("real.yml"))), BackupSelection(images=images))
 
 
 def tags(daemon: Running) -> dict[str, str]:

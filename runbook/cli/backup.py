@@ -1,0 +1,280 @@
+"""`runbook backup` and `runbook restore`: the operations of these names, and what needs only the directory."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from datetime import datetime
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from runbook.cli.common import (
+    DIRECTORY,
+    FILE,
+    cell_timeout_option,
+    cut_off,
+    echo,
+    mode_option,
+    print_table,
+    site_argument,
+)
+from runbook.cli.gates import gate_options
+from runbook.cli.operate import operate, place_options
+from runbook.errors import BackupError
+from runbook.wording import plural, size
+
+if TYPE_CHECKING:
+    from runbook.store import Backup, Store
+
+store_argument = click.argument("directory", metavar="DIR", type=DIRECTORY)
+backup_option = click.option(
+    "--backup", metavar="NAME", help="The beginning of a backup's name.  [default: the last complete one]"
+)
+identity_option = click.option(
+    "--identity", "identities", type=FILE, multiple=True, help="A private key of age or SSH that decrypts the backup."
+)
+signers_option = click.option(
+    "--signers", type=FILE, help="Refuse a backup that no key in this allowed signers file of ssh-keygen has signed."
+)
+of_site_option = click.option("--of-site", metavar="NAME", help="The site that was backed up, if it has another name.")
+without_option = click.option("--without", metavar="PARTS", help="Leave out these parts.")
+
+RUN = ("mode", "approve", "plan", "yes", "reason", "no_input", "outputs", "notebooks", "cell_timeout")
+"""The options of `runbook operate`. All others are parameters of the notebook."""
+
+
+def _operate(ctx: click.Context, name: str, site: Path, options: Mapping[str, Any]) -> None:
+    """Run an operation as `runbook operate` does, and exit with its status."""
+
+    def text(option: str, value: object) -> str:
+        if not str(value).strip(", "):  # an empty variable must not select everything
+            raise click.UsageError(f"--{option.replace('_', '-')} is empty")
+        if isinstance(value, tuple):
+            return ",".join(text(option, item) for item in value)
+        return str(value.absolute() if isinstance(value, Path) else value)
+
+    given = {option: value for option, value in options.items() if option not in RUN and value not in (None, (), False)}
+    parameters = {option: text(option, value) for option, value in given.items()}
+    run = {option: options[option] for option in RUN if option in options}
+    ctx.invoke(operate, name=name, site=site, parameters=parameters, **run)
+
+
+class _BackupCommands(click.Group):
+    """A group in which the name of the command `make` may be left out."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        is_named = not args or args[0] in (*self.commands, *ctx.help_option_names)
+        return super().parse_args(ctx, args if is_named else ["make", *args])
+
+
+@click.group(cls=_BackupCommands)
+def backup() -> None:
+    """Back up a cluster; list, verify and prune backups.
+
+    `runbook backup SITE --to DIR` is short for `runbook backup make SITE --to DIR`.
+    """
+
+
+@backup.command("make")
+@site_argument
+@click.option("--to", "directory", type=DIRECTORY, required=True, help="The directory of the backups.")
+@click.option(
+    "--recipient",
+    "recipients",
+    metavar="KEY",
+    multiple=True,
+    help="Encrypt to this public key of age or SSH, or to those in this file; may be repeated.",
+)
+@click.option("--unencrypted", is_flag=True, help="Do not encrypt the backup, although it contains secrets.")
+@click.option("--only", metavar="PARTS", help="Save only these parts, for instance apps,database.")
+@without_option
+@click.option("--data", metavar="APPS", help="Also save the data directories of these apps.")
+@click.option("--lock-tables", is_flag=True, help="Let writers wait during the dump: for tables other than InnoDB.")
+@click.option(
+    "--mode",
+    type=click.Choice(["plan", "apply", "verify"]),
+    default="apply",
+    show_default=True,
+    help="plan shows what would be saved; apply saves it; verify checks the last backup with these parts.",
+)
+@place_options
+@cell_timeout_option
+@click.pass_context
+def backup_make(ctx: click.Context, /, site: Path, **options: Any) -> None:
+    """Save SITE to a directory, and write a record. Nothing changes on the cluster.
+
+    If a part cannot be saved, the backup is marked as partial and the exit status is 1.
+    """
+    _operate(ctx, "backup", site, options)
+
+
+def _open(directory: Path, identities: Sequence[Path] = ()) -> Store:
+    from runbook.store import Identities, Store
+
+    return Store.open(directory, Identities.of(identities))
+
+
+def _state(item: Backup) -> str:
+    if failures := item.manifest.failures:
+        return f"partial: without {', '.join(failures)}"
+    return f"before the restore of {item.manifest.before_restore}" if item.manifest.before_restore else "complete"
+
+
+@backup.command("list")
+@store_argument
+def backup_list(directory: Path) -> None:
+    """List the backups in DIR, the oldest first. Needs no key."""
+    import pandas as pd
+
+    from runbook.store.proofs import RestoreProof
+    from runbook.views.tables import Table
+
+    readable, damaged = _open(directory).backups()
+    rows = [
+        (
+            item.id,
+            _state(item),
+            ", ".join(item.manifest.parts),
+            size(item.manifest.size),
+            "yes" if item.manifest.recipients else "no",
+            str(RestoreProof.of(item) or ""),
+        )
+        for item in readable
+    ]
+    frame = pd.DataFrame(rows, columns=["backup", "state", "parts", "size", "encrypted", "restore"])
+    print_table(Table(frame, plural(len(rows), "backup")))
+    for error in damaged.values():
+        echo(error.message, err=True)
+
+
+@backup.command("verify")
+@store_argument
+@click.option("--backup", metavar="NAME", help="The beginning of a backup's name, or `last`.  [default: all]")
+@identity_option
+@signers_option
+@click.option(
+    "--restore",
+    "site",
+    type=FILE,
+    metavar="SITE",
+    help="Load one backup, by default the last, into scratch servers on the hosts of SITE, and compare.",
+)
+@of_site_option
+@place_options
+@click.pass_context
+def backup_verify(ctx: click.Context, /, site: Path | None, **options: Any) -> None:
+    """Check the manifest and every file of the backups in DIR.
+
+    Without a key, the stored files are compared with their digests. With one, they are also decrypted. The exit status
+    is 1 if a backup is damaged, or if none is complete.
+    """
+    from runbook.signing.allowed_signers import AllowedSigners
+
+    if site is not None:
+        _operate(ctx, "prove_backup", site, {**options, "mode": "verify"})
+    if idle := [name for name in ("of_site", "outputs", "notebooks") if options[name]]:
+        raise click.UsageError(f"--{idle[0].replace('_', '-')} needs --restore")
+    store = _open(options["directory"], options["identities"])
+    signers = AllowedSigners.load(options["signers"]) if options["signers"] else None
+    backups, errors = ([store.find(options["backup"])], {}) if options["backup"] else store.backups()
+    intact: set[str] = set()  # backups share most of their files
+    for item in backups:
+        files = {entry.stored: name for name, entry in item.manifest.entries.items() if entry.stored not in intact}
+        try:
+            signature = "not signed" if not item.envelope.signatures else "signed; use --signers to check by whom"
+            signature = f"signed by {item.signer(signers)}" if signers else signature
+            if store.identities.keys:
+                item.require([])
+            item.require_intact(files.values())
+            intact.update(files)
+        except BackupError as error:
+            errors[item.id] = error
+        else:
+            echo(f"{item.id}: intact, {_state(item)}, {signature}")
+    for name, problem in errors.items():
+        echo(f"{name}: {problem.message}")
+    if not (errors or any(item.manifest.complete for item in backups)):
+        raise BackupError("no complete backup was found", "make one")
+    ctx.exit(1 if errors else 0)
+
+
+@backup.command("prune")
+@store_argument
+@click.option(
+    "--keep", metavar="AGE", type=cut_off, required=True, help="Keep backups newer than this: 90d, 6mo, or a date."
+)
+@click.option("--damaged", is_flag=True, help="Also remove backups whose manifest cannot be read.")
+@click.option("--yes", is_flag=True, help="Do not ask.")
+def backup_prune(directory: Path, keep: datetime, damaged: bool, yes: bool) -> None:
+    """Remove old backups from DIR, after listing them and asking.
+
+    The last complete backup of each site is kept, and so is an older one with parts that the last one lacks.
+    """
+    store = _open(directory)
+    (readable, unreadable), protected = store.backups(), store.protected()
+    if unreadable and not damaged:
+        raise BackupError(next(iter(unreadable.values())).message, "add --damaged to remove it too")
+    expired = [item.id for item in readable if item.manifest.started < keep]
+    names = [*(name for name in expired if name not in protected), *unreadable]
+    count = f"{len(names)} of {plural(len(store.ids()), 'backup')}"
+    echo(f"cut-off: begun before {keep.isoformat(' ', 'seconds')}; {count} to remove", err=True)
+    for name in names:
+        echo(name)
+    for name in sorted(protected.intersection(expired)):
+        echo(f"{name} is kept: it is the last complete backup with its parts", err=True)
+    if not names:
+        echo("nothing to remove")
+    elif yes or click.confirm(f"Remove {plural(len(names), 'backup')}?", err=True):
+        echo(f"{size(store.remove(names))} freed")
+
+
+@backup.command("extract")
+@store_argument
+@click.option("--to", "target", type=DIRECTORY, required=True, help="A directory that does not exist yet.")
+@click.option("--part", default="parameters", show_default=True, help="The part whose files are written.")
+@backup_option
+@identity_option
+@signers_option
+def backup_extract(
+    directory: Path, target: Path, part: str, backup: str | None, identities: Sequence[Path], signers: Path | None
+) -> None:
+    """Write the files of one part of a backup in DIR to a new directory, decrypted."""
+    from runbook.signing.allowed_signers import AllowedSigners
+    from runbook.store.extraction import extract
+
+    chosen = _open(directory, identities).find(backup or "last", parts=[part])
+    if signers:
+        chosen.signer(AllowedSigners.load(signers))
+    echo(f"{plural(extract(chosen, part, target), 'file')} of {chosen.id} written to {target}")
+
+
+@click.command()
+@site_argument
+@click.option("--from", "directory", type=DIRECTORY, help="The directory of the backups. Not needed with --plan.")
+@backup_option
+@identity_option
+@signers_option
+@of_site_option
+@click.option("--only", metavar="PARTS", help="Restore these whole parts, for instance database, or znodes.")
+@without_option
+@click.option("--apps", metavar="APPS", help="Restore the definitions of these apps.")
+@click.option("--images", metavar="NAMES", help="Restore these repositories, or REPOSITORY:TAG.")
+@click.option("--hosts", metavar="NAMES", help="Restore the configuration of these hosts.")
+@click.option("--data", metavar="APPS", help="Restore the data directories of these apps.")
+@click.option("--save-to", type=DIRECTORY, help="Where what is overwritten is saved first.  [default: as --from]")
+@mode_option(
+    "plan shows what would be replaced; apply does it; verify reports differences as drift.", "apply", "verify"
+)
+@gate_options
+@place_options
+@cell_timeout_option
+@click.pass_context
+def restore(ctx: click.Context, /, site: Path, **options: Any) -> None:
+    """Restore SITE from a backup, and write a record.
+
+    Without a selection, all parts but the znodes are restored. The cluster must be rolled out.
+    """
+    if options["directory"] is None and options["plan"] is None:
+        raise click.UsageError("Missing option '--from'.")
+    _operate(ctx, "restore", site, options)

@@ -1,0 +1,79 @@
+"""What the operations on backups share: their arguments, and how they find a backup."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Annotated, NoReturn
+
+from pydantic import PlainValidator
+
+from runbook.errors import BackupError, ParameterError, Problem, SigningError
+from runbook.operations.backup.parts import PARTS
+from runbook.services.marathon.apps import app_id
+from runbook.signing.allowed_signers import AllowedSigners
+from runbook.site import Site
+from runbook.site.arguments import NOTEBOOK, Metavar, Names, OperationArguments, names_in
+from runbook.site.values import refusal
+from runbook.store import Backup, Identities, Store
+
+
+def _parts(value: object) -> tuple[str, ...]:
+    known = [part.name for part in PARTS]
+    if unknown := [name for name in names_in(value) if name not in known]:
+        raise refusal(f"a backup has no part {', '.join(unknown)}", f"its parts are {', '.join(known)}")
+    return names_in(value)
+
+
+PartNames = Annotated[tuple[str, ...], PlainValidator(_parts), Metavar("PARTS")]
+AppIds = Annotated[
+    tuple[str, ...], PlainValidator(lambda value: tuple(dict.fromkeys(map(app_id, names_in(value))))), Metavar("APPS")
+]
+
+
+def refuse(argument: str, message: str, hint: str) -> NoReturn:
+    """Raise ParameterError for an argument."""
+    raise ParameterError([Problem(NOTEBOOK, 0, argument, message, hint)])
+
+
+@contextmanager
+def about(argument: str) -> Iterator[None]:
+    """Report an error of a store or a key as a problem with an argument."""
+    try:
+        yield
+    except (BackupError, SigningError) as error:
+        refuse(argument, error.message, error.hint or "")
+
+
+class BackupSource(OperationArguments):
+    """The arguments that name a backup to read."""
+
+    directory: Annotated[str, Metavar("DIR")]
+    """The directory of the backups."""
+    backup: str = "last"
+    """The beginning of a backup's name, or `last`: the newest complete one that has the parts."""
+    identities: Names = ()
+    """Files with private keys, one of which decrypts the backup."""
+    signers: Annotated[str, Metavar("FILE")] = ""
+    """An allowed signers file of ssh-keygen. With it, a backup is refused unless one of these keys signed it."""
+    of_site: str = ""
+    """The name of the site that was backed up, if it is not that of this one."""
+
+    def find(self, site: Site, parts: Collection[str] = ()) -> Backup:
+        """Return the backup. Raises ParameterError if it is missing or foreign, or if key or signature do not fit."""
+        with about("identities"):
+            identities = Identities.of(self.identities)
+        with about("directory"):
+            store = Store.open(Path(self.directory).expanduser(), identities)
+        with about("backup"):
+            backup = store.find(self.backup, self.of_site or site.name, parts)
+        if (origin := backup.manifest.site) != (self.of_site or site.name):
+            hint = f"if it is meant for {site.name}, name its site: --of-site {origin}"
+            refuse("backup", f"{backup.id} is a backup of the site {origin}", hint)
+        if self.signers:
+            with about("signers"):
+                backup.signer(AllowedSigners.load(Path(self.signers).expanduser()))
+        with about("identities"):
+            backup.require([])
+        return backup

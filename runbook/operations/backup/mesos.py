@@ -1,0 +1,154 @@
+"""What the operator has set in Mesos: the maintenance schedule and the quotas.
+
+The rest of the masters' replicated log is the list of slaves, which register again by themselves.
+
+Sources: docs/quota.md and docs/maintenance.md of Mesos 0.28.0; `src/master/quota_handler.cpp` of 1.11.0.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Any
+from urllib.parse import quote
+
+import pandas as pd
+
+from runbook.operations.backup.addresses import MovedAddresses
+from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
+from runbook.remote.gate_request import GateRequest
+from runbook.services.mesos.checks import masters_of
+from runbook.services.mesos.client import MesosMaster
+from runbook.services.mesos.maintenance import SCHEDULE
+from runbook.store import Backup, BackupWriter
+from runbook.wording import plural
+
+RESTORE_MESOS = "restore-mesos"
+"""The gate before machines are scheduled for maintenance or quotas are set, either of which can withhold resources."""
+ENTRY = "mesos/settings.json"
+QUOTA = "/master/quota"
+
+Json = dict[str, Any]
+
+
+@dataclass(frozen=True)
+class _MesosPlan(RestorePlan):
+    """`windows`: the whole new schedule, if it differs. `quotas`: those to set; `replaced`: the roles that have one."""
+
+    windows: list[Json] | None = None
+    quotas: Mapping[str, Json] = field(default_factory=dict)
+    replaced: frozenset[str] = frozenset()
+
+
+class MesosSettings(RestorablePart):
+    """A restore sets the windows and quotas of the backup, keeps all others, and brings no machine down or up."""
+
+    name = "mesos"
+
+    def applies(self) -> bool:
+        return bool(self.site.having("mesos_master"))
+
+    def preview(self) -> str:
+        return _described(self._current())
+
+    def save(self, writer: BackupWriter) -> dict[str, Any]:
+        settings = self._current()
+        writer.add_json(ENTRY, settings)
+        return {"text": _described(settings)}
+
+    def plan(self, backup: Backup) -> RestorePlan:
+        saved, current = backup.json(ENTRY), self._current()
+        moved = MovedAddresses.of(backup, self.site)
+        desired, scheduled = (
+            _by_machine(json.loads(moved.replace(json.dumps(saved["windows"])))),
+            _by_machine(current["windows"]),
+        )
+        windows = {name: window for name, window in desired.items() if scheduled.get(name) != window}
+        quotas = {
+            role: quota for role, quota in saved["quotas"].items() if not _is_set(quota, current["quotas"].get(role))
+        }
+        differences = [
+            *(_difference(f"maintenance of {name}", name in scheduled) for name in windows),
+            *(_difference(f"quota of {role}", role in current["quotas"]) for role in quotas),
+        ]
+        table = pd.DataFrame([(item.subject, item.summary) for item in differences], columns=["setting", "change"])
+        question = "change these settings of Mesos, which may then withhold resources from Marathon"
+        down = [_machine(machine) for machine in saved["down"] if machine not in current["down"]]
+        return _MesosPlan(
+            tuple(differences),
+            (GateRequest(RESTORE_MESOS, question, table),) if differences else (),
+            tuple(f"{name} was down for maintenance: to bring it down again, run drain_slaves" for name in down),
+            list((scheduled | windows).values()) if windows else None,
+            quotas,
+            frozenset(current["quotas"]),
+        )
+
+    def restore(self, backup: Backup, plan: RestorePlan) -> None:
+        assert isinstance(plan, _MesosPlan)
+        with masters_of(self.site) as masters:
+            leader = masters.leader()
+            if plan.windows is not None:
+                leader.endpoint.request("POST", SCHEDULE, body={"windows": plan.windows})
+            for role, quota in plan.quotas.items():
+                _set_quota(leader, role, quota, exists=role in plan.replaced)
+
+    def _current(self) -> Json:
+        with masters_of(self.site) as masters:
+            endpoint = masters.leader().endpoint
+            answer = endpoint.get(QUOTA, expect={200, 404})  # quotas exist from 0.27 on
+            quotas = answer.json() if answer.status == 200 else {}
+            return {
+                "windows": endpoint.get(SCHEDULE).json().get("windows", []),
+                "down": endpoint.get("/master/maintenance/status").json().get("down_machines", []),
+                "quotas": _by_role(quotas),
+            }
+
+
+def _described(settings: Json) -> str:
+    machines, quotas = len(_by_machine(settings["windows"])), len(settings["quotas"])
+    return f"{plural(machines, 'machine')} in the maintenance schedule, {plural(quotas, 'quota')}"
+
+
+def _difference(subject: str, exists: bool) -> Difference:
+    return Difference("mesos", subject, "replace" if exists else "set", overwrites=exists)
+
+
+def _machine(machine: Json) -> str:
+    return " ".join(dict.fromkeys(machine[key].lower() for key in ("hostname", "ip") if key in machine))
+
+
+def _by_machine(windows: list[Json]) -> dict[str, Json]:
+    """Return a window of its own for each machine, which means the same: a machine is in at most one."""
+    return {
+        _machine(machine): {**window, "machine_ids": [machine]}
+        for window in windows
+        for machine in window["machine_ids"]
+    }
+
+
+def _by_role(answer: Json) -> dict[str, Json]:
+    """Return the `guarantees` of each role by resource, and from Mesos 1.9 on its `limits`."""
+    quotas: dict[str, Json] = {
+        info["role"]: {"guarantees": {resource["name"]: resource["scalar"] for resource in info.get("guarantee", ())}}
+        for info in answer.get("infos", ())
+    }
+    for config in answer.get("configs", ()):
+        quotas[config["role"]] = {name: config.get(name, {}) for name in ("guarantees", "limits")}
+    return quotas
+
+
+def _is_set(saved: Json, current: Json | None) -> bool:
+    return current is not None and all(current.get(name) == value for name, value in saved.items())
+
+
+def _set_quota(leader: MesosMaster, role: str, quota: Json, *, exists: bool) -> None:
+    """Set a quota with `force`: a cluster that is being rebuilt may not have all its slaves yet."""
+    if "limits" in quota:
+        update = {"force": True, "quota_configs": [{"role": role, **quota}]}
+        leader.endpoint.request("POST", "/api/v1", body={"type": "UPDATE_QUOTA", "update_quota": update})
+        return
+    if exists:
+        leader.endpoint.request("DELETE", f"{QUOTA}/{quote(role)}")
+    guarantee = [{"name": name, "type": "SCALAR", "scalar": value} for name, value in quota["guarantees"].items()]
+    leader.endpoint.request("POST", QUOTA, body={"role": role, "guarantee": guarantee, "force": True})

@@ -1,0 +1,33 @@
+"""The parameter file and its app files. `runbook backup extract` writes them back: a restore needs them first."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+from typing import Any
+
+from runbook.errors import BackupError
+from runbook.operations.backup.part import Part
+from runbook.store import BackupWriter
+from runbook.wording import plural
+
+
+class ParameterFiles(Part):
+    """The files, named from the directory that contains them all, so that their relative paths stay valid."""
+
+    name = "parameters"
+
+    def preview(self) -> str:
+        return f"{self.site.file.name} and {plural(len(self.site.app_paths), 'app file')}"
+
+    def save(self, writer: BackupWriter) -> dict[str, Any]:
+        paths = [Path(os.path.abspath(path)) for path in (self.site.file, *self.site.app_paths)]
+        top = os.path.commonpath([path.parent for path in paths])
+        for path in paths:
+            try:
+                content = path.read_bytes()
+            except OSError as error:
+                raise BackupError(f"{path}: cannot be read: {error.strerror}", "put the file back") from error
+            writer.add(f"{self.name}/{path.relative_to(top)}", [content])
+        writer.uncovered.append("the secrets and private keys that the parameters refer to")
+        return {"text": self.preview(), "file": str(paths[0].relative_to(top))}

@@ -1,0 +1,455 @@
+"""The operations backup, prove_backup and restore, and their commands, with parts that keep their state in memory."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+from collections.abc import Callable
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from typing import Any, ClassVar
+
+import pandas as pd
+import pytest
+from click.testing import CliRunner, Result
+from fake_marathon import parameters
+
+from runbook import events, settings
+from runbook.cli import main
+from runbook.errors import (
+    BackupError,
+    ChapterFailed,
+    CheckFailed,
+    DriftFound,
+    GateRefused,
+    HostUnreachable,
+    ParameterError,
+    StepFailed,
+)
+from runbook.findings import Severity
+from runbook.operations.backup import arguments, restoring, saving
+from runbook.operations.backup.addresses import MovedAddresses
+from runbook.operations.backup.parameters import ParameterFiles
+from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
+from runbook.operations.backup.restoring import Restore
+from runbook.operations.backup.saving import BackUp, ProveBackup
+from runbook.operations.cluster_check import backups
+from runbook.operations.cluster_check.thresholds import Thresholds
+from runbook.remote.checks import CheckOutcome, Precondition
+from runbook.remote.gate_request import GateRequest
+from runbook.remote.hosts import Hosts
+from runbook.site import Site
+from runbook.store import Backup, BackupWriter, Identities, Store
+
+FORMAT_1 = Path(__file__).parents[1] / "payloads" / "backups" / "format-1"
+NOTEBOOKS = Path(__file__).parents[2] / "notebooks"
+
+
+class InMemory(RestorablePart):
+    """A part whose content is `cluster[name]`. `hooks` are called by the name of the part and of the method."""
+
+    cluster: ClassVar[dict[str, str]] = {}
+    hooks: ClassVar[dict[str, Callable[[], Any]]] = {}
+
+    def _hook(self, method: str) -> Any:
+        return self.hooks.get(f"{self.name}.{method}", lambda: None)()
+
+    def preview(self) -> str:
+        return "a text"
+
+    def save(self, writer: BackupWriter) -> dict[str, Any]:
+        writer.add_json(f"{self.name}/text", self.cluster[self.name])
+        self._hook("save")
+        return {"text": "a text"}
+
+    def plan(self, backup: Backup) -> RestorePlan:
+        current = self.cluster[self.name]
+        if current == backup.json(f"{self.name}/text"):
+            return RestorePlan()
+        request = GateRequest("change-app", f"replace {self.name}", pd.DataFrame({"lost": [current]}))
+        return RestorePlan((Difference("memory", self.name, "replace", overwrites=bool(current)),), (request,))
+
+    def preconditions(self, backup: Backup, plan: RestorePlan) -> list[Precondition]:
+        return [Precondition("it is ready", lambda: CheckOutcome(not self._hook("busy"), "asked"), 0)]
+
+    def restore(self, backup: Backup, plan: RestorePlan) -> None:
+        self.cluster[self.name] = backup.json(f"{self.name}/text")
+        self._hook("restore")
+
+    def prove(self, backup: Backup) -> CheckOutcome:
+        return CheckOutcome(not self._hook("differs"), "compared")
+
+
+class Database(InMemory):
+    name = "database"
+
+
+class Apps(InMemory):
+    name = "apps"
+
+
+class Znodes(InMemory):
+    name, on_request = "znodes", True
+
+
+SAVED = {"znodes": "saved znodes", "database": "saved rows", "apps": "saved apps"}
+LATER = {"znodes": "later znodes", "database": "later rows", "apps": "later apps"}
+
+
+@pytest.fixture
+def cluster(working_directory: Path, monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
+    """The state of the parts. The working directory has site.yml and the SSH key `key`."""
+    for module in (arguments, saving):
+        monkeypatch.setattr(module, "PARTS", (ParameterFiles, Znodes, Database, Apps))
+    monkeypatch.setattr(restoring, "RESTORABLE", {kind.name: kind for kind in (Znodes, Database, Apps)})
+    monkeypatch.setattr(InMemory, "cluster", dict(SAVED))
+    monkeypatch.setattr(InMemory, "hooks", {})
+    Path("site.yml").write_text(parameters(5).replace("client_port: 1", "client_port: 1, lock_path: null"))
+    new_key("key")
+    return InMemory.cluster
+
+
+def new_key(name: str) -> None:
+    subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", name], check=True)
+
+
+def store() -> Store:
+    return Store.open(Path("backups"), Identities.of(["key"]))
+
+
+def back_up(mode: str = "apply", **given: Any) -> Backup | None:
+    chapter = BackUp.open("site.yml", mode, **{"directory": "backups", "recipients": "key.pub", **given})
+    chapter.save()
+    chapter.finish()
+    return store().backups()[0][-1] if mode == "apply" else None
+
+
+def restore(mode: str = "apply", yes: bool = True, **given: Any) -> None:
+    """Run the restore without the cell that checks the backup."""
+    chapter = Restore.open("site.yml", mode, yes, **{"directory": "backups", "identities": "key", **given})
+    chapter.restore()
+    chapter.finish()
+
+
+def fail() -> None:
+    raise HostUnreachable("node1: connection lost")
+
+
+def damage(name: str) -> None:
+    backup = store().find()
+    path = backup.blobs.path(backup.entry(name).stored)
+    path.write_bytes(path.read_bytes()[:-1])
+
+
+def command(*words: object, typed: str | None = None) -> Result:
+    return CliRunner().invoke(main, list(map(str, words)), input=typed)
+
+
+def of_kind(emitted: list[events.Event], kind: str, field: str) -> list[Any]:
+    return [event[field] for event in emitted if event["event"] == kind]
+
+
+# backup
+
+
+def test_a_backup_is_encrypted_and_names_what_it_leaves_out(cluster: dict[str, str]) -> None:
+    back_up(without="znodes")
+    manifest = store().find().manifest
+    assert manifest.parts.keys() == {"parameters", "database", "apps"}
+    assert "the part znodes" in manifest.uncovered
+    assert not any(b"saved rows" in path.read_bytes() for path in Path("backups").rglob("*") if path.is_file())
+
+
+def test_a_plan_writes_nothing(cluster: dict[str, str], emitted: list[events.Event]) -> None:
+    back_up("plan")
+    assert of_kind(emitted, "step", "status") == ["would change"] * 4
+    assert not Path("backups").exists()
+
+
+@pytest.mark.parametrize(
+    ("given", "message"),
+    [
+        ({"recipients": ""}, "choose whether it is encrypted"),
+        ({"unencrypted": True}, "choose whether it is encrypted"),
+        ({"recipients": "key"}, "not a public key"),
+        ({"only": "mysql"}, "a backup has no part mysql"),
+        ({"only": "apps", "without": "apps"}, "no part is left"),
+        ({"only": "apps", "lock_tables": True}, "the part database is not saved"),
+    ],
+)
+def test_wrong_arguments_of_a_backup(cluster: dict[str, str], given: dict[str, Any], message: str) -> None:
+    with pytest.raises(ParameterError, match=message):
+        back_up(**given)
+    assert not [*Path("outputs").iterdir(), *Path().glob("backups")]
+
+
+def test_a_part_that_fails_makes_the_backup_partial_and_the_run_fail(cluster: dict[str, str]) -> None:
+    whole = back_up()
+    cluster |= LATER
+    InMemory.hooks["apps.save"] = fail
+    with pytest.raises(BackupError, match="is partial:\napps: node1: connection lost"):
+        back_up()
+    partial = store().backups()[0][-1]
+    assert ("database" in partial.manifest.parts, "apps" in partial.manifest.parts) == (True, False)
+    assert whole is not None
+    assert store().find().id == whole.id
+    with pytest.raises(ParameterError, match="saving apps failed"):
+        restore(backup=partial.id)
+    cluster |= SAVED
+    restore(backup=partial.id, without="apps")
+    assert cluster == SAVED | {"database": "later rows"}
+
+
+def test_verify_finds_a_damaged_file(cluster: dict[str, str]) -> None:
+    back_up()
+    back_up("verify")
+    damage("apps/text")
+    with pytest.raises(ChapterFailed, match="1 damaged"):
+        back_up("verify")
+
+
+# restore
+
+
+def test_a_restore_saves_first_and_can_be_run_again_and_undone(cluster: dict[str, str]) -> None:
+    whole = back_up()
+    cluster |= LATER
+    InMemory.hooks["database.restore"] = fail
+    with pytest.raises(HostUnreachable):
+        restore()
+    assert cluster == LATER | {"database": "saved rows"}
+    before = store().backups()[0][-1]
+    assert whole is not None
+    assert (before.manifest.before_restore, before.manifest.recipients) == (whole.id, whole.manifest.recipients)
+    InMemory.hooks.clear()
+    restore()
+    assert cluster == SAVED | {"znodes": "later znodes"}
+    restore(backup=before.id)
+    assert cluster == LATER
+    assert store().protected() == {whole.id}
+
+
+def test_last_is_the_newest_backup_that_has_the_parts(cluster: dict[str, str]) -> None:
+    back_up()
+    cluster["apps"] = "newer apps"
+    back_up(only="apps")
+    restore()
+    assert cluster == SAVED
+    restore(only="apps")
+    assert cluster["apps"] == "newer apps"
+
+
+def test_znodes_are_restored_only_on_request(cluster: dict[str, str]) -> None:
+    back_up()
+    cluster |= LATER
+    restore(only="znodes")
+    assert cluster == LATER | {"znodes": "saved znodes"}
+
+
+def test_plan_verify_and_a_refused_gate_change_nothing(cluster: dict[str, str], emitted: list[events.Event]) -> None:
+    whole = back_up()
+    cluster |= LATER
+    restore("plan")
+    assert whole is not None
+    questions = [f"from backup {whole.id}: replace {name}" for name in ("database", "apps")]
+    assert of_kind(emitted, "gate_expected", "question") == questions
+    with pytest.raises(DriftFound):
+        restore("verify")
+    with pytest.raises(GateRefused):
+        restore(yes=False)
+    assert (cluster, store().ids()) == (LATER, [whole.id])
+
+
+def test_gates_come_first_and_are_asked_again_if_more_is_lost(
+    cluster: dict[str, str], emitted: list[events.Event]
+) -> None:
+    back_up()
+    cluster |= {"database": "later rows", "apps": ""}
+    InMemory.hooks["database.restore"] = lambda: cluster.update(apps="written meanwhile")
+    restore()
+    order = [event.get("table") or event["steps"] for event in emitted if event["event"] in ("gate", "change_started")]
+    assert order == [[{"lost": "later rows"}], [{"lost": ""}], ["database"], [{"lost": "written meanwhile"}], ["apps"]]
+    assert store().backups()[0][-1].json("apps/text") == "written meanwhile"
+
+
+@pytest.mark.parametrize(
+    ("hook", "error"), [({"apps.save": fail}, BackupError), ({"database.busy": lambda: True}, CheckFailed)]
+)
+def test_nothing_is_restored_unless_it_is_saved_and_ready(
+    cluster: dict[str, str], hook: dict[str, Any], error: type[Exception]
+) -> None:
+    back_up()
+    cluster |= LATER
+    InMemory.hooks |= hook
+    with pytest.raises(error):
+        restore()
+    assert cluster == LATER
+
+
+def test_a_restore_without_effect_is_not_recorded_as_a_change(
+    cluster: dict[str, str], emitted: list[events.Event]
+) -> None:
+    back_up()
+    cluster["apps"] = ""
+    InMemory.hooks["apps.restore"] = lambda: cluster.update(apps="")
+    emitted.clear()
+    with pytest.raises(StepFailed, match="apps: still not as in the backup"):
+        restore()
+    assert of_kind(emitted, "step", "status") == ["ok", "failed"]
+
+
+def test_a_damaged_backup_is_refused_before_any_change(cluster: dict[str, str]) -> None:
+    back_up()
+    cluster |= LATER
+    damage("apps/text")
+    with pytest.raises(BackupError, match="is damaged"):
+        restore()
+    assert cluster == LATER
+
+
+@pytest.mark.parametrize(
+    ("given", "message"),
+    [
+        ({"identities": ""}, "the backup is encrypted"),
+        ({"identities": "other"}, "none of the given keys"),
+        ({"directory": "outputs"}, "not a directory of backups"),
+        ({"of_site": "another"}, "no complete backup of another"),
+        ({"signers": "signers"}, "it is not signed"),
+        ({"only": "parameters"}, "a restore does not write parameters"),
+        ({"only": "znodes", "apps": "web"}, "a Marathon that is stopped"),
+        ({"apps": "web", "without": "apps"}, "both named and left out"),
+        ({"hosts": "node9"}, "no host node9"),
+    ],
+)
+def test_wrong_arguments_of_a_restore(cluster: dict[str, str], given: dict[str, Any], message: str) -> None:
+    back_up()
+    new_key("other")
+    Path("signers").write_text(f"ops@example.org {Path('key.pub').read_text()}")
+    with pytest.raises(ParameterError, match=message):
+        restore(**given)
+
+
+def test_a_backup_of_another_site_must_be_named(cluster: dict[str, str]) -> None:
+    whole = back_up()
+    assert whole is not None
+    cluster |= LATER
+    Path("site.yml").write_text(Path("site.yml").read_text().replace("name: test", "name: staging"))
+    with pytest.raises(ParameterError, match="--of-site test"):
+        restore(backup=whole.id)
+    restore(of_site="test")
+    assert cluster["apps"] == "saved apps"
+
+
+def test_addresses_are_replaced_whole_and_once() -> None:
+    moved = MovedAddresses({"127.0.0.1": "127.0.0.2", "127.0.0.2": "127.0.0.1", "db": "db2"})
+    assert moved.replace("127.0.0.1:5000,127.0.0.2 127.0.0.12 db.example.org my-db db") == (
+        "127.0.0.2:5000,127.0.0.1 127.0.0.12 db.example.org my-db db2"
+    )
+
+
+# proofs, and the daily check
+
+
+def prove() -> None:
+    chapter = ProveBackup.open("site.yml", "verify", directory="backups", identities="key")
+    chapter.prove()
+    chapter.finish()
+
+
+def checked(later: timedelta = timedelta()) -> dict[str, Severity]:
+    with Hosts.of(Site.load("site.yml")) as hosts:
+        found = backups.findings(hosts, Thresholds.of({"backups": "backups"}), datetime.now(UTC) + later)
+        return {item.cause: item.severity for item in found if "rebuil" not in item.cause}
+
+
+def test_the_daily_check_reports_the_last_backup_and_proof(cluster: dict[str, str]) -> None:
+    assert checked() == {"no usable backup": Severity.PROBLEM}
+    back_up()
+    assert checked() == {"the last backup is recent": Severity.OK, "no restore was proved": Severity.WARNING}
+    prove()
+    assert set(checked().values()) == {Severity.OK}
+    assert list(checked(timedelta(days=32))) == ["the last backup is too old", "the last proved restore is too old"]
+    InMemory.hooks["database.differs"] = lambda: True
+    with pytest.raises(ChapterFailed, match=r"database of .* can be restored: compared"):
+        prove()
+    assert checked()["the last proof of a restore failed"] is Severity.PROBLEM
+
+
+# commands
+
+
+def test_verify_checks_files_and_signers(cluster: dict[str, str], monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv(settings.KEY, str(Path("key").absolute()))
+    back_up()
+    new_key("other")
+    for name in ("key", "other"):
+        Path(f"{name}.signers").write_text(f"{name}@example.org {Path(f'{name}.pub').read_text()}")
+    good = command("backup", "verify", "backups", "--identity", "key", "--signers", "key.signers")
+    assert (good.exit_code, "intact, complete, signed by key@example.org" in good.output) == (0, True), good.output
+    assert command("backup", "verify", "backups", "--signers", "other.signers").exit_code == 1
+    assert command("backup", "verify", "backups", "--identity", "other").exit_code == 1
+    damage("apps/text")
+    bad = command("backup", "verify", "backups")
+    assert (bad.exit_code, "apps/text: damaged" in bad.output) == (1, True), bad.output
+
+
+def test_prune_names_its_cut_off_first_and_keeps_the_last_backup(cluster: dict[str, str]) -> None:
+    back_up()
+    last = back_up()
+    assert last is not None
+    assert command("backup", "prune", "backups", "--keep", "3m").exit_code == 2
+    asked = command("backup", "prune", "backups", "--keep", "9999-01-01", typed="n\n")
+    assert asked.output.startswith("cut-off: begun before 9999-01-01 00:00:00+00:00; 1 of 2 backups to remove")
+    assert len(store().ids()) == 2
+    assert command("backup", "prune", "backups", "--keep", "9999-01-01", "--yes").exit_code == 0
+    assert store().ids() == [last.id]
+    assert last.id in command("backup", "list", "backups").output
+
+
+def test_the_parameters_are_extracted_with_their_app_files(cluster: dict[str, str]) -> None:
+    Path("apps").mkdir()
+    Path("apps/web.json").write_text('{"id": "web", "cmd": "serve"}')
+    Path("site.yml").write_text(f"{Path('site.yml').read_text()}app_files: [apps/web.json]\n")
+    back_up()
+    words = "backup", "extract", "backups", "--identity", "key", "--to", "again"
+    assert command(*words).exit_code == 0
+    assert list(Site.load("again/site.yml").apps) == ["web"]
+    assert "again exists" in command(*words).output
+
+
+@pytest.mark.parametrize(
+    ("words", "mode", "given"),
+    [
+        ("backup site.yml --to backups --unencrypted", "apply", {"unencrypted": True}),
+        ("backup --to backups site.yml --unencrypted --only apps", "apply", {"unencrypted": True, "only": "apps"}),
+        ("restore site.yml --from backups --identity key --apps web", "plan", {"apps": "web"}),
+        ("backup verify backups --identity key --restore site.yml", "verify", {}),
+    ],
+)
+def test_short_commands_run_the_operations(
+    cluster: dict[str, str], monkeypatch: pytest.MonkeyPatch, words: str, mode: str, given: dict[str, Any]
+) -> None:
+    def start(site: Path, options: dict[str, Any]) -> None:
+        started.update(options)
+        raise SystemExit(0)
+
+    started: dict[str, Any] = {}
+    monkeypatch.setattr("runbook.rollout.start.start", start)
+    back_up()
+    result = command(*words.split(), "--notebooks", NOTEBOOKS)
+    assert (result.exit_code, started.get("mode")) == (0, mode), result.output
+    assert started["parameters"].items() >= {"directory": str(Path("backups").absolute()), **given}.items()
+
+
+@pytest.mark.parametrize("empty", ["", " ", ","])
+def test_an_empty_selection_does_not_restore_everything(cluster: dict[str, str], empty: str) -> None:
+    result = command("restore", "site.yml", "--from", "backups", "--apps", empty)
+    assert (result.exit_code, "--apps is empty" in result.output) == (2, True)
+
+
+def test_a_backup_of_format_1_is_read(tmp_path: Path) -> None:
+    """tests/payloads/README.md describes it."""
+    shutil.copytree(FORMAT_1, tmp_path / "store")
+    assert command("backup", "verify", tmp_path / "store").exit_code == 0
+    backup = Store.open(tmp_path / "store").find(parts=["apps", "znodes", "mesos"])
+    assert backup.json("apps/apps.json")["apps"]["/web"]["definition"]["instances"] == 2

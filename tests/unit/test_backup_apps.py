@@ -1,0 +1,242 @@
+"""The parts `apps` and `mesos` of a backup, with a Marathon and a master on the loopback."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+from fake_marathon import FakeMarathon, parameters
+from loopback import Loopback, Piece, Request, answer
+from marathon_answers import task
+from test_backup import FORMAT_1
+
+from runbook.errors import BackupError, StepFailed
+from runbook.operations.backup.addresses import save_addresses
+from runbook.operations.backup.apps import AppDefinitions
+from runbook.operations.backup.mesos import MesosSettings
+from runbook.operations.backup.part import Part
+from runbook.operations.backup.selection import BackupSelection
+from runbook.remote.hosts import Hosts
+from runbook.services.marathon.client import Marathon
+from runbook.site import Site
+from runbook.store import Backup, Recipients, Store
+
+Json = dict[str, Any]
+DATA = {
+    "type": "DOCKER",
+    "docker": {"image": "db"},
+    "volumes": [{"containerPath": "/d", "hostPath": "/srv", "mode": "RW"}],
+}
+
+
+def hosts(text: str, second: str = "127.0.0.2", more: str = "") -> Hosts:
+    """Return a site with a further host, which has the registry and is never contacted."""
+    node2 = f"}}, {{name: node2, address: {second}, roles: [mesos_slave, docker, registry]}}]\n"
+    return Hosts.of(Site.parse(text.replace("}]\n", node2, 1) + more, Path("test.yml")))
+
+
+def saved(part: Part, directory: Path) -> Backup:
+    with Store.create(directory / "backups").writer("test", Recipients()) as writer:
+        save_addresses(writer, part.site)
+        writer.parts[part.name] = part.save(writer)
+        return writer.finish()
+
+
+class Apps:
+    """A Marathon, and the part for it."""
+
+    def __init__(self, fake: FakeMarathon, port: int, directory: Path) -> None:
+        self.fake, self.port, self.directory = fake, port, directory
+
+    def part(self, *names: str, second: str = "127.0.0.2", more: str = "") -> AppDefinitions:
+        return AppDefinitions(hosts(parameters(self.port), second, more), BackupSelection(apps=names))
+
+    def put(self, name: str, **fields: Any) -> None:
+        self.fake.put({"id": name, "cmd": "serve", **fields})
+
+    def save(self) -> Backup:
+        return saved(self.part(), self.directory)
+
+    def restore(self, backup: Backup, part: AppDefinitions | None = None) -> list[str]:
+        """Restore, and return the requests that changed something."""
+        part = part or self.part()
+        self.fake.asked.clear()
+        part.restore(backup, part.plan(backup))
+        assert part.compare(backup) == ()
+        return [request for request in self.fake.asked if not request.startswith("GET")]
+
+
+@pytest.fixture
+def apps(tmp_path: Path) -> Iterator[Apps]:
+    fake = FakeMarathon()
+    with Loopback(fake.reply) as server:
+        yield Apps(fake, server.port, tmp_path)
+
+
+def test_apps_return_in_the_order_of_their_dependencies(apps: Apps, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(Marathon, "group_dependencies", lambda _: {"/shop": ["/z"]})
+    apps.put("/a", dependencies=["/shop"])
+    apps.put("/shop/api", dependencies=["../db"])
+    apps.put("/shop/db")
+    apps.put("/z")
+    backup = apps.save()
+    apps.fake.apps.clear()
+    assert apps.part().plan(backup).requests == ()
+    apps.restore(backup)
+    assert list(apps.fake.apps) == ["/z", "/shop/db", "/shop/api", "/a"]
+
+
+def test_only_changed_apps_are_sent_and_each_task_is_named_without_secrets(apps: Apps) -> None:
+    apps.put("/same")
+    apps.put("/web", instances=2, env={"DB": "saved-value"})
+    backup = apps.save()
+    apps.put("/web", instances=2, env={"DB": "later-value"})
+    apps.put("/new")
+    plan = apps.part().plan(backup)
+    (request,) = plan.requests
+    assert request.name == "change-app"
+    assert [row["task"] for row in request.rows] == [item["id"] for item in apps.fake.apps["/web"]["tasks"]]
+    assert [item.summary for item in plan.differences] == ["change env.DB; restarts 2 tasks"]
+    assert "-value" not in request.text
+    assert plan.notes == ("not in the backup, and left as they are: /new",)
+    assert [text.partition("?")[0] for text in apps.restore(backup)] == ["PUT /v2/apps/web"]
+    assert apps.fake.apps["/web"]["env"] == {"DB": "saved-value"}
+
+
+def test_the_apps_of_format_1_are_restored(apps: Apps) -> None:
+    apps.restore(Store.open(FORMAT_1).find())
+    assert (apps.fake.apps["/web"]["instances"], apps.fake.apps["/web"]["env"]) == (2, {"GREETING": "hello"})
+
+
+def test_one_app_is_restored_alone(apps: Apps) -> None:
+    apps.put("/a")
+    apps.put("/b")
+    backup = apps.save()
+    apps.fake.apps.clear()
+    apps.restore(backup, apps.part("/b"))
+    assert list(apps.fake.apps) == ["/b"]
+    with pytest.raises(BackupError, match="has no app /c"):
+        apps.part("/c").needs(backup)
+
+
+def test_a_task_that_no_gate_named_is_not_ended(apps: Apps) -> None:
+    apps.put("/web")
+    apps.put("/x", dependencies=["/web"])
+    apps.put("/y")
+    backup = apps.save()
+    apps.fake.apps.clear()
+    apps.put("/web", cmd="later")
+    plan = apps.part().plan(backup)
+    apps.fake.apps["/web"]["tasks"] = [task(7, app="/web", host="127.0.0.1")]
+    with pytest.raises(StepFailed, match=r"/web: not changed.*\n/x: not changed, because it depends on /web"):
+        apps.part().restore(backup, plan)
+    assert {name: app["cmd"] for name, app in apps.fake.apps.items()} == {"/web": "later", "/y": "serve"}
+
+
+def test_an_app_whose_instances_do_not_run_is_not_restored_yet(apps: Apps) -> None:
+    apps.put("/web")
+    apps.fake.runs = False
+    apps.put("/broken")
+    backup = apps.save()
+    apps.put("/web")
+    assert [(item.subject, item.overwrites) for item in apps.part().compare(backup)] == [("app /web", False)]
+
+
+def test_constraints_and_images_follow_a_host_to_its_new_address(apps: Apps) -> None:
+    constraints = [["hostname", "CLUSTER", "127.0.0.2"], ["hostname", "LIKE", r"127\.0\.0\.2|127\.0\.0\.22"]]
+    container = {"type": "DOCKER", "docker": {"image": "127.0.0.2:5000/web:1"}}
+    apps.put("/web", constraints=constraints, container=container, env={"DB": "127.0.0.2:3306"})
+    backup = apps.save()
+    apps.fake.apps.clear()
+    part = apps.part(second="127.0.0.3")
+    assert "env.DB has a former address" in part.plan(backup).notes[0]
+    apps.restore(backup, part)
+    web = apps.fake.apps["/web"]
+    assert [words[2] for words in web["constraints"]] == ["127.0.0.3", r"127\.0\.0\.3|127\.0\.0\.22"]
+    assert web["container"]["docker"]["image"] == "127.0.0.3:5000/web:1"
+
+
+def test_data_that_is_not_saved_is_named_and_starting_elsewhere_needs_a_gate(apps: Apps) -> None:
+    apps.put("/free", container=DATA)
+    apps.put("/tied", container=DATA, constraints=[["hostname", "CLUSTER", "127.0.0.1"]])
+    backup = apps.save()
+    assert backup.manifest.uncovered == ("the data of /free in /srv", "the data of /tied in /srv")
+    apps.put("/tied", cmd="later", container=DATA, constraints=[["hostname", "CLUSTER", "127.0.0.1"]])
+    del apps.fake.apps["/free"]
+    rows = [(request.name, row["app"]) for request in apps.part().plan(backup).requests for row in request.rows]
+    assert rows == [("move-app-data", "/free"), ("restart-stateful-app", "/tied")]
+    del apps.fake.apps["/tied"]
+    assert apps.part("/tied").plan(backup).requests == ()
+
+
+def test_the_app_of_mysql_is_left_to_the_rollout(apps: Apps) -> None:
+    more = f"images: {{mysql: {{file: m.tar, sha256: '{'0' * 64}', tag: 'mysql:5.7'}}}}\n"
+    name = f"/{apps.part(more=more).site.mysql.app}"
+    apps.put(name)
+    backup = apps.save()
+    apps.fake.apps.clear()
+    assert apps.part(more=more).compare(backup) == ()
+    with pytest.raises(BackupError, match="is MySQL"):
+        apps.part(name, more=more).needs(backup)
+
+
+# Mesos
+
+
+class Master:
+    """The endpoints of a leader for maintenance and quotas, as in the documentation of Mesos 0.28."""
+
+    def __init__(self) -> None:
+        self.windows: list[Json] = []
+        self.quotas: dict[str, Json] = {}
+
+    def reply(self, request: Request) -> Iterator[Piece]:
+        body = json.loads(request.body or "{}")
+        content: Json = {}
+        match request.method, request.target.removeprefix("/master/").split("/"):
+            case "GET", ["", "metrics", "snapshot"]:
+                content = {"master/elected": 1}
+            case "GET", ["maintenance", "schedule"]:
+                content = {"windows": self.windows}
+            case "POST", ["maintenance", "schedule"]:
+                self.windows = body["windows"]
+            case "GET", ["quota"]:
+                content = {"infos": list(self.quotas.values())}
+            case "POST", ["quota"] if body["role"] not in self.quotas:
+                self.quotas[body["role"]] = body
+            case "DELETE", ["quota", role]:
+                del self.quotas[role]
+        yield answer(200, content)
+
+
+def window(address: str) -> Json:
+    return {"machine_ids": [{"hostname": address, "ip": address}], "unavailability": {"start": {"nanoseconds": 1}}}
+
+
+def quota(role: str, cpus: float) -> dict[str, Json]:
+    return {role: {"role": role, "guarantee": [{"name": "cpus", "type": "SCALAR", "scalar": {"value": cpus}}]}}
+
+
+def test_windows_and_quotas_are_restored_and_later_ones_kept(tmp_path: Path) -> None:
+    master = Master()
+    master.windows, master.quotas = [window("127.0.0.2")], quota("web", 2) | quota("batch", 1)
+    with Loopback(master.reply) as server:
+        text = parameters(5).replace("port: 2", f"port: {server.port}")
+        backup = saved(MesosSettings(hosts(text), BackupSelection()), tmp_path)
+        master.windows, master.quotas = [window("127.0.0.1")], quota("web", 4) | quota("later", 1)
+        part = MesosSettings(hosts(text, "127.0.0.3"), BackupSelection())
+        plan = part.plan(backup)
+        assert [(row["setting"], row["change"]) for row in plan.requests[0].rows] == [
+            ("maintenance of 127.0.0.3", "set"),
+            ("quota of batch", "set"),
+            ("quota of web", "replace"),
+        ]
+        part.restore(backup, plan)
+        assert part.compare(backup) == ()
+    assert (master.windows, master.quotas.keys()) == (
+        [window("127.0.0.1"), window("127.0.0.3")],
+        {"web", "batch", "later"},
+    )
