@@ -117,6 +117,13 @@ def steps(journal: Journal, status: str) -> list[str]:
     return [step for _, step in journal.steps(status)]
 
 
+def essentials(site: Site) -> list[object]:
+    """Return what two files of one cluster must agree in. They may name a route, and allow flags, differently."""
+    hosts = [(host.name, host.address, host.roles, host.myid, host.slave, host.route) for host in site.hosts]
+    mesos = site.mesos.model_dump(exclude={"master": {"allowed_flags"}})
+    return [hosts, mesos, *map(site.value, ("zookeeper", "marathon", "docker", "registry", "registry_web"))]
+
+
 @pytest.mark.usefixtures("password")
 def test_from_check_to_adopt(lab: Lab, ask: Ask, own: Site, ssh_config: Path, tmp_path: Path) -> None:
     labels, of_apps = [f"app /{name}" for name in APPS], ("--chapters", "4,5")
@@ -128,9 +135,7 @@ def test_from_check_to_adopt(lab: Lab, ask: Ask, own: Site, ssh_config: Path, tm
 
         runbook("adopt", "node2", "--ssh-config", ssh_config, "--output", tmp_path / "adopted.yml")
         adopted = Site.load(tmp_path / "adopted.yml")
-        assert adopted.hosts == own.hosts
-        for section in ("zookeeper", "mesos", "marathon", "docker", "registry", "registry_web"):
-            assert adopted.value(section) == own.value(section)
+        assert essentials(adopted) == essentials(own)
         assert (adopted.app_order(), list(map(adopted.app_needs, APPS))) == (APPS, list(map(own.app_needs, APPS)))
 
         with Marathon.of(own) as marathon:
