@@ -249,7 +249,7 @@ CHANGES: Mapping[type[Step], tuple[Change, ...]] = {
     steps.EditedFile: WRITES,
     steps.Absent: (Change("remove"),),
     steps.Directory: (Change("create"),),
-    Package: (Change("install"),),
+    Package: (Change("install"), Change("replace", gate="upgrade")),
     Rpm: (Change("", actions=("install",)), Change("", actions=("replace",))),
     Service: tuple(
         Change("", actions=actions)

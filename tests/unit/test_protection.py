@@ -8,7 +8,7 @@ import ssl
 import subprocess
 import threading
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, nullcontext
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 from types import SimpleNamespace
@@ -31,8 +31,9 @@ from runbook.operations.cluster_check import access
 from runbook.services.common.addresses import connection_file
 from runbook.services.common.protection import AsksForCredentials, Protection, UrlVariables, url_file
 from runbook.services.marathon import steps as marathon_steps
-from runbook.services.marathon.checks import other_settings
+from runbook.services.marathon.checks import Instances, other_settings
 from runbook.services.marathon.client import Marathon
+from runbook.services.mesos import steps as mesos_steps
 from runbook.services.mesos.client import MesosMaster
 from runbook.services.mesos.flags import flag_differences
 from runbook.site import Site
@@ -100,7 +101,15 @@ def test_marathon_is_asked_with_the_credentials_and_names_them_when_they_are_mis
         with Marathon.of(site(marathon={"http_port": server.port})) as marathon:
             (view,) = marathon.views()
     assert "401" in str(view.problem)
-    assert not view.silent
+    assert view.silent
+
+
+@pytest.mark.parametrize(("status", "spared"), [(401, False), (403, False), (404, True), (503, True)])
+def test_an_instance_that_turns_this_client_away_may_be_the_only_one_that_serves(status: int, spared: bool) -> None:
+    with Loopback(lambda _: [answer(status)]) as server, Marathon({"a": server.url, "b": server.url}) as marathon:
+        instances = Instances({view.name: view for view in marathon.views()}, ())
+    assert (instances.can_spare("a").holds, instances.may_lead("a")) == (spared, not spared)
+    assert ("marathon.credentials" in str(instances.led().hint)) is not spared
 
 
 @pytest.mark.parametrize(("disable_http", "announced"), [(False, "8080"), (True, "https")])
@@ -213,6 +222,24 @@ def test_a_protected_marathon_starts_only_where_it_asks_for_credentials(state: s
     with pytest.raises(StepFailed, match="would let anyone in"):
         step.plan("given=hostname node1\n")
     assert not any(isinstance(step, AsksForCredentials) for step in marathon_steps.drift(site()))
+
+
+@pytest.mark.parametrize(
+    ("state", "protected"),
+    [
+        ("given=authenticate_http true\n", True),
+        ("given=?authenticate_http \n", True),
+        ("given=authenticate_http false\n", False),
+        ("assigned=/etc/m MESOS_AUTHENTICATE_HTTP\nvariable=/etc/m MESOS_AUTHENTICATE_HTTP false\n", False),
+        ("script=mesos-init-wrapper master\nruns=--authenticate_http\n", False),  # its file was removed
+        ("script=mesos-init-wrapper master --authenticate_http\nruns=--authenticate_http\n", True),
+        ("script=mesos-init-wrapper\nruns=--authenticate_http\nenviron=MESOS_AUTHENTICATE_HTTP true\n", True),
+    ],
+)
+def test_a_master_must_be_protected_after_its_next_start(state: str, protected: bool) -> None:
+    step = mesos_steps.drift(site(mesos={"credentials": LOGIN}), "mesos-master")[0]
+    with nullcontext() if protected else pytest.raises(StepFailed, match="would let anyone in"):
+        assert step.plan(state) is None
 
 
 # adopt

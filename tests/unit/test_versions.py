@@ -36,6 +36,7 @@ from runbook.services.versions.inventory import EARLIER, HostVersions, Inventory
 from runbook.services.versions.order import UpgradeOrder, pending, review_route, upgrades_daemons
 from runbook.services.versions.routes import UPGRADE, Hop, lost_storage, registry_notes, route
 from runbook.services.versions.table import SUPPORTED, Component, Proof, unsupported
+from runbook.services.zookeeper.checks import Ensemble
 from runbook.services.zookeeper.install import Installation
 from runbook.site import Role, Site
 
@@ -325,6 +326,23 @@ def test_an_upgrade_does_not_change_the_directory_of_flags(cluster: Cluster) -> 
     assert "reads /etc/mesos-agent" in may_replace(site("1.11.0-1.el7"), "node1").text
 
 
+def test_the_parameters_do_not_define_the_packaging_of_what_is_installed(cluster: Cluster, tmp_path: Path) -> None:
+    systemctl = "echo 'ExecStart={ path=/usr/bin/mesos-init-wrapper ; argv[]=/usr/bin/mesos-init-wrapper slave ; }'"
+    unit = answer(tmp_path, PRESENT[0], inventory.question(site()), rpm=":", systemctl=systemctl).stdout
+    cluster(*[unit + NEW] * 4)
+    assert "reads /etc/mesos-agent" in may_replace(site("1.11.0-1.el7, packaging: apache"), "node1").text
+
+
+@pytest.mark.parametrize("shell", PRESENT)
+@pytest.mark.parametrize("status", [0, 1])
+def test_an_upgrade_leaves_a_disabled_unit_disabled(tmp_path: Path, shell: str, status: int) -> None:
+    *_, package = mesos.install(site("1.0.4-1"))
+    systemctl = 'case "$*" in (is-*master) echo disabled; exit 1;; (is-*) echo enabled;; (*) echo "$*";; esac'
+    script = package.script(planned(package, "installed=0.28.0-1\n"))
+    output = answer(tmp_path, shell, script, yum=f"echo yum; exit {status}", rpm="echo 1.0.4-1", systemctl=systemctl)
+    assert (output.status, output.stdout) == (status, "yum\ndisable mesos-master\n")
+
+
 def test_no_slave_starts_on_cgroup_v2(cluster: Cluster) -> None:
     cluster(OLD, OLD, OLD, "package=Mesos 0.28.0-1 500\ncgroup=2\n")
     assert "cgroup v2" in may_start(site(), "node4").text
@@ -356,13 +374,19 @@ def test_a_new_host_does_not_join_with_a_version_that_the_others_cannot_reach(cl
 
 
 @pytest.mark.parametrize(
-    ("name", "others", "allowed"), [("node1", "1.1.1-1", False), ("node1", "1.1.7-1", True), ("node2", "1.1.1-1", True)]
+    ("name", "others", "allowed"),
+    [
+        ("node1", OLD, False),
+        ("node1", host("0.28.0-1", marathon="1.1.7-1"), True),
+        ("node1", OLD + "package=Marathon 1.1.7-1 1500\n", False),  # installed, but not restarted
+        ("node2", OLD, True),
+    ],
 )
 def test_the_leader_of_marathon_is_upgraded_last(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch, name: str, others: str, allowed: bool
 ) -> None:
-    cluster(OLD, *[host("0.28.0-1", marathon=others)] * 3)
-    monkeypatch.setattr(Instances, "ask", lambda *_, **__: SimpleNamespace(answering={name}, leader="node1"))
+    cluster(OLD, *[others] * 3)
+    monkeypatch.setattr(Instances, "ask", lambda *_, **__: SimpleNamespace(may_lead="node1".__eq__, leader="node1"))
     chapter = MarathonChapter(site(marathon="1.1.7-1"), Mode.APPLY)
     monkeypatch.setattr(chapter, "hosts", partial(Hosts.of, chapter.site))
     preconditions = chapter._package().preconditions(name, Change("", gate=UPGRADE))
@@ -413,6 +437,16 @@ def test_an_archive_of_an_unsupported_zookeeper_is_not_installed(tmp_path: Path)
     )
     with pytest.raises(StepFailed, match=r"3\.3\.6 is not supported"):
         Installation(described).plan("installed=\njava=yes\nstaged=\n")
+
+
+@pytest.mark.parametrize(("serving", "allowed"), [(None, True), ("3.8.0-5a02a05", True), ("3.4.6-169--1", False)])
+def test_an_archive_does_not_bring_another_version_into_an_ensemble(
+    monkeypatch: pytest.MonkeyPatch, serving: str | None, allowed: bool
+) -> None:
+    member = SimpleNamespace(host="node1", stats=serving and SimpleNamespace(version=serving))
+    monkeypatch.setattr(Ensemble, "ask", lambda _: SimpleNamespace(members=[member]))
+    (precondition,) = Installation(site()).preconditions("node2", Change("", observed="3.8.4"))
+    assert precondition.probe().holds is allowed
 
 
 def test_cluster_check_reports_unfit_versions_and_awaited_restarts(cluster: Cluster) -> None:

@@ -93,6 +93,7 @@ def test_the_archive_is_installed_once(host: LocalHost, tmp_path: Path, conf: st
     assert zookeeper_archive.version(tmp_path / "zk.tar.gz") == "3.8.4"
     step = Installation(parameters)
     change = change_of(step, host.probe(step) + "java=yes\n")
+    assert change.observed == "3.8.4"
     (upload,) = change.uploads
     Path(upload.remote).parent.mkdir(parents=True)
     Path(upload.remote).write_bytes(upload.local.read_bytes())
@@ -207,6 +208,12 @@ def test_the_unit_takes_over_once_it_exists() -> None:
     assert step.plan(f"{RUNS}own_unit=yes\nunit=zookeeper.service\n") is None
     with pytest.raises(StepFailed, match="would not find Java"):
         step.plan(f"{RUNS.replace('java=yes', '')}own_unit=yes\n")
+
+
+@pytest.mark.parametrize(("unit", "restarted"), [("zk.service", "zk.service\n"), ("rc-local.service", "")])
+def test_rc_local_is_not_the_unit_of_a_member(host: LocalHost, unit: str, restarted: str) -> None:
+    main_process = f"pid_of() {{ echo 7; }}; sed() {{ echo {unit}; }}; systemctl() {{ echo MainPID=7; }}\n"
+    assert host.run(Piece("0", f"{service(site()).functions}{main_process}running_unit\n"))["0"].out == restarted
 
 
 def test_cluster_check_names_the_members_that_a_reboot_leaves_down() -> None:

@@ -24,6 +24,8 @@ from runbook.steps import File, Lines
 from runbook.steps.units import ReportOnlyStep
 
 _DIGEST = re.compile(r"(?<=zk://)[^\s/]*@")
+_OFF = ("false", "0")
+"""The values that turn a switch of Mesos off (stout, `flags/parse.hpp`)."""
 
 
 @dataclass(frozen=True)
@@ -107,8 +109,16 @@ class AsksForCredentials(ReportOnlyStep):
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         flags = Flags.read(self.flags, state)
-        given = {*flags.configured, *(flags.running or ()), *(variable.name for variable in flags.variables)}
+        given = {item.name for item in (*flags.configured.values(), *flags.variables) if item.value not in _OFF}
         given |= {*flags.manager, *re.findall(r"(\w+)=", flags.unit_environment)}
+        # A flag of the process counts only if the unit gives it again at the next start: its file may be gone.
+        command, environment = facts(state).get("script", ""), flags.environment or {}
+        given |= {
+            name
+            for name, word in (flags.running or {}).items()
+            if word.partition("=")[2] not in _OFF
+            and (f"--{name}" in command or f"{self.flags.prefix}{name.upper()}" in environment)
+        }
         given |= {name.removeprefix(self.flags.prefix).lower() for name in given}
         if given.isdisjoint(self.names):
             raise StepFailed(

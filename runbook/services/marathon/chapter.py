@@ -38,7 +38,6 @@ from runbook.services.marathon.tables import apps_table, tasks_of, tasks_table
 from runbook.services.mesos.checks import Registrations
 from runbook.services.versions.inventory import Inventory
 from runbook.services.versions.order import UpgradeOrder, review_route, upgrades_daemons
-from runbook.services.versions.table import Component
 from runbook.site import HostParameters, app_chapters
 from runbook.steps import Rpm
 from runbook.views.distribution import Distribution
@@ -321,10 +320,11 @@ class MarathonChapter(ChapterWithApps):
 
     def _is_not_too_early(self, host: str) -> CheckOutcome:
         """The first new instance that leads may migrate the state, so no older one may be left by then."""
-        installed = Inventory.ask(self.members).installed(Component.MARATHON)
-        older = [name for name, version in installed.items() if name != host and version != self.site.marathon.version]
+        others = {name: versions for name, versions in Inventory.ask(self.members).hosts.items() if name != host}
+        current = ("", self.site.marathon.version)
+        older = [name for name, versions in others.items() if versions.in_effect("marathon") not in current]
         instances = self._instances()
-        if older and host in instances.answering and instances.leader in (host, None):
+        if older and instances.may_lead(host):
             text = f"{host} may lead, and {', '.join(older)} must be upgraded first"
             return CheckOutcome(False, text, hint="apply section 4.1 to all instances", final=bool(instances.leader))
         return CheckOutcome(True, "it is a standby, or the last instance")

@@ -55,6 +55,7 @@ def _outcome(findings: Sequence[Finding], table: pd.DataFrame, *, evaluated: boo
 # the instances
 
 FOREIGN = "an instance that does not belong to this site"
+_CHECK_ACCESS = "check the network, marathon.credentials and marathon.ca"
 
 
 @dataclass(frozen=True, order=True)
@@ -135,6 +136,11 @@ class Instances:
             return None
         return next((name for name, view in self.views.items() if view.address == self.elected), None)
 
+    def may_lead(self, host: str) -> bool:
+        """Return whether the instance on `host` leads, or is not known to be a standby or out of service."""
+        view = self.views[host]
+        return (view.problem is None or view.silent) and self.leader in (host, None)
+
     def led(self) -> CheckOutcome:
         """4.2: one instance leads, according to ZooKeeper and to every instance that answers."""
         return self._judge(list(self._leader_findings()))
@@ -147,7 +153,7 @@ class Instances:
         """Check that the instance on `host` may be restarted.
 
         A restart is allowed if another instance answers, if this is the only instance, or if it does not serve: it
-        refuses connections, or answers with an error. An instance that is silent may serve other machines.
+        refuses connections, or reports a failure. One that is silent, or rejects the credentials, may serve others.
         """
         view, others = self.views[host], sorted(self.answering.keys() - {host})
         if len(self.views) == 1 or (view.problem is not None and not view.silent):
@@ -155,7 +161,7 @@ class Instances:
         if others:
             return CheckOutcome(True, f"{', '.join(others)} answer")
         if view.silent:
-            hint = f"check the network; if the instance hangs, run systemctl stop marathon on {host}"
+            hint = f"{_CHECK_ACCESS}; if the instance hangs, run systemctl stop marathon on {host}"
             text = f"unknown whether {host} serves, and no other instance answers: {view.problem}"
             return CheckOutcome(False, text, self._frame, hint, evaluated=False)
         return CheckOutcome(False, f"only {host} answers", self._frame, "start the other instances first")
@@ -224,6 +230,8 @@ class Instances:
             hint = "start the instances, and read their logs: journalctl -t marathon"
             if host is not None:  # ZooKeeper names it as the leader, but it does not answer
                 hint = f"ZooKeeper names {host} as the leader: run systemctl restart marathon there, then read its log"
+            if any(view.silent for view in self.views.values()):
+                hint = f"{_CHECK_ACCESS}; if they are right: {hint}"
             yield Finding("", "no instance answers", evidence, hint)
             return
         if self.elected is None:

@@ -113,7 +113,7 @@ class InstanceView:
     """Whether the leader reports that it is elected; None if it does not report this."""
     problem: str | None = None
     silent: bool = False
-    """Whether it neither answered nor refused the connection. It may still serve others."""
+    """Whether it may serve others: it neither answered nor refused the connection, or did not let this client in."""
 
 
 def instance_url(site: Site, host: HostParameters) -> str:
@@ -391,8 +391,7 @@ class Marathon(HttpClient):
         try:
             info = self._object(_ask(endpoint, "GET", "/v2/info", None, {}), "version", "leader")
         except ServiceError as error:
-            silent = error.answer is None and presence_of(error) is not Presence.ABSENT
-            return InstanceView(name, self.announced(name), problem=error.message, silent=silent)
+            return InstanceView(name, self.announced(name), problem=error.message, silent=_may_serve(error))
         framework = info.get("frameworkId")
         return InstanceView(name, self.announced(name), info["version"], info["leader"], framework, info.get("elected"))
 
@@ -425,6 +424,13 @@ def _actions(step: Any) -> list[Json]:
         {("action" if name == "type" and "action" not in action else name): value for name, value in action.items()}
         for action in actions
     ]
+
+
+def _may_serve(error: ServiceError) -> bool:
+    """Return whether an instance that failed to answer this client may answer others. 404 is from another program."""
+    if isinstance(error.answer, Answer):
+        return error.answer.status in range(300, 500) and error.answer.status != 404
+    return presence_of(error) is not Presence.ABSENT
 
 
 def _ask(endpoint: Endpoint, method: str, path: str, body: object, params: Mapping[str, str | list[str]]) -> Answer:

@@ -38,8 +38,8 @@ from runbook.views.tables import Table
 from runbook.wording import plural
 
 _UNKNOWN = (
-    "check the firewall and the load of the host; if the master hangs or listens at another address, stop it by hand "
-    f"(systemctl stop {MASTER}), then run this again"
+    "check the firewall and the load of the host, mesos.credentials and mesos.ca; if the master hangs or listens at "
+    f"another address, stop it by hand (systemctl stop {MASTER}), then run this again"
 )
 REPLICA = {
     "copies": re.compile("Replica is in (EMPTY|STARTING|RECOVERING) status"),

@@ -51,6 +51,7 @@ for pair in mesos_master:mesos-master mesos_slave:mesos-slave marathon:marathon;
   set -- ${stat##*) }
   echo "daemon=${pair%:*} ${20} $(sed -n 's|.*/libmesos-||p' "/proc/$pid/maps" 2>/dev/null | head -n 1)"
 done
+systemctl show -p ExecStart mesos-slave 2>/dev/null | sed -n 's/.*mesos-init-wrapper \([a-z]*\).*/slave=mesos-\1/p'
 """
 
 CGROUP = '[ ! -e /sys/fs/cgroup/cgroup.controllers ] || echo "cgroup=2"\n'
@@ -97,12 +98,14 @@ class HostVersions:
     installed: the `version-release` of each installed package, or UNREADABLE.
     running: the version of each role's daemon that runs, or EARLIER. Docker's package restarts its daemon.
     outdated: the roles whose daemon still runs a package, or a library of Mesos, that was replaced.
+    slave_program: the program that the installed unit of the slave starts; empty if it is unknown.
     """
 
     installed: Mapping[Component, str] = field(default_factory=dict)
     running: Mapping[Role, str] = field(default_factory=dict)
     outdated: frozenset[Role] = frozenset()
     cgroup_v2: bool = False
+    slave_program: str = ""
 
     @classmethod
     def read(cls, output: str) -> HostVersions:
@@ -125,7 +128,7 @@ class HostVersions:
             elif "(deleted)" in library:
                 outdated.add(role)
         installed = {component: words[0] for component, words in packages.items()}
-        return cls(installed, running, frozenset(outdated), present.get("cgroup") == "2")
+        return cls(installed, running, frozenset(outdated), present.get("cgroup") == "2", present.get("slave", ""))
 
     def in_effect(self, role: Role) -> str:
         """Return the version that the daemon of a role runs, or would run if it started; empty if there is none."""

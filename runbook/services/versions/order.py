@@ -57,8 +57,10 @@ def hop_refusals(inventory: Inventory, component: Component, target: str) -> Ite
         if versions.running.get(role) == EARLIER and line(installed) != line(target):
             cause = f"the upgrade to {component} {installed} is unfinished: the daemon still runs {EARLIER}"
             yield host.name, Refusal(cause, f"apply the chapters with version {installed} first")
-        if role == "mesos_slave" and installed not in ("", UNREADABLE):
-            old, new = (_slave_program(inventory.site, version) for version in (installed, target))
+        if role == "mesos_slave" and installed not in ("", UNREADABLE, target):
+            # `mesos.packaging` describes the desired package, so the host is asked about the installed one.
+            old = versions.slave_program or _slave_program(inventory.site, installed)
+            new = _slave_program(inventory.site, target)
             if old != new:
                 cause = f"the slave of Mesos {target} reads /etc/{new}, and would lose the flags in /etc/{old}"
                 yield host.name, Refusal(cause, f"keep the kind of package, or make this hop by hand ({GUIDE})")

@@ -16,6 +16,16 @@ from runbook.steps import Package, Rpm
 
 _RESTART = Change("restart", actions=("restart",))
 
+# Mesosphere's package enables both units, also in an upgrade. After a reboot, a host without the role would run a
+# master with the package's quorum of 1, and the steps that disable it again may never be reached.
+_KEEP_DISABLED = """\
+off=
+for unit in mesos-master mesos-slave; do
+  [ "$(systemctl is-enabled $unit 2>/dev/null)" != disabled ] || off="$off $unit"
+done
+trap 'for unit in $off; do systemctl disable $unit || exit 1; done' EXIT
+"""
+
 
 def gated(change: Change, hop: Hop, effect: str) -> Change:
     """Return the change of a package behind the gate `upgrade`. `effect`: what it does to the daemons."""
@@ -53,6 +63,9 @@ class MesosPackage(Package):
     def preconditions(self, host: str, change: Change) -> Sequence[Precondition]:
         is_master = any(master.name == host for master in self.order.site.having("mesos_master"))
         return _before_upgrade(self.order if is_master else replace(self.order, role="mesos_slave"), host, change)
+
+    def script(self, change: Change) -> str:
+        return (_KEEP_DISABLED if change.gate == UPGRADE else "") + super().script(change)
 
 
 @dataclass(frozen=True)

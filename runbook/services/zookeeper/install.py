@@ -5,15 +5,19 @@ Sources: the layout of zookeeper-3.4.x.tar.gz and apache-zookeeper-3.x-bin.tar.g
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass, field
+from functools import partial
 
 from runbook.errors import StepFailed
+from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.probes import values
 from runbook.remote.shell import facts, heredoc, quote
 from runbook.remote.step import ANYTHING, Change, Step, Upload, artifact_path
-from runbook.services.versions.routes import require_hop
+from runbook.services.versions.routes import line, require_hop
 from runbook.services.versions.table import Component
 from runbook.services.zookeeper import process
+from runbook.services.zookeeper.checks import Ensemble
 from runbook.services.zookeeper.config import pid_file
 from runbook.services.zookeeper.process import JAVA
 from runbook.site import Site, zookeeper_archive
@@ -111,7 +115,19 @@ class Installation(Step):
             require_hop(Component.ZOOKEEPER, "", version)
         uploads = () if current["staged"] == upload.sha256 else (upload,)
         summary = f"{'upload and ' if uploads else ''}install {upload.local.name}"
-        return Change(summary, f"+{self.site.zookeeper.home}: {upload.local.name}\n", uploads=uploads)
+        diff = f"+{self.site.zookeeper.home}: {upload.local.name}\n"
+        return Change(summary, diff, observed=version, uploads=uploads)
+
+    def preconditions(self, host: str, change: Change) -> Sequence[Precondition]:
+        return [Precondition("the archive has the version of the ensemble", partial(self._fits, change.observed))]
+
+    def _fits(self, version: str) -> CheckOutcome:
+        """A new or rebuilt member copies the data of the others, so another minor version would be an upgrade."""
+        for member in Ensemble.ask(self.site).members:
+            if member.stats and line(member.stats.version) != line(version):
+                text = f"{member.host} serves with ZooKeeper {member.stats.version}, and the archive has {version}"
+                return CheckOutcome(False, text, hint="name an archive of the same minor version", final=True)
+        return CheckOutcome(True, f"no member serves with another minor version than {version}")
 
     def _refusal(self, state: str) -> tuple[str, str] | None:
         current, zookeeper = facts(state), self.site.zookeeper

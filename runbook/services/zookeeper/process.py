@@ -47,6 +47,8 @@ has_java() {
 """
 """Defines the sh function `has_java CONF_DIR`: whether zkServer.sh finds Java without the variables of a login."""
 
+# systemd 219 takes the only daemon that rc.local leaves for the main process of rc-local.service (GuessMainPID). A
+# restart of that unit would run all of rc.local again.
 _MEMBER = r"""
 conf={conf}; home={home}; data={data}; logs={logs}; pids={pids}
 txns=; [ ! -r {zoo_cfg} ] || txns=$(setting dataLogDir {zoo_cfg})
@@ -64,7 +66,7 @@ member_user() {{ {user}; }}
 running_unit() {{
   _pid=$(pid_of) && _unit=$(sed -n 's,.*/\([^/]*\.service\)$,\1,p' "/proc/$_pid/cgroup" | tail -n 1) || return 1
   case $_unit in
-    ('') return 1;;
+    (''|rc-local.service) return 1;;
     (*[Zz]oo[Kk]eeper*) echo "$_unit";;
     (*) systemctl show -p MainPID "$_unit" 2>/dev/null | grep -qx "MainPID=$_pid" && echo "$_unit";;
   esac
