@@ -40,7 +40,7 @@ class Defect:
 
 
 def _unguarded_deployment(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(AppStep, "guarded", lambda step, change, app: change)
+    patch.setattr(AppStep, "guarded", lambda step, change, app, **_: change)
     patch.setattr(AppStep, "preconditions", lambda step, client, change: ())
 
 
