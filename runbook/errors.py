@@ -184,6 +184,10 @@ class EndpointUnreachable(ServiceError):
     """Nothing answers at an address: connection refused, no route, unknown name, TLS refused."""
 
 
+class TlsFailed(EndpointUnreachable):
+    """A program answers at an address, but the TLS handshake with it failed."""
+
+
 class TunnelFailed(EndpointUnreachable):
     """SSH could not carry a connection to a service. Whether the service runs is unknown."""
 

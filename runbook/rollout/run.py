@@ -298,7 +298,7 @@ class _Rollout:
         scope = self.resumed.scope(scope, notebook.number) if self.resumed else scope
         environment = {**settings.environment(), **variables, record.VARIABLE: str(self.directory.absolute())}
         environment[own.VARIABLE] = str(own.beside(notebook.path.parent))
-        environment |= scope.environment()
+        environment |= replace(scope, notebook=notebook.number).environment()
         if self.recording.lock is not None:
             environment |= self.recording.lock.environment()
         return NotebookKernel(KERNEL, environment, str(self.directory / notebook.path.name), self.server)

@@ -56,6 +56,7 @@ class Scope:
     attempt: the number of the attempt, from 1.
     completed, outcome: the sections of one chapter that are not run again, and the chapter's outcome so far.
     span: the part of one chapter that lies between `first` and `last`.
+    notebook: the number of the chapter, or the name of the operation, that the kernel runs.
     """
 
     first: str = ""
@@ -67,6 +68,7 @@ class Scope:
     completed: tuple[Completed, ...] = ()
     outcome: Outcome = Outcome.SKIPPED
     span: Span | None = None
+    notebook: str = ""
 
     of_open_chapter: ClassVar[Scope | None] = None
     """The scope of the chapter that is open in this process. `Chapter` sets it."""

@@ -179,6 +179,8 @@ class SshConfig:
 
     def locate(self, name: str) -> tuple[str, str | None]:
         """Return address and alias of a host that a person named by either. The alias is None if none is needed."""
+        if not re.fullmatch(r"\w[\w.+-]*", name):  # a cluster may announce any text, and `Match exec` is a shell
+            return name, None
         if not re.fullmatch(r"[\d.]+", name):
             options = self.options(name)
             if options.hostname != name.lower() and not options.hostname.startswith(("127.", "localhost")):

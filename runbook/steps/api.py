@@ -12,7 +12,16 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from typing import Any, ClassVar, Generic, TypeVar
 
-from runbook.errors import ApplyFailed, CheckFailed, ConnectionCut, GateRefused, RunbookError, StepFailed
+from runbook.errors import (
+    ApplyFailed,
+    CheckFailed,
+    ConnectionCut,
+    GateRefused,
+    RunbookError,
+    StepFailed,
+    TlsFailed,
+    TunnelFailed,
+)
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import NOT_ANSWERING, Precondition, require
 from runbook.remote.gate_request import GateRequest
@@ -28,6 +37,8 @@ State = TypeVar("State")
 
 SILENT = (*NOT_ANSWERING, ConnectionCut)
 """Errors after which the result is `unreachable`: the service did not answer, or not completely."""
+_OUT_OF_REACH = (TlsFailed, TunnelFailed)
+"""Those of them that a service which is not installed yet does not explain."""
 
 
 class ApiStep(ABC, Generic[Client, State]):
@@ -99,8 +110,8 @@ def run(
 
     Raises GateRefused, CheckFailed if a precondition does not hold, and, in apply and plan mode, the error that ended
     the step. The result is recorded first; GateRefused, CheckFailed and ApplyFailed carry it as `result`. In plan mode,
-    a service that does not answer is not an error if `step.foreseen()` returns a change. In a rollout on selected hosts
-    (`--hosts`) the step is skipped.
+    a service that does not answer is not an error if `step.foreseen()` returns a change, unless TLS or the tunnel
+    failed. In a rollout on selected hosts (`--hosts`) the step is skipped.
     """
     began = time.monotonic()
 
@@ -132,7 +143,8 @@ def run(
         raise refused.error from None
     except RunbookError as error:
         silent = isinstance(error, SILENT)
-        if silent and mode is Mode.PLAN and (expected := step.foreseen()):
+        may_be_missing = silent and not isinstance(error, _OUT_OF_REACH)
+        if may_be_missing and mode is Mode.PLAN and (expected := step.foreseen()):
             return end(Status.WOULD_CHANGE, f"{expected.summary}, once {step.service} answers", expected.diff)
         summary = f"{change.summary}: {error}" if change else str(error)
         result = end(Status.UNREACHABLE if silent else Status.FAILED, summary, change.diff if change else "")

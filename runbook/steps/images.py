@@ -115,12 +115,14 @@ class Image(Step):
     store (the default of Docker 29) ids are not comparable, so only the tag is compared (moby/moby#45122).
 
     `without_archive`: only look for the tag. Such a step can verify, but not load (`apply_images`).
+    `irreplaceable`: why another image must not lose the tag. The step then fails instead.
     """
 
     tag: str
     file: Path
     sha256: str
     without_archive: bool = field(default=False, kw_only=True)
+    irreplaceable: str = field(default="", kw_only=True)
 
     def __post_init__(self) -> None:
         _, colon, version = self.tag.rpartition("/")[2].partition(":")
@@ -188,6 +190,11 @@ class Image(Step):
         current, _, digests = present["image"].partition(" ")
         if current and (current == desired or by_tag_only(current, digests)):
             return None
+        if current and self.irreplaceable:
+            raise StepFailed(
+                f"{self.tag} is another image on this host than in {self.file.name}: {self.irreplaceable}",
+                "save the new image under a tag that begins with its version, and set that tag in the parameters",
+            )
         uploads = () if present["staged"] == "yes" else (Upload(self.file, self.sha256, self._remote),)
         summary = f"{'upload and load' if uploads else 'load'} {self.file.name}"
         if current:

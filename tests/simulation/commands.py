@@ -120,7 +120,7 @@ class Run:
         succeeded = True
         for notebook, span in spans.items():
             if resumed is None or not resumed.is_completed(notebook.number):
-                scope = replace(self.scope, span=span)
+                scope = replace(self.scope, span=span, notebook=notebook.number)
                 scope = resumed.scope(scope, notebook.number) if resumed else scope
                 succeeded &= self._run_notebook(notebook, scope, site_file, arguments)
                 if self.crashed or (not succeeded and self.command.mode == "apply"):

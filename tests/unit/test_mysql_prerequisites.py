@@ -292,6 +292,12 @@ def test_data_of_an_unknown_version_is_accepted_only_under_the_deployed_image() 
     assert judge(deployed(host=unknown), "version")[0] is Severity.OK
 
 
+@pytest.mark.parametrize(("version", "severity"), [("5.7.44", Severity.OK), ("8.0.36", Severity.PROBLEM)])
+def test_the_deployed_tag_is_judged_by_the_image_that_has_it_now(version: str, severity: Severity) -> None:
+    host = replace(INITIALISED, image_release=(Component.MYSQL, version))
+    assert judge(deployed(host=host), "version")[0] is severity
+
+
 def test_data_without_the_database_is_a_warning() -> None:
     cluster = before(host=replace(INITIALISED, database=False))
     severity, text, hint = judge(cluster, "database")

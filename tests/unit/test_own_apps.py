@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import os
+import ssl
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -23,6 +25,7 @@ from runbook.errors import (
     EndpointUnreachable,
     GateRefused,
     ParameterError,
+    TunnelFailed,
 )
 from runbook.records import closing, journal, record
 from runbook.records.history import History
@@ -39,6 +42,8 @@ from runbook.services.marathon.apps import body_of, differences, update_of
 from runbook.services.marathon.chapter import MarathonChapter
 from runbook.services.marathon.room import Room
 from runbook.services.mesos.tables import slaves_table
+from runbook.services.mysql.chapter import MySql
+from runbook.services.registry.chapter import RegistryChapter
 from runbook.site import Site
 from runbook.site.app_chapters import own_apps
 
@@ -69,11 +74,13 @@ class Cluster:
 
     def __init__(self, directory: Path, port: int, fake: FakeMarathon) -> None:
         self.file, self.port, self.fake = directory / "site.yml", port, fake
+        self.roles = ""
 
     def open(
         self, mode: str, apps: Json | None, *, yes: bool = False, kind: Any = MarathonChapter, more: str = ""
     ) -> Any:
-        self.file.write_text(parameters(self.port) + ("" if apps is None else f"apps: {json.dumps(apps)}\n") + more)
+        text = parameters(self.port).replace(", docker", f", docker{self.roles}")
+        self.file.write_text(text + ("" if apps is None else f"apps: {json.dumps(apps)}\n") + more)
         self.fake.asked.clear()
         self.chapter = kind.open(self.file, mode, yes)
         return self.chapter
@@ -106,6 +113,11 @@ def cluster(working_directory: Path, monkeypatch: pytest.MonkeyPatch) -> Iterato
         running = Cluster(working_directory, site.marathon.http_port, fake)
         yield running
         running.chapter.close()
+
+
+def in_rollout(monkeypatch: pytest.MonkeyPatch, notebook: str) -> None:
+    running = replace(scope.EVERYTHING, span=Span(), notebook=notebook)
+    monkeypatch.setenv(scope.VARIABLE, running.environment()[scope.VARIABLE])
 
 
 # which chapter
@@ -194,13 +206,35 @@ def test_a_dependency_of_an_earlier_chapter_must_run(cluster: Cluster) -> None:
     assert cluster.changes == []
 
 
-def test_a_plan_fails_for_a_dependency_that_exists_nowhere(cluster: Cluster) -> None:
-    chapter = cluster.open("plan", {"web": app("/theirs")})
+@pytest.mark.parametrize(("dependency", "existing"), [("/theirs", "theirs/db"), ("/mysql", "mysql")])
+def test_a_plan_fails_for_a_dependency_that_exists_nowhere(cluster: Cluster, dependency: str, existing: str) -> None:
+    chapter = cluster.open("plan", {"web": app(dependency)})
     chapter.own_apps()
-    with pytest.raises(ChapterFailed, match="/web cannot start: Marathon has no app or group /theirs"):
+    with pytest.raises(ChapterFailed, match=f"/web cannot start: Marathon has no app or group {dependency}"):
         chapter.finish()
-    cluster.has({"theirs/db": app()})
-    assert cluster.open("plan", {"web": app("/theirs")}).own_apps().counts == {Status.WOULD_CHANGE: 1}
+    cluster.has({existing: app()})
+    assert cluster.open("plan", {"web": app(dependency)}).own_apps().counts == {Status.WOULD_CHANGE: 1}
+
+
+@pytest.mark.parametrize(
+    ("error", "outcome"),
+    [
+        (ConnectionRefusedError(), Status.WOULD_CHANGE),
+        (TunnelFailed("broke"), Status.UNREACHABLE),
+        (ssl.SSLError(), Status.UNREACHABLE),
+    ],
+    ids=["not installed", "tunnel", "TLS"],
+)
+def test_a_plan_does_not_take_a_marathon_out_of_reach_for_an_empty_one(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch, error: Exception, outcome: Status
+) -> None:
+    def fail(*_: object) -> NoReturn:
+        raise error
+
+    step = "_PlainConnection.connect" if isinstance(error, ssl.SSLError) else "open_connection"
+    monkeypatch.setattr(f"runbook.services.common.routed_pools.{step}", fail)
+    cluster.open("plan", {"web": app()}).own_apps()
+    assert cluster.statuses == {"/web": outcome}
 
 
 def test_a_failed_change_offers_the_previous_version(cluster: Cluster) -> None:
@@ -211,6 +245,67 @@ def test_a_failed_change_offers_the_previous_version(cluster: Cluster) -> None:
     with pytest.raises(ApplyFailed, match=rf"previous version, {earlier}.*DELETE http://\S+/v2/deployments/d1"):
         cluster.open("apply", {"web": app(cmd="broken")}, yes=True).own_apps()
     assert cluster.changes == ["PUT /v2/apps/web?force=false"]
+
+
+# chapters 6 and 7
+
+LATE = {"api": app("/mysql"), "web": app("/api", image="127.0.0.1:5000/web:1"), "job": app("/web")}
+IMAGES = {
+    name: {"tag": tag, "file": f"{name}.tar", "sha256": SHA}
+    for name, tag in (("mysql", "mysql:5.7.13"), ("registry", "registry:2.4.1"))
+}
+
+
+def late(cluster: Cluster, mode: str, kind: Any, apps: Json = LATE) -> Any:
+    """Open a chapter on a site that also has MySQL and a registry."""
+    cluster.roles = ", registry"
+    passwords = "mysql: {password: 'env:OWN_PASSWORD', root_password: 'env:OWN_PASSWORD'}\n"
+    with patch.dict(os.environ, OWN_PASSWORD="own-password"):
+        return cluster.open(
+            mode, apps, kind=kind, more=f"images: {json.dumps(IMAGES)}\nregistry: {{port: 5000}}\n{passwords}"
+        )
+
+
+@pytest.mark.parametrize("has_cell", [True, False])
+def test_chapters_6_and_7_plan_apply_and_verify_their_apps(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch, has_cell: bool
+) -> None:
+    def statuses(mode: str) -> list[dict[str, str]]:
+        recorded = []
+        for kind in (MySql, RegistryChapter):
+            in_rollout(monkeypatch, kind.number)
+            chapter = late(cluster, mode, kind)
+            if has_cell:
+                chapter.own_apps()
+            chapter.finish()
+            recorded.append(cluster.statuses)
+        return recorded
+
+    def all_are(status: Status) -> list[dict[str, str]]:
+        return [{"/api": status}, {"/web": status, "/job": status}]
+
+    assert statuses("plan") == all_are(Status.WOULD_CHANGE)
+    cluster.has({"mysql": app()})
+    assert statuses("apply") == all_are(Status.CHANGED)
+    assert list(cluster.fake.apps) == ["/mysql", "/api", "/web", "/job"]
+    assert statuses("apply") == statuses("verify") == all_are(Status.OK)
+    cluster.has({"api": app("/mysql", mem=32)})
+    with pytest.raises(DriftFound, match="app /api: mem"):
+        statuses("verify")
+
+
+@pytest.mark.parametrize(("kind", "needed"), [(MySql, "/mysql"), (RegistryChapter, "/api")])
+def test_chapters_6_and_7_deploy_nothing_before_its_dependency(cluster: Cluster, kind: Any, needed: str) -> None:
+    with pytest.raises(ApplyFailed, match=f"Marathon has no app or group {needed}"):
+        late(cluster, "apply", kind).own_apps()
+    assert cluster.changes == []
+
+
+def test_a_change_in_chapter_7_needs_the_gate(cluster: Cluster) -> None:
+    cluster.has({"mysql": app(), **LATE, "web": app("/api", image="127.0.0.1:5000/web:0")})
+    with pytest.raises(GateRefused, match="change-app"):
+        late(cluster, "apply", RegistryChapter).own_apps()
+    assert cluster.changes == []
 
 
 # gates and cost
@@ -344,9 +439,21 @@ def test_only_a_rollout_deploys_apps_without_their_cell(cluster: Cluster, monkey
     chapter.deploy()
     chapter.finish()
     assert (cluster.statuses, cluster.fake.apps) == ({"/web": "skipped"}, {})
-    monkeypatch.setenv(scope.VARIABLE, replace(scope.EVERYTHING, span=Span()).environment()[scope.VARIABLE])
+    in_rollout(monkeypatch, "4")
     cluster.open("apply", {"web": app()}).finish()
     assert cluster.statuses == {"/web": "changed"}
+
+
+@pytest.mark.parametrize("notebook", ["remove_web", "9"])
+def test_another_notebook_that_opens_the_chapter_deploys_no_apps(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch, notebook: str
+) -> None:
+    cluster.has({"web": app()})
+    in_rollout(monkeypatch, notebook)
+    chapter = cluster.open("apply", {"web": app(), "other": app()}, yes=True)
+    chapter.delete("web")
+    chapter.finish()
+    assert cluster.fake.apps == {}
 
 
 def test_apps_of_other_chapters_are_named_as_left_out(cluster: Cluster) -> None:

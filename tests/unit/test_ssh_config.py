@@ -196,3 +196,11 @@ def test_adopt_reaches_named_and_discovered_hosts_by_their_aliases(config: Path)
     hosts = access.site([*addresses, "10.0.0.2"]).hosts
     assert [str(Login.of(host)) for host in hosts] == ["deploy@10.0.0.1:2200", "deploy@10.0.0.2:2200"]
     assert access.parameters == {"config": "~/.ssh/config", "become": "sudo"}
+
+
+def test_a_name_that_is_no_host_name_reaches_no_command(tmp_path: Path) -> None:
+    config, asked = tmp_path / "config", tmp_path / "asked"
+    config.write_text(f'Match exec "echo %h >> {asked}"\n User a\n')
+    access = Access(config=config)
+    assert access.of_host("two words") == access.of_host("node1") == {}
+    assert asked.read_text() == "node1\n"

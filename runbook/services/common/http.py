@@ -43,6 +43,7 @@ from runbook.errors import (
     EndpointUnreachable,
     NotReady,
     ServiceError,
+    TlsFailed,
     TunnelFailed,
     UnexpectedAnswer,
 )
@@ -424,7 +425,7 @@ _ERRORS: tuple[tuple[tuple[type[BaseException], ...], type[ServiceError], str, s
     ),
     (
         (urllib3.exceptions.SSLError,),
-        EndpointUnreachable,
+        TlsFailed,
         ": TLS failed: {reason}",
         "check that the service uses TLS on this port and that its certificate is signed by the given CA",
     ),

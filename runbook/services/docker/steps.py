@@ -26,6 +26,7 @@ from runbook.services.docker.checks import DockerSnapshot
 from runbook.services.docker.client import SETTINGS, DaemonState, daemon_states
 from runbook.services.docker.workload import READ_AWAITED, REMEMBER, RUNNING, Awaited, Workload
 from runbook.services.marathon.apps import image_of
+from runbook.services.versions.images import image_step
 from runbook.services.versions.inventory import STORAGE_DRIVER, newest, newest_probe
 from runbook.services.versions.review import met_by_docker, unknown_newest
 from runbook.services.versions.routes import Hop, lost_storage, refuse, require_hop
@@ -233,4 +234,4 @@ def _roles(site: Site, key: str, tag: str) -> set[Role]:
 
 def image_steps(site: Site, host: HostParameters) -> tuple[Image, ...]:
     """Return the steps that load the images that a host needs."""
-    return tuple(Image.of(image) for image in needed_images(site, host).values())
+    return tuple(image_step(site, key) for key in needed_images(site, host))

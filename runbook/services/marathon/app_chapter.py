@@ -60,12 +60,13 @@ class ChapterWithApps(Chapter):
         """End the chapter like `Chapter.finish`, after `own_apps` if the notebook has no cell for them.
 
         Notebooks of earlier releases lack that cell. Outside a rollout, `finish` deploys nothing: in apply mode it
-        records the apps as skipped.
+        records the apps as skipped. An operation or another chapter that opens this one leaves the apps alone.
         """
         self._refuse_closed()
         self._remove_temporary()
         in_rollout = self._scope.span is not None
-        if self.OWN_APPS not in self._called and self._own_keys and (in_rollout or self.DEPLOYS in self._called):
+        is_whole = self._scope.notebook == self.number if in_rollout else self.DEPLOYS in self._called
+        if is_whole and self.OWN_APPS not in self._called and self._own_keys:
             if self.mode is Mode.APPLY and not in_rollout:
                 self._skip_own_apps()
             elif result := self.own_apps():

@@ -43,6 +43,7 @@ from runbook.errors import (
     NotReady,
     RequestMalformed,
     ServiceError,
+    TlsFailed,
     TunnelFailed,
     UnexpectedAnswer,
 )
@@ -381,8 +382,8 @@ class Marathon(HttpClient):
                 return answer
         if len(errors) == 1:
             raise errors[0]
-        # an instance without a leader, or one that may run behind a broken tunnel, explains more than one that is down
-        telling = (error for kind in (ELECTING, TunnelFailed) for error in errors if isinstance(error, kind))
+        # an instance without a leader, or one that may run but cannot be asked, explains more than one that is down
+        telling = (error for kind in (ELECTING, TlsFailed, TunnelFailed) for error in errors if isinstance(error, kind))
         worst = next(telling, errors[-1])
         messages = "; ".join(error.message for error in errors)
         raise type(worst)(f"no instance of Marathon answers: {messages}", worst.hint, answer=worst.answer)

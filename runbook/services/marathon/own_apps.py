@@ -64,9 +64,12 @@ class OwnApp(DeployedApp):
         return replace(change, summary="; ".join(parts))
 
     def validate(self, state: tuple[App | None, list[AppDifference]]) -> None:
-        """Also raise StepFailed for a dependency that neither the parameters nor Marathon have."""
+        """Also raise StepFailed for a dependency that no chapter rolls out and that Marathon lacks."""
         super().validate(state)
-        for name in self.site.undeclared_dependencies(self.name[1:]):
+        names, mysql = list(self.site.undeclared_dependencies(self.name[1:])), self.site.mysql
+        if mysql.image not in self.site.images and app_id(mysql.app) in self.dependencies:
+            names.append(app_id(mysql.app))
+        for name in names:
             with Marathon.of(self.site) as marathon:
                 if (outcome := dependency_runs(marathon, name)).final:
                     raise StepFailed(f"{self.name} cannot start: {outcome.text}", outcome.hint)

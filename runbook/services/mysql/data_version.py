@@ -10,7 +10,7 @@ import re
 
 from runbook.remote.probes import values
 from runbook.services.common.versions import version_numbers
-from runbook.services.versions.routes import GUIDE, Hop
+from runbook.services.versions.routes import GUIDE, Hop, line
 from runbook.services.versions.table import Component, Refusal, dotted, of_image, unsupported
 
 Release = tuple[Component, str]
@@ -44,6 +44,11 @@ def of_environment(output: str) -> Release | None:
         for numbers in filter(None, map(version_numbers, values(output, name))):
             return component, dotted(numbers)
     return None
+
+
+def are_apart(image: Release | None, data: Release | None) -> bool:
+    """Return whether an image and the data are known to have different minor versions."""
+    return image is not None and data is not None and line(image[1]) != line(data[1])
 
 
 def refusal(tag: str, image: Release | None, data: Release | None, *, has_data: bool) -> Refusal | None:

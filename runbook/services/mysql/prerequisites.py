@@ -277,7 +277,8 @@ class Prerequisites:
         _answer(self.apps, "Marathon")
         deployed, desired, host = self._deployed, mysql_app(self.site), self._data_host
         tag, has_data = image_of(desired), host.directory == "initialised"
-        if deployed and image_of(deployed) == tag and _place_of_data(deployed) == _place_of_data(desired):
+        keeps = deployed and image_of(deployed) == tag and _place_of_data(deployed) == _place_of_data(desired)
+        if keeps and not data_version.are_apart(host.image_release, host.written_by):  # a tag can move
             return _ok(f"the app keeps {tag}")
         if refused := data_version.refusal(tag, host.image_release, host.written_by, has_data=has_data):
             return Severity.PROBLEM, refused.cause, refused.hint

@@ -34,9 +34,9 @@ from runbook.remote.shell import facts, quote
 from runbook.remote.step import Change, Step, state_path
 from runbook.services.marathon.apps import App, docker_of
 from runbook.services.marathon.client import Marathon
+from runbook.services.versions.images import image_step
 from runbook.site import HostParameters, Site
 from runbook.steps import Directory, File
-from runbook.steps.images import Image
 from runbook.steps.labels import ContainerDirectory
 from runbook.wording import plural
 
@@ -126,11 +126,11 @@ def preparation(site: Site) -> tuple[Step, ...]:
 
     Raises SecretError if a password cannot be resolved, and ParameterError if the image is not declared.
     """
-    image = site.image(site.mysql.image)
+    image = image_step(site, site.mysql.image)
     passwords = {ROOT_PASSWORD: site.mysql.root_password, PASSWORD: site.mysql.password}
     directory = secrets_directory(site)
     return (
-        Image.of(image),
+        image,
         DataDirectory(site.mysql.volume, mode="0700"),
         ContainerDirectory(site.mysql.volume),
         Directory(DIRECTORY, mode="0700"),

@@ -1,0 +1,21 @@
+"""The images of a site as steps. That of MySQL cannot change its version under the same tag."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from runbook.services.versions.table import version_of_tag
+from runbook.site import Site
+from runbook.steps.images import Image
+
+
+def image_step(site: Site, key: str) -> Image:
+    """Return the step for the declared image `key`. Raises ParameterError if there is none.
+
+    A tag such as `mysql:8` may move to another minor version. The deployed app names the tag, so its next task would
+    convert the data, without a deployment that could be refused.
+    """
+    step = Image.of(site.image(key))
+    if key != site.mysql.image or version_of_tag(step.tag):
+        return step
+    return replace(step, irreplaceable="MySQL's next restart would run it on the data, whatever its version is")
