@@ -6,6 +6,8 @@ shown, states what to do next.
 
 from __future__ import annotations
 
+import shlex
+import sys
 from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
@@ -362,3 +364,11 @@ class LockHeld(RunbookError):
 
 class LockUnavailable(RunbookError):
     """The lock of a cluster cannot be taken although it is free: ZooKeeper refuses. The message has the ACL."""
+
+
+def install_hint(requirement: str) -> str:
+    """Return the hint that installs a requirement for the running Python.
+
+    Never name an extra of the runbook: on the package index, `runbook` is another project.
+    """
+    return f"run: {shlex.join([sys.executable, '-m', 'pip', 'install', requirement])}"

@@ -23,6 +23,19 @@ def size(count: int | None) -> str:
     return "" if count is None else humanize.naturalsize(count)
 
 
+def number(amount: float) -> str:
+    """Return an amount of a resource with the three decimals that Mesos keeps, as far as it has them: `1,472.5`."""
+    return f"{amount:,.3f}".rstrip("0").removesuffix(".")
+
+
+def megabytes(amount: float) -> str:
+    """Return MB of memory or disk as people type them: `32 MB`, `1,000 MB`, `1.5 GB`. Nothing is rounded to a unit.
+
+    A GB has 1024 MB, as in Mesos, Marathon and the parameters.
+    """
+    return f"{number(amount / 1024)} GB" if amount >= 1024 and amount % 256 == 0 else f"{number(amount)} MB"
+
+
 def duration(seconds: float | None) -> str:
     """Return `0.3 s`, `12 s`, `3 min 20 s` or `1 h 5 min`; empty if it is unknown."""
     if seconds is None:

@@ -122,7 +122,7 @@ def _notebook(began: str, ended: str) -> nbformat.NotebookNode:
 
     live = f'<table class="live"><tr><td>live state</td></tr></table>{HOSTILE}'
     outputs = [
-        {"text/html": '<div class="runbook-result">drawn from the journal instead</div>'},
+        {"text/html": '<div class="runbook-result mathjax_ignore">drawn from the journal instead</div>'},
         {"text/html": f'{live}<img src="https://198.51.100.99/track.png">'},
         {"image/svg+xml": PICTURE},
         {"text/plain": "only text"},

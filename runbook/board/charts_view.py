@@ -5,11 +5,10 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any
 
 import ipywidgets
 
-from runbook.board import markup
+from runbook.board import charts, markup
 from runbook.board.labels import Labels
 from runbook.board.state import MesosState, ProgressSample
 from runbook.errors import RunbookError
@@ -17,6 +16,7 @@ from runbook.pages.markup import error as error_message
 from runbook.pages.markup import quiet
 from runbook.pages.workers import CancelToken, Throttle, Worker
 from runbook.site import Site
+from runbook.views.plots import Chart
 
 INTERVAL = 6.0
 """Minimum number of seconds between two pictures of the same chart."""
@@ -57,13 +57,8 @@ class ChartsView:
             self._worker.submit(partial(self._draw, self._tab, self._mesos, tuple(self._samples)))
 
     def _draw(self, tab: str, mesos: MesosState, samples: Sequence[ProgressSample], token: CancelToken) -> None:
-        for name in ("resources", "instances") if tab == "slaves" else ("progress", "failures"):
-            if not self._html[name].value:
-                self._put(name, quiet(self._labels("charts_later")))
-        from runbook.board import charts  # altair takes a second to import
-
         site, labels = self._site, self._labels
-        pictures: dict[str, Callable[[], Any] | str] = {
+        pictures: dict[str, Callable[[], Chart] | str] = {
             "resources": lambda: charts.resources(mesos, site.names, labels),
             "instances": lambda: charts.instances(mesos, site.names, labels),
         }

@@ -90,7 +90,6 @@ LABELS: Mapping[str, tuple[str, str]] = {
         "选择一个应用以查看其任务、输出和定义。",
     ),
     "hosts_missing": ("Not shown, because the host does not answer: {}", "未显示，因为主机无应答：{}"),
-    "charts_later": ("Drawing …", "绘制中 …"),
     "no_failures": ("No task has failed since the election of the master.", "自主节点选举以来没有任务失败。"),
     "no_progress": ("No deployment since this page was opened.", "打开此页面以来没有部署。"),
     # the table widget

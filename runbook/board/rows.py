@@ -18,9 +18,10 @@ from runbook.secrets import mask
 from runbook.services.marathon.apps import app_of_task
 from runbook.services.marathon.tables import task_place, task_state
 from runbook.site.ports import PortRanges
-from runbook.wording import size
+from runbook.wording import megabytes, number, size
 
 MB = 1 << 20
+"""The bytes of one MB in the amounts of Mesos."""
 
 
 def moment(seconds: float) -> str:
@@ -60,9 +61,9 @@ def _slave_row(mesos: MesosState, slave: SlaveRecord, names: Mapping[str, str], 
         slave.id,
         host_name(slave, names),
         mesos.state_of(slave),
-        _share(used.cpus, total.cpus, lambda cpus: f"{round(cpus, 3):g}"),
-        _share(used.mem, total.mem, _megabytes),
-        _share(used.disk, total.disk, _megabytes),
+        _share(used.cpus, total.cpus, number),
+        _share(used.mem, total.mem, megabytes),
+        _share(used.disk, total.disk, megabytes),
         _share(_port_count(used.ports), _port_count(total.ports), _count),
         tasks,
         slave.reregistered_time or slave.registered_time,
@@ -81,10 +82,6 @@ def host_name(slave: SlaveRecord, names: Mapping[str, str]) -> str:
 
 def _share(used: float, total: float, show: Callable[[float], str]) -> Share:
     return Share(used / total if total else 0.0, f"{show(used)} / {show(total)}")
-
-
-def _megabytes(amount: float) -> str:
-    return size(int(amount * MB))
 
 
 # tasks
@@ -155,7 +152,7 @@ def app_rows(marathon: MarathonState) -> Sequence[Row]:
             app.get("instances", 0),
             app.get("tasksRunning", 0),
             app.get("tasksHealthy", 0) if app.get("healthChecks") else None,
-            f"{app.get('cpus', 0):g} CPU, {_megabytes(app.get('mem', 0))}",
+            f"{app.get('cpus', 0):g} CPU, {megabytes(app.get('mem', 0))}",
             _failure(app.get("lastTaskFailure")),
         )
         for app in marathon.apps

@@ -63,7 +63,7 @@ class Commands(click.Group):
     """A group that shows a RunbookError without a traceback, and includes commands from plugins (`lab`)."""
 
     def list_commands(self, ctx: click.Context) -> list[str]:
-        return sorted([*COMMANDS, *_plugins().names])
+        return sorted({*COMMANDS, *_plugins().names, "lab"})
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         command: click.Command | None = None
@@ -71,6 +71,8 @@ class Commands(click.Group):
             command = getattr(import_module(f"{__name__}.{COMMANDS[cmd_name]}"), cmd_name)
         elif cmd_name in _plugins().names:
             command = _plugins()[cmd_name].load()
+        elif cmd_name == "lab":
+            command = import_module(f"{__name__}.missing_lab").lab
         return command
 
     def format_epilog(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:

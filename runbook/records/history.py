@@ -13,6 +13,7 @@ from typing import Any
 
 from runbook import outcomes
 from runbook.outcomes import Outcome
+from runbook.records import lock_notes
 from runbook.records.journal import Entry
 from runbook.records.section_history import SectionHistory, expected_gates, last_runs
 from runbook.remote.modes import Mode, Status, Verdict
@@ -264,7 +265,7 @@ class History:
             case "stopped":
                 self.stopped = entry["reason"]
             case "note":
-                self.notes.append(entry["text"])
+                lock_notes.add(self.notes, entry["text"])
             case "output_cut":
                 size = f"{entry['characters']} characters" if "characters" in entry else f"{entry['bytes']} bytes"
                 self.notes.append(f"{entry['messages']} messages ({size}) of a cell's output were cut")

@@ -6,6 +6,7 @@ Each output is shown with the section that produced it, in a frame without scrip
 from __future__ import annotations
 
 import base64
+import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -22,6 +23,9 @@ from runbook.records.journal import MALFORMED
 
 DRAWN_HERE = ("runbook-result", "runbook-check", "runbook-summary")
 """CSS classes of notebook outputs that are left out, because the report shows their content from the journal."""
+_DRAWN_HERE = re.compile(f'<div class="(?:{"|".join(DRAWN_HERE)})[ "]')
+_SCRIPT = re.compile(r"<script\b.*?(?:</script>|\Z)", re.DOTALL)
+"""Scripts are left out to save space. It is the sandbox of the frame that keeps any script from running."""
 
 
 @dataclass(frozen=True)
@@ -108,5 +112,5 @@ def _pictures(cell: NotebookNode) -> Iterator[Picture]:
             yield Picture(title, source=f"data:image/svg+xml;base64,{encoded}")
         elif "image/png" in data:
             yield Picture(title, source=f"data:image/png;base64,{''.join(data['image/png'].split())}")
-        elif "text/html" in data and not any(f'class="{name}"' in data["text/html"] for name in DRAWN_HERE):
-            yield Picture(title, html=data["text/html"])
+        elif data.get("text/html") and not _DRAWN_HERE.search(data["text/html"]):
+            yield Picture(title, html=_SCRIPT.sub("", data["text/html"]))

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from runbook._released import records
-from runbook.errors import RecordError
+from runbook.errors import RecordError, install_hint
 from runbook.records import files, journal
 
 if TYPE_CHECKING:
@@ -58,7 +58,7 @@ def select(sql: str, directories: Iterable[Path]) -> QueryResult:
     try:
         import duckdb
     except ImportError as error:
-        raise RecordError("queries need DuckDB, which is not installed", "run: pip install 'runbook[query]'") from error
+        raise RecordError("queries need DuckDB, which is not installed", install_hint("duckdb")) from error
     with duckdb.connect(":memory:") as connection:
         connection.execute("CREATE TABLE events (record VARCHAR, entry JSON)")
         for directory in directories:

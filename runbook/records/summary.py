@@ -18,6 +18,7 @@ from runbook.records.coverage import Coverage
 from runbook.records.history import ChapterHistory, SectionHistory, expected_gates
 from runbook.remote.modes import Verdict
 from runbook.views.marks import MARKS
+from runbook.views.table_html import STYLE
 
 
 @dataclass(frozen=True, repr=False)
@@ -72,15 +73,15 @@ class Summary:
 
     def _repr_html_(self) -> str:
         def line(tag: str, cells: tuple[str, ...]) -> str:
-            return "".join(f'<{tag} style="text-align:left">{html.escape(cell)}</{tag}>' for cell in cells)
+            return "".join(f"<{tag}>{html.escape(cell)}</{tag}>" for cell in cells)
 
         rows = "".join(
             f'<tr style="background:{MARKS[row[2]].tone.tint}">{line("td", row)}</tr>' for row in self.rows()
         )
         remarks = "".join(f"<p>{html.escape(remark)}</p>" for remark in self.remarks())
         return (
-            f'<div class="runbook-summary"><table><caption>{html.escape(self.heading)}</caption>'
-            f"<thead><tr>{line('th', self.COLUMNS)}</tr></thead><tbody>{rows}</tbody></table>{remarks}</div>"
+            f'<div class="runbook-summary">{STYLE}<div class="rb"><table><caption>{html.escape(self.heading)}</caption>'
+            f"<thead><tr>{line('th', self.COLUMNS)}</tr></thead><tbody>{rows}</tbody></table></div>{remarks}</div>"
         )
 
 

@@ -192,15 +192,18 @@ def grid(cells: Mapping[tuple[str, str], Content]) -> tuple[list[str], list[tupl
     return ["host", *steps], [(host, [cells.get((host, step)) for step in steps]) for host in hosts]
 
 
+_STYLE = (
+    "<style>div.runbook-result table tr>:is(td,th):not(:empty)"  # more specific than the rule of JupyterLab
+    "{text-align:left;vertical-align:top;min-width:9ch;overflow-wrap:anywhere}</style>"
+)
+
+
 def matrix_html(heading: str, head: Sequence[str], rows: Iterable[tuple[str, Sequence[Cell | None]]]) -> str:
     """Return a table of cells with a heading. Differences open at a click."""
-    names = "".join(f'<th style="text-align:left">{html.escape(name)}</th>' for name in head)
-    lines = [
-        f'<tr><th style="text-align:left;vertical-align:top">{html.escape(name)}</th>{"".join(map(_td, cells))}</tr>'
-        for name, cells in rows
-    ]
+    names = "".join(f"<th>{html.escape(name)}</th>" for name in head)
+    lines = [f"<tr><th>{html.escape(name)}</th>{''.join(map(_td, cells))}</tr>" for name, cells in rows]
     return (
-        f'<div class="runbook-result {LITERAL}"><p><b>{html.escape(heading)}</b></p>'
+        f'<div class="runbook-result {LITERAL}">{_STYLE}<p><b>{html.escape(heading)}</b></p>'
         f"<table><thead><tr>{names}</tr></thead><tbody>{''.join(lines)}</tbody></table></div>"
     )
 
@@ -209,9 +212,9 @@ def _td(result: Cell | None) -> str:
     if result is None:
         return "<td></td>"
     if isinstance(result, Mark):
-        return f'<td style="text-align:left;vertical-align:top">{result.symbol}</td>'
+        return f"<td>{result.symbol}</td>"
     mark = MARKS[result.status]
-    cell = f'<span style="white-space:nowrap">{mark.symbol} {result.status}</span>'
+    cell = f"{mark.symbol} {result.status}"
     if result.summary:
         cell += f"<br>{html.escape(result.summary)}"
     if result.diff:
@@ -219,7 +222,7 @@ def _td(result: Cell | None) -> str:
             f"<details><summary>{cell}</summary>"
             f'<pre style="text-align:left;margin:.3em 0">{_coloured(result.diff)}</pre></details>'
         )
-    return f'<td style="text-align:left;vertical-align:top;background:{mark.tone.tint}">{cell}</td>'
+    return f'<td style="background:{mark.tone.tint}">{cell}</td>'
 
 
 def _badge(status: Status) -> Text:

@@ -36,7 +36,7 @@ ENVIRONMENT = ("PATH", "HOME", "USER", "LOGNAME", "LANG", "LC_", "TZ", "TMPDIR",
 """Name prefixes of the environment variables that Python and libraries read at startup or import."""
 FIRST = ("ipykernel.ipkernel", "ipykernel.kernelapp", "ipykernel.zmqshell", "ipykernel.debugger")
 """Modules that are imported before the first kernel is forked."""
-LIBRARIES = ("pandas", "pandas.io.formats.style")
+LIBRARIES = ("pandas",)
 """Modules that every chapter needs. Like the chapters, they are imported while no kernel is requested."""
 
 

@@ -18,6 +18,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import Self
 
+from runbook.records import lock_notes
 from runbook.rollout.ensemble_lock import SESSION, EnsembleLock
 from runbook.rollout.holder import Holder
 from runbook.rollout.lock_files import LockFiles, addresses, lock_file, read_holder
@@ -32,14 +33,15 @@ class SiteLock:
     """The lock of a site's cluster, as a context manager.
 
     `note` is called with messages for the operator: that the lock of a killed process was removed or is being waited
-    for, or why there is no lock in ZooKeeper. Taking the lock raises LockHeld if another process holds it, and
-    LockUnavailable if ZooKeeper refuses it.
+    for, why there is no lock in ZooKeeper, or that it was taken later. Taking the lock raises LockHeld if another
+    process holds it, and LockUnavailable if ZooKeeper refuses it.
     """
 
     def __init__(self, site: Site, holder: Holder, note: Callable[[str], None] | None = None) -> None:
         self.holder = holder
         self.note = note or print_note
         self._last_note = ""
+        self._missing_for: list[str] = []  # the reasons that were noted since the lock was last in ZooKeeper
         self._checking = threading.Lock()
         self._retry_at = 0.0
         self._files = LockFiles(site, holder)
@@ -69,8 +71,12 @@ class SiteLock:
         if self.ensemble.is_held():
             return True
         reason = self.ensemble.take()
-        if reason is not None:
-            self._note_once(f"no lock in ZooKeeper: {reason}; rollouts on other machines are not locked out")
+        if reason is None:
+            while self._missing_for:
+                self._note_once(lock_notes.taken(self._missing_for.pop(0)))
+        elif reason not in self._missing_for:
+            self._missing_for.append(reason)
+            self._note_once(lock_notes.missing(reason))
         return reason is None
 
     def check(self) -> None:

@@ -11,7 +11,7 @@ from runbook import output, own
 
 
 def skip_iri_grammar() -> None:
-    """Keep jsonschema, which nbformat and altair use, from importing its optional parser of internationalised URIs.
+    """Keep jsonschema, which nbformat uses, from importing its optional parser of internationalised URIs.
 
     Building the parser's grammar takes three seconds, and notebooks contain no such URIs.
     """

@@ -13,7 +13,7 @@ from typing import Any, ClassVar, TypeGuard
 from pydantic import GetCoreSchemaHandler, ValidationInfo
 from pydantic_core import CoreSchema, PydanticCustomError, core_schema
 
-from runbook.errors import SecretError
+from runbook.errors import SecretError, install_hint
 from runbook.paths import NotText, decode, open_regular
 from runbook.secrets.redaction import SHORTEST, Secret, register
 
@@ -160,7 +160,7 @@ def _keyring(name: str) -> str:
         import keyring
         import keyring.errors
     except ImportError as error:
-        raise SecretError("the package `keyring` is not installed", "pip install 'runbook[keyring]'") from error
+        raise SecretError("the package `keyring` is not installed", install_hint("keyring")) from error
     try:
         value: str | None = keyring.get_password(service, user)
     except keyring.errors.KeyringError as error:

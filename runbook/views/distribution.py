@@ -21,7 +21,7 @@ ROW_HOLDS = 10
 """Maximum number of boxes in a row. If any host has more instances, all hosts are drawn with a bar instead."""
 FEW = 40
 """Up to this number of hosts, hosts without instances are shown as well."""
-_TOP, _LEFT, _ROW, _BOX = 26, 130, 28, 70
+_TOP, _LEFT, _ROW, _BOX = 26, 130, 28, 52
 
 
 @dataclass(frozen=True)

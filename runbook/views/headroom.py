@@ -14,7 +14,7 @@ from runbook.views.marks import MARKS
 
 SHOWN = 25
 """Maximum number of values that are shown."""
-_LEFT, _BAR, _ROW = 330, 300, 20
+_LEFT, _BAR, _ROW = 330, 140, 20
 
 
 @dataclass(frozen=True)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import html
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 
 EMPTY = "rgba(128,128,128,.22)"
 """The colour of unused capacity."""
@@ -11,12 +11,29 @@ EMPTY = "rgba(128,128,128,.22)"
 
 def text(x: float, y: float, content: object, *, anchor: str = "start", weight: int = 400, fill: str = "") -> str:
     """Return a line of text; `y` is its baseline."""
-    style = f'text-anchor="{anchor}" font-weight="{weight}" fill="{fill or "currentColor"}"'
-    return f'<text x="{x:g}" y="{y:g}" font-size="12" {style}>{html.escape(str(content))}</text>'
+    style = f' text-anchor="{anchor}"' if anchor != "start" else ""
+    style += f' font-weight="{weight}"' if weight != 400 else ""
+    colour = fill or "currentColor"
+    return f'<text x="{x:g}" y="{y:g}" font-size="12" fill="{colour}"{style}>{html.escape(str(content))}</text>'
 
 
 def bar(x: float, y: float, width: float, height: float, colour: str) -> str:
     return f'<rect x="{x:g}" y="{y:g}" width="{width:.4g}" height="{height:g}" rx="2" fill="{colour}"/>'
+
+
+def step_line(corners: Sequence[tuple[float, float]], colour: str, dashes: str = "none") -> str:
+    """Return a line that keeps the height of each point until the next one. A single point is a dot."""
+    path = "".join(
+        f"H{x:.1f}V{y:.1f}" if position else f"M{x:.1f} {y:.1f}h0" for position, (x, y) in enumerate(corners)
+    )
+    stroke = f'stroke="{colour}" stroke-width="2" stroke-linecap="round" stroke-dasharray="{dashes}"'
+    return f'<path d="{path}" fill="none" {stroke}/>'
+
+
+def cut(name: str, most: int) -> str:
+    """Return a name of at most `most` characters, without its middle if it is longer: names differ at both ends."""
+    head = most // 2
+    return name if len(name) <= most else f"{name[:head]}…{name[head + 1 - most :]}"
 
 
 def group(tooltip: str, *parts: str) -> str:

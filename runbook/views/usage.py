@@ -11,6 +11,7 @@ from rich.table import Table as RichTable
 from rich.text import Text
 
 from runbook.views import svg
+from runbook.wording import number
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -18,7 +19,7 @@ if TYPE_CHECKING:
 FEW = 40
 """Maximum number of slaves that are shown with their own bars."""
 USED = "#2f81f7"
-_LEFT, _COLUMN, _BAR, _ROW = 130, 230, 130, 22
+_LEFT, _COLUMN, _BAR, _ROW = 120, 128, 116, 30
 _PANEL, _HEIGHT = 300, 90
 
 
@@ -26,15 +27,13 @@ _PANEL, _HEIGHT = 300, 90
 class _Resource:
     """A resource of slaves.
 
-    `total` and `used` are its columns in the table of slaves; their values are divided by `divisor` to convert them to
-    `unit`.
+    `total` and `used` are its columns in the table of slaves, in `unit`.
     """
 
     name: str
     unit: str
     total: str
     used: str
-    divisor: float = 1.0
 
     @property
     def heading(self) -> str:
@@ -42,12 +41,12 @@ class _Resource:
 
     def of(self, slaves: pd.DataFrame) -> pd.DataFrame:
         """Return `total` and `used` of each slave, and `share`, the used part from 0 to 1."""
-        frame = slaves[[self.total, self.used]].astype(float) / self.divisor
+        frame = slaves[[self.total, self.used]].astype(float)
         frame.columns = frame.columns.map({self.total: "total", self.used: "used"})
         return frame.assign(share=(frame["used"] / frame["total"]).where(frame["total"] > 0, 0.0))
 
     def amounts(self, row: pd.Series[float]) -> str:
-        return f"{_number(row['used'])} of {_number(row['total'])} {self.unit}"
+        return f"{number(row['used'])} of {number(row['total'])} {self.unit}"
 
 
 @dataclass(frozen=True)
@@ -58,8 +57,8 @@ class Usage:
 
     RESOURCES: ClassVar = (
         _Resource("CPUs", "CPUs", "cpus", "cpus_used"),
-        _Resource("memory", "GB", "mem", "mem_used", 1024.0),
-        _Resource("disk", "GB", "disk", "disk_used", 1024.0),
+        _Resource("memory", "MB", "mem", "mem_used"),
+        _Resource("disk", "MB", "disk", "disk_used"),
         _Resource("ports", "ports", "port_count", "port_count_used"),
     )
 
@@ -84,7 +83,7 @@ class Usage:
     def _bars(self, active: pd.DataFrame) -> Iterator[str]:
         """Yield a row for each slave, with a bar for each resource."""
         for row, host in enumerate(active["host"]):
-            yield svg.text(0, 33 + row * _ROW, host)
+            yield svg.text(0, 38 + row * _ROW, svg.cut(host, 16))
         for column, resource in enumerate(self.RESOURCES):
             x = _LEFT + column * _COLUMN
             yield svg.text(x, 14, resource.heading, weight=600)
@@ -92,9 +91,9 @@ class Usage:
                 y = 22 + row * _ROW
                 yield svg.group(
                     f"{active['host'][row]}: {resource.amounts(amounts)} used",
-                    svg.bar(x, y, _BAR, 14, svg.EMPTY),
-                    svg.bar(x, y, _BAR * min(1.0, amounts["share"]), 14, USED),
-                    svg.text(x + _BAR + 6, y + 11, f"{_number(amounts['used'])} / {_number(amounts['total'])}"),
+                    svg.bar(x, y + 15, _BAR, 8, svg.EMPTY),
+                    svg.bar(x, y + 15, _BAR * min(1.0, amounts["share"]), 8, USED),
+                    svg.text(x, y + 11, f"{number(amounts['used'])} of {number(amounts['total'])}"),
                 )
 
     def _curves(self, active: pd.DataFrame) -> Iterator[str]:
@@ -146,7 +145,3 @@ def _share(frame: pd.DataFrame) -> float:
 def _cell(resource: _Resource, row: pd.Series[float], share: float | None = None) -> Text:
     full = round(10 * (row["share"] if share is None else share))
     return Text.assemble(("█" * full, "blue"), ("░" * (10 - full), "dim"), f" {resource.amounts(row)}")
-
-
-def _number(amount: float) -> str:
-    return f"{amount:,.0f}" if amount >= 100 else f"{amount:.3g}"

@@ -94,7 +94,7 @@ def test_charts_need_no_network_and_have_the_colour_of_the_text() -> None:
         svg = charts.draw(chart)
         assert svg.startswith("<svg")
         assert "currentColor" in svg
-        assert "href" not in svg.replace('xmlns:xlink="http://www.w3.org/1999/xlink"', "")
+        assert "href" not in svg
 
 
 @pytest.fixture

@@ -42,7 +42,7 @@ def test_slaves_and_tasks_of_a_recorded_state() -> None:
     mesos = mesos_of(text(STATE).encode())
     ((_, host, state, cpus, memory, _, ports, tasks, _),) = slave_rows(mesos, {"198.51.100.154": "node1"})
     assert (host, state, cpus.text, ports.text, tasks) == ("node1", "active", "0.1 / 2", "1 / 699", 2)
-    assert memory.text == "33.6 MB / 24.2 GB"
+    assert memory.text == "32 MB / 23,081 MB"
     rows = {row[1]: row for row in task_rows(mesos, {})}
     assert rows["dock"][4:7] == ("9010", "running", 1795550061.05472)
 

@@ -51,7 +51,7 @@ def test_many_instances_on_one_host_turn_boxes_into_bars() -> None:
     picture = Distribution("/hello", tasks(places), HOSTS).svg()
     assert {"300", "3"} <= set(texts(picture))
     widths = [float(bar.get("width", 0)) for bar in ET.fromstring(picture).iter(f"{SVG}rect")][:2]
-    assert widths == [700, 7]
+    assert widths == [520, 5.2]
 
 
 def test_unknown_hosts_are_shown_and_idle_ones_left_out_of_many() -> None:

@@ -195,3 +195,11 @@ def test_the_table_of_slaves_shows_total_used_and_free() -> None:
     assert (total, used) == (slave["resources"]["cpus"], slave["used_resources"]["cpus"])
     assert free == pytest.approx(total - used)
     assert row["port ranges"] == slave["resources"]["ports"]
+
+
+def test_the_table_of_slaves_shows_one_number_per_column() -> None:
+    slave = STATE["slaves"][0]
+    table = Registrations.of(SLAVES, {**STATE, "slaves": [slave]}).table()
+    assert table.shown["memory used (MB)"].iloc[0] == slave["used_resources"]["mem"]
+    assert table.shown["CPUs total"].sum() == slave["resources"]["cpus"]  # the other slaves are not registered
+    assert " / " not in table._repr_html_()

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from sample_records import HOSTILE, begin, chapter, check, full, invoke, section, small, step, write
 
-from runbook.errors import RecordError
+from runbook.errors import RecordError, install_hint
 from runbook.records import closing, crate, files, index, listing, pruning, query, record, terminal
 from runbook.records.difference import compare, without_noise
 from runbook.records.listing import RecordRow
@@ -192,7 +192,7 @@ def test_missing_duckdb_is_named_with_the_command_to_install_it(monkeypatch: pyt
     monkeypatch.setitem(__import__("sys").modules, "duckdb", None)
     with pytest.raises(RecordError) as error:
         query.select("SELECT 1", [])
-    assert error.value.hint == "run: pip install 'runbook[query]'"
+    assert error.value.hint == install_hint("duckdb")
 
 
 # export

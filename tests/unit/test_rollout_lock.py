@@ -19,6 +19,7 @@ import pytest
 from kazoo.exceptions import ConnectionLoss, LockTimeout
 
 from runbook.errors import LockHeld
+from runbook.records import lock_notes
 from runbook.rollout import ensemble_lock, lock, lock_files
 from runbook.rollout.holder import Holder
 from runbook.rollout.lock import SiteLock
@@ -296,6 +297,20 @@ def test_missing_ensemble_is_noted_once(tmp_path: Path, site: Site) -> None:
         assert notes_of(other_site) == [
             f"no lock in ZooKeeper: {reason}; rollouts on other machines are not locked out"
         ]
+
+
+def test_a_lock_that_is_taken_later_outdates_its_notes(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    notes = [lock_notes.missing("no member")]  # of an earlier attempt, which never got the lock
+    lock = SiteLock(site, US, lambda text: lock_notes.add(notes, text))
+    answers = iter(["no member", "no quorum", "no member", None, "no quorum"])
+    monkeypatch.setattr(lock.ensemble, "take", lambda: next(answers))
+    assert [lock.renew() for _ in range(5)] == [False, False, False, True, False]
+    assert notes == [
+        lock_notes.missing("no member"),
+        lock_notes.taken("no member"),
+        lock_notes.taken("no quorum"),
+        lock_notes.missing("no quorum"),
+    ]
 
 
 def test_held_znode_is_a_refusal_even_if_its_holder_cannot_be_read(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:

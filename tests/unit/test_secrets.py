@@ -25,7 +25,7 @@ from hypothesis import strategies as st
 from markupsafe import escape
 
 from runbook import secrets
-from runbook.errors import SecretError
+from runbook.errors import SecretError, install_hint
 from runbook.secrets import MASK, SHORTEST, Redactor, Secret, SecretReference, mask_arguments
 
 VISIBLE = st.characters(blacklist_categories=("Cc", "Cs", "Zl", "Zp"))
@@ -266,7 +266,7 @@ class TestKeyring:
         with pytest.raises(SecretError) as caught:
             SecretReference("keyring:runbook/push").resolve()
         assert caught.value.message == "keyring:runbook/push: the package `keyring` is not installed"
-        assert caught.value.hint == "pip install 'runbook[keyring]'"
+        assert caught.value.hint == install_hint("keyring")
 
 
 ENCODINGS: dict[str, Callable[[str], str]] = {

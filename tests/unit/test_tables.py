@@ -59,14 +59,49 @@ def test_numbers_have_no_trailing_zeros() -> None:
     assert re.findall(r"<td[^>]*>(.*?)</td>", page) == ["0.1", "16", "", "1472.5"]
 
 
-def test_large_table_is_searchable_without_network() -> None:
+def test_large_amounts_have_no_exponent() -> None:
+    assert '<td class="n">2097152</td>' in Table(pd.DataFrame({"disk": [2097152.0]}))._repr_html_()
+
+
+def test_large_table_is_small_and_complete_without_its_script() -> None:
     large = table(LARGE)
     assert large.large
     page = large._repr_html_()
-    assert "ITable" in page
-    assert f"node{LARGE - 1}" in page
+    assert f"<td>node{LARGE - 1}</td>" in page.partition("<script>")[0]
     assert Tone.GOOD.tint in page
-    assert re.findall(r"""(?:import\b[^;'"]{0,80}|src=|import\()\s*['"](https?://[^'"]+)""", page) == []
+    assert len(page) < 10_000
+    assert "http" not in page
+
+
+def headings(page: str) -> list[list[str]]:
+    return [re.findall(r"<th\b[^>]*>(.*?)</th>", head) for head in re.findall(r"<thead>(.*?)</thead>", page)]
+
+
+def test_wide_table_is_continued_with_the_columns_that_identify_a_row() -> None:
+    amounts = {f"resource{kind} {part}": 1 for kind in range(4) for part in ("total", "used")}
+    wide = Table(pd.DataFrame({"host": "node1", "state": "ok", "task": ["a", "b"], **amounts}))
+    names = list(amounts)
+    assert headings(wide._repr_html_()) == [["host", "task", "state", *names[:4]], ["host", "task", *names[4:]]]
+    out = io.StringIO()
+    Console(file=out, width=80).print(wide)
+    assert out.getvalue().count("node1") == 4
+
+
+def test_hidden_columns_are_only_in_the_frame() -> None:
+    both = Table(pd.DataFrame({"old": ["1 / 2"], "used": [1], "total": [2]}), hidden=("old",))
+    assert headings(both._repr_html_()) == [["used", "total"]]
+    assert "old" not in repr(both)
+    assert both.frame["old"].tolist() == ["1 / 2"]
+
+
+def test_static_table_counts_the_rows_that_it_leaves_out() -> None:
+    page = table(LARGE).static_html(2)
+    assert (page.count("<tr>"), "<script>" in page) == (3, False)
+    assert f"and {LARGE - 2} more" in page
+
+
+def test_table_without_columns_is_empty() -> None:
+    assert "<td" not in Table(pd.DataFrame())._repr_html_()
 
 
 def test_named_index_is_shown() -> None:
@@ -99,12 +134,6 @@ def test_a_message_with_many_columns_is_a_list() -> None:
     lines = folded(pd.DataFrame([["value " * 3] * 12], columns=columns), 60).splitlines()
     assert max(map(len, lines)) <= 60
     assert [line.partition(":")[0] for line in lines] == columns
-
-
-def test_large_tables_are_sorted_by_value() -> None:
-    frame = pd.DataFrame({"bytes": range(LARGE), "host": "node1"})
-    # DataTables gets the rows as JSON: a number, not a text
-    assert rf"[{LARGE - 1}, \"node1\"]" in Table(frame)._repr_html_()
 
 
 def test_logs_are_collapsed_to_the_relevant_lines() -> None:

@@ -41,6 +41,10 @@ def test_few_slaves_have_bars_as_long_as_their_use() -> None:
     assert float(used.attrib["width"]) == pytest.approx(float(whole.attrib["width"]) / 4)
 
 
+def test_memory_is_shown_in_the_unit_of_the_parameters() -> None:
+    assert ">32 of 8,192<" in Usage(slaves(1).assign(mem_used=32.0)).svg()
+
+
 def test_many_slaves_share_a_curve_per_resource() -> None:
     frame = slaves(FEW + 1)
     frame.loc[0, "cpus_used"] = 4.0

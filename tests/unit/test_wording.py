@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from runbook.wording import clock, duration, first, plural, size
+from runbook.wording import clock, duration, first, megabytes, plural, size
 
 
 @pytest.mark.parametrize(
@@ -24,6 +24,22 @@ def test_plural(count: int, nouns: tuple[str, ...], text: str) -> None:
 @pytest.mark.parametrize(("count", "text"), [(None, ""), (999, "999 Bytes"), (1000, "1.0 kB"), (123_456, "123.5 kB")])
 def test_size(count: int | None, text: str) -> None:
     assert size(count) == text
+
+
+@pytest.mark.parametrize(
+    ("amount", "text"),
+    [
+        (0, "0 MB"),
+        (32, "32 MB"),
+        (32.5, "32.5 MB"),
+        (1000, "1,000 MB"),
+        (1024, "1 GB"),
+        (1100, "1,100 MB"),
+        (1536, "1.5 GB"),
+    ],
+)
+def test_megabytes_read_as_they_were_typed(amount: float, text: str) -> None:
+    assert megabytes(amount) == text
 
 
 @pytest.mark.parametrize(

@@ -240,7 +240,7 @@ def _serves(site: Site, host: HostParameters) -> CheckOutcome:
     if ensemble[host.name].stats is not None:
         return ensemble.led()
     hint = "read its log; check that all other members serve, and that it reaches their quorum and election ports"
-    return CheckOutcome(False, ensemble[host.name].problem, ensemble.table().frame, hint)
+    return CheckOutcome(False, ensemble[host.name].problem, ensemble.table().shown, hint)
 
 
 @dataclass(frozen=True)

@@ -476,32 +476,50 @@ class Registrations:
         )
         if deactivated and not (missing or lost):
             hint = "when its maintenance is over, run the operation return_slaves"
-        return CheckOutcome(not problems, text, self.table(hosts).frame if problems else None, hint)
+        return CheckOutcome(not problems, text, self.table(hosts).shown if problems else None, hint)
 
     def table(self, hosts: Sequence[str] | None = None) -> Table:
-        """Return the slaves on `hosts` (host names; default: all). Amounts are `total / used / free`."""
+        """Return the slaves on `hosts` (host names; default: all), with a column for each amount.
+
+        The frame also has the hidden columns `CPUs`, `memory`, `disk` (GB) and `ports` as text: `total / used / free`.
+        """
         names = list(self.addresses if hosts is None else hosts)
         slaves = {} if self.state is None else slaves_table(self.state).set_index("id", drop=False).to_dict("index")
         rows = [_row(name, slaves[self.entries[name]["id"]] if name in self.entries else None) for name in names]
         rows = [row | {"state": "deactivated"} if self.is_deactivated(row["host"]) else row for row in rows]
         attributes = ["attributes"] if any(row.get("attributes") for row in rows) else []
         frame = pd.DataFrame(rows, columns=[*SLAVE_COLUMNS, *attributes], dtype=object).fillna("")
-        caption = f"Mesos: {len(names)} slaves; amounts are total / used / free, memory and disk in GB"
-        return Table(frame, caption, states=("state",))
+        frame[list(_AMOUNTS)] = pd.DataFrame(rows, columns=list(_AMOUNTS), dtype="float64")
+        order = ["host", "state", *_AMOUNTS, *SLAVE_COLUMNS[2:], *attributes]
+        caption = f"Mesos: {plural(len(names), 'slave')}"
+        return Table(frame[order], caption, states=("state",), hidden=("CPUs", "memory", "disk", "ports"))
 
 
 SLAVE_COLUMNS = [
     *("host", "state", "slave id", "CPUs", "memory", "disk", "ports", "port ranges", "tasks", "registered (UTC)"),
     "version",
 ]
+_AMOUNTS = {
+    f"{name} {part}{unit}": f"{column}{suffix}"
+    for name, column, unit in (
+        ("CPUs", "cpus", ""),
+        ("memory", "mem", " (MB)"),
+        ("disk", "disk", " (MB)"),
+        ("ports", "port_count", ""),
+    )
+    for part, suffix in (("total", ""), ("used", "_used"), ("free", "_free"))
+}
+"""The column of `slaves_table` for each amount that is shown."""
 
 
 def _row(host: str, slave: Mapping[Any, Any] | None) -> dict[str, Any]:
     if slave is None:
         return {"host": host, "state": "not registered"}
     since = slave["registered"] if pd.isna(slave["reregistered"]) else slave["reregistered"]
-    ports = slave["port_count"], slave["port_count"] - slave["port_count_free"], slave["port_count_free"]
+    slave = {**slave, "port_count_used": slave["port_count"] - slave["port_count_free"]}
+    ports = slave["port_count"], slave["port_count_used"], slave["port_count_free"]
     return {
+        **{heading: slave[column] for heading, column in _AMOUNTS.items()},
         "host": host,
         "state": "active" if slave["active"] else "lost",
         "slave id": slave["id"],

@@ -289,7 +289,7 @@ class Ensemble:
         return CheckOutcome(
             False,
             f"{member.host} is standalone, and {', '.join(with_data)} have data: only one member's data would survive",
-            self.table().frame,
+            self.table().shown,
             "decide whose data to keep; on the others stop ZooKeeper (zkServer.sh stop) and move version-2 away",
             final=True,
         )
@@ -351,12 +351,13 @@ class Ensemble:
                     "connections": member.stats.connections,
                     "znodes": member.stats.znodes,
                     "latency (ms)": " / ".join(f"{value:.3g}" for value in member.stats.latency),
+                    **dict(zip(_LATENCIES, member.stats.latency, strict=True)),
                     "version": member.stats.version,
                 }
             rows.append(row)
         problems = ["problem"] if any(member.problem for member in self.members) else []
         frame = pd.DataFrame(rows, columns=[*_COLUMNS, *problems], dtype=object).fillna("")
-        return Table(frame, f"ZooKeeper: {len(self.members)} members", states=("mode",))
+        return Table(frame, f"ZooKeeper: {len(self.members)} members", states=("mode",), hidden=("latency (ms)",))
 
     def _outcome(self, holds: bool, text: str, hint: str | None = None) -> CheckOutcome:
         rows = []
@@ -367,9 +368,10 @@ class Ensemble:
         return CheckOutcome(holds, text, evidence, hint)
 
 
+_LATENCIES = ("latency min (ms)", "latency mean (ms)", "latency max (ms)")
 _COLUMNS = [
     *("host", "mode", "zxid", "epoch", "connections", "followers", "synced"),
-    *("znodes", "latency (ms)", "version"),
+    *("znodes", "latency (ms)", "version", *_LATENCIES),
 ]
 
 

@@ -1,0 +1,68 @@
+"""Tables as HTML that is complete without a script, and small: a record stores each table twice."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+
+from markupsafe import Markup, escape
+
+from runbook.views.excerpts import excerpt_html
+from runbook.views.marks import tone
+from runbook.views.table_layout import LONGEST_WORD, READABLE, TextColumn, split
+
+WIDTH = 84
+"""The characters that fit the output of a cell in a notebook 700 pixels wide."""
+
+STYLE = (
+    "<style>"
+    "div.rb{overflow:auto}div.rb.large{max-height:32em}"
+    "div.rb table{margin:0 0 .8em}"
+    "div.rb caption{caption-side:top;text-align:left;font-weight:600;padding:.3em 0}"
+    "div.rb table tr>:is(td,th){text-align:left;vertical-align:top}"
+    "div.rb table tr>:is(td,th).n{text-align:right}"
+    "div.rb .w{overflow-wrap:anywhere}"
+    "div.rb table td.pre{font:90% monospace;white-space:pre-wrap;overflow-wrap:anywhere}"
+    "</style>"
+)
+"""The style of tables in a `div` of the class `rb`. Its selectors must be more specific than those of JupyterLab."""
+
+_CLASSES = {"number": "n", "literal": "pre", "log": "w"}
+
+
+def render(columns: Sequence[TextColumn], caption: str, *, searchable: bool) -> str:
+    """Return the columns as one table, or as several below each other if they are wider than `WIDTH`.
+
+    A searchable table scrolls. Where the page runs scripts, it gets a search field, and a click on a heading sorts it.
+    """
+    tables = (_table(part, "" if position else caption) for position, part in enumerate(split(columns, WIDTH, gap=2)))
+    if not searchable:
+        return f'{STYLE}<div class="rb">{"".join(tables)}</div>'
+    script = Path(__file__).with_suffix(".js").read_text(encoding="utf-8")
+    boxes = "".join(f'<div class="rb large" tabindex="0">{table}</div>' for table in tables)
+    return f"{STYLE}<div>{boxes}<script>{script}</script></div>"
+
+
+def _table(columns: Sequence[TextColumn], caption: str) -> str:
+    title = Markup("<caption>{}</caption>").format(caption) if caption else ""
+    head = "".join(map(_heading, columns))
+    rows = zip(*([_cell(column.kind, text) for text in column.cells] for column in columns), strict=True)
+    body = "".join(f"<tr>{''.join(row)}</tr>" for row in rows)
+    return f"<table>{title}<thead><tr>{head}</tr></thead><tbody>{body}</tbody></table>"
+
+
+def _heading(column: TextColumn) -> str:
+    if column.kind == "number":
+        return f'<th class="n">{escape(column.name)}</th>'
+    width = min(column.width, READABLE)  # a long word gives way if the font is wide
+    least = f' style="min-width:{width}ch"' if width > len(column.name) else ""
+    return f"<th{least}>{escape(column.name)}</th>"
+
+
+def _cell(kind: str, text: str) -> str:
+    has_long_word = any(len(word) > LONGEST_WORD for word in text.split())
+    name = _CLASSES.get(kind, "w" if has_long_word else "")
+    attributes = f' class="{name}"' if name else ""
+    if kind == "state" and (mark := tone(text)):
+        attributes += f' style="background:{mark.tint}"'
+    return f"<td{attributes}>{excerpt_html(text) if kind == 'log' else escape(text)}</td>"
