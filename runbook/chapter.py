@@ -129,12 +129,26 @@ def section(
             if chapter._skip(key, name, identity):
                 return cast(Result, None)
             with chapter.section(key, name, identity), LiveView() as view:
-                return view.returns(call())
+                return view.returns(call() if chapter.number.isdecimal() else _with_result(chapter.site, name, call))
 
         setattr(run, outline.ATTRIBUTE, number)
         return run
 
     return decorate
+
+
+def _with_result(site: Site, title: str, call: Callable[[], Result]) -> Result:
+    """Run a section of an operation, and record what it returns, or the drift that it finds."""
+    from runbook.records import results  # it imports pandas, which some chapters do without
+
+    site.missing_secrets()  # resolves all secrets, so that they are masked
+    try:
+        result = call()
+    except DriftFound as drift:
+        results.record(title, drift.result)
+        raise
+    results.record(title, result)
+    return result
 
 
 @released_members

@@ -6,13 +6,14 @@ from pathlib import Path
 
 import click
 
+from runbook.cli import completion
 from runbook.cli.common import DIRECTORY, echo
 from runbook.errors import RecordError
 
 
 @click.command()
 @click.argument("record", type=DIRECTORY)
-@click.option("--gate", required=True, help="The gate at which the rollout waits.")
+@click.option("--gate", required=True, shell_complete=completion.gates, help="The gate at which the rollout waits.")
 @click.option("--plan", metavar="HASH", help="The hash of the plan, or its beginning.  [default: the newest plan]")
 @click.option("--sign", "key", metavar="KEY", help="An Ed25519 key: a file, `agent`, or agent:FINGERPRINT.")
 def approve(record: Path, gate: str, key: str | None, plan: str | None) -> None:

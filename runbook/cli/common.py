@@ -17,6 +17,8 @@ Decorator = Callable[[Callable[..., None]], Callable[..., None]]
 
 WIDE = 10_000
 """Output width for a pipe or file: wide enough that no table is truncated, so that other programs see whole names."""
+NOTEBOOK_OPTIONS = {"site_file": "the argument SITE", "mode": "--mode", "yes": "--yes"}
+"""The parameters that every notebook has, and how a command sets them."""
 
 ssh_config_option = click.option(
     "--ssh-config",

@@ -7,13 +7,21 @@ from typing import Any
 
 import click
 
+from runbook.cli import completion
 from runbook.cli.common import record_path
 
 _OPTIONS = (
-    click.option("--approve", metavar="GATE", multiple=True, help="Approve this gate; may be repeated."),
+    click.option(
+        "--approve",
+        metavar="GATE",
+        multiple=True,
+        shell_complete=completion.gates,
+        help="Approve this gate; may be repeated.",
+    ),
     click.option(
         "--plan",
         metavar="RECORD",
+        shell_complete=completion.records,
         help="With --mode apply: run what the plan in RECORD showed, and approve exactly its gates and consequences. "
         "Refused if the parameters or notebooks changed since.",
     ),

@@ -9,11 +9,12 @@ from typing import Any
 
 import click
 
-from runbook.cli.common import DIRECTORY, cell_timeout_option, echo, mode_option, site_argument
-from runbook.cli.gates import gate_options, with_plan
-
-OPTIONS = {"site_file": "the argument SITE", "mode": "--mode", "yes": "--yes"}
-"""The parameters that every notebook has, and how the command sets them."""
+from runbook.cli import completion
+from runbook.cli.common import FILE, mode_option, record_path
+from runbook.cli.common import NOTEBOOK_OPTIONS as OPTIONS
+from runbook.cli.gates import gate_options
+from runbook.cli.running import Invocation, given_options, run_options
+from runbook.paths import upwards
 
 
 def _parameters(ctx: click.Context, option: click.Parameter, given: Iterable[str]) -> dict[str, str]:
@@ -43,10 +44,12 @@ def _value(name: str, text: str, default: object) -> Any:
     return text if isinstance(value, date) else value  # a notebook gets times as texts
 
 
-def _validated(name: str, site_file: Path, notebooks: Path, texts: dict[str, str]) -> dict[str, Any]:
-    """Return the values of an operation's parameters. Raises ParameterError, before there is a record."""
+def _validated(name: str, site_file: Path | None, notebooks: Path, texts: dict[str, str]) -> dict[str, Any]:
+    """Return the values of an operation's parameters. Raises ParameterError, before there is a record.
+
+    Without `site_file`, only their names are validated.
+    """
     from runbook import chapters
-    from runbook.paths import upwards
     from runbook.rollout.notebooks import Notebook, notebook_of
     from runbook.site import Site
     from runbook.workspace.layout import FILES
@@ -55,7 +58,7 @@ def _validated(name: str, site_file: Path, notebooks: Path, texts: dict[str, str
     defaults = notebook.defaults
     given = {key: _value(key, text, defaults.get(key)) for key, text in texts.items()}
     notebook.prepare(given, {})
-    if (kind := chapters.operation(name)) is not None:
+    if site_file is not None and (kind := chapters.operation(name)) is not None:
         # A customised notebook may have further parameters, which only its own cells use.
         known = Notebook(FILES / "notebooks" / "operations" / notebook.path.name).defaults.keys() - OPTIONS
         values = {key: value for key, value in (defaults | given).items() if key in known}
@@ -63,37 +66,82 @@ def _validated(name: str, site_file: Path, notebooks: Path, texts: dict[str, str
     return given
 
 
-@click.command()
-@click.argument("name")
-@site_argument
+def _refuse_other_record(name: str, reference: str) -> None:
+    """Raise UsageError unless the record is one of the operation `name`."""
+    from runbook.rollout import start
+
+    if (recorded := start.operation_of(record_path(reference))) != name:
+        command = f"operate {recorded}" if recorded else "rollout"
+        raise click.UsageError(f"{reference} is a record of `runbook {command}`: resume it with that command")
+
+
+class OperateCommand(click.Command):
+    """A command whose help describes the operation that the command line names, if any."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        # --help ends the command before NAME is processed
+        ctx.meta[__name__] = self.make_parser(ctx).parse_args(list(args))[0]
+        return super().parse_args(ctx, args)
+
+    def format_help(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        words = {key: value for key, value in ctx.meta.get(__name__, {}).items() if isinstance(value, str)}
+        if "name" not in words:
+            super().format_help(ctx, formatter)
+            return
+        from runbook.cli import catalogue
+        from runbook.rollout.notebooks import notebook_of
+
+        notebook = notebook_of(upwards(words.get("notebooks", "notebooks")), words["name"])
+        formatter.write_usage(f"{ctx.command_path} {notebook.number}", "SITE [-p NAME=VALUE]... [OPTIONS]")
+        catalogue.write_help(formatter, notebook)
+        formatter.write_paragraph()
+        formatter.write_text(f"`{ctx.command_path} --help` shows the options, such as --mode.")
+
+
+@click.command(cls=OperateCommand)
+@click.argument("name", required=False, shell_complete=completion.operations)
+@click.argument("site", type=FILE, required=False)
 @click.option(
     "-p",
     "parameters",
     metavar="NAME=VALUE",
     multiple=True,
     callback=_parameters,
-    help="A parameter of the operation's notebook, for instance -p hosts=node3 or -p disk_days=30; may be repeated.",
+    help="A parameter of the operation, for instance -p hosts=node3 or -p disk_days=30; may be repeated.",
 )
 @mode_option("plan shows what would happen; apply does it; verify reports problems.", "apply", "verify")
 @gate_options
-@click.option("--outputs", type=DIRECTORY, help="Directory for the record.  [default: outputs]")
-@click.option("--notebooks", type=DIRECTORY, help="Directory of the notebooks.  [default: notebooks]")
-@cell_timeout_option
+@run_options
 @click.pass_context
-def operate(ctx: click.Context, /, name: str, site: Path, parameters: dict[str, str], **options: Any) -> None:
-    """Run the operation NAME on SITE and write a record.
+def operate(
+    ctx: click.Context, /, name: str | None, site: Path | None, parameters: dict[str, str], **options: Any
+) -> None:
+    """Run the operation NAME on SITE, print its result, and write a record.
 
-    NAME is a notebook in notebooks/operations/, for instance cluster_check. Its text describes the operation, its
-    parameters, and how to undo it. Exit statuses are those of `runbook rollout`. With --plan, the parameters are
-    those of the plan.
+    Without NAME, list the operations: the notebooks in notebooks/operations/. `runbook operate NAME --help` shows the
+    parameters of one. Exit statuses and the last two lines are those of `runbook rollout`.
+
+    With --plan and --resume, the parameters are those of that record, and so is SITE unless another one is given.
     """
-    from runbook.rollout import start
+    notebooks = options["notebooks"] or Path("notebooks")
+    if name is None:
+        if parameters or set(given_options(ctx, options)) - {"notebooks"}:
+            raise click.UsageError("Missing argument 'NAME'.")
+        from runbook.cli import catalogue
 
-    options = with_plan(options)
-    values = {}
-    if parameters or "plan" not in options:  # otherwise those of the plan, which were validated then
-        values = _validated(name, site, options["notebooks"] or Path("notebooks"), parameters)
-    finished = start.start(site, {**options, "operation": name, "parameters": values})
-    for line in finished.lines():
-        echo(line)
-    ctx.exit(finished.status)
+        formatter = ctx.make_formatter()
+        catalogue.write_list(formatter, upwards(notebooks))
+        click.echo(formatter.getvalue(), nl=False)
+        return
+    invocation = Invocation.of(ctx, options)
+    if invocation.resume:
+        if parameters:
+            raise click.UsageError("--resume continues with the options of the record: remove -p")
+        _refuse_other_record(name, invocation.resume)
+        ctx.exit(invocation.run(site))
+    planned = "plan" in invocation.given
+    if site is None and not planned:
+        raise click.UsageError("Missing argument 'SITE'.")
+    # the parameters of a plan were validated when it was made
+    values = _validated(name, site, notebooks, parameters) if parameters or not planned else {}
+    ctx.exit(invocation.run(site, operation=name, parameters=values))

@@ -15,6 +15,7 @@ from click.core import ParameterSource
 from rich.table import Column, Table
 from rich.text import Text
 
+from runbook.cli import completion
 from runbook.cli.common import DIRECTORY, FILE, close_dead, cut_off, echo, point_in_time, print_table, record_path
 from runbook.paths import upwards
 from runbook.stdio import VISIBLE
@@ -110,7 +111,7 @@ def _table(columns: Iterable[Column | str], rows: Iterable[Iterable[object]]) ->
 
 
 @click.command("show")
-@click.argument("record", type=record_path)
+@click.argument("record", type=record_path, shell_complete=completion.records)
 @click.option("--host", help="Only steps on this host.")
 @click.option("--changed", is_flag=True, help="Only what was changed, would be changed, or differs.")
 @click.option("--failed", is_flag=True, help="Only what failed.")
@@ -129,8 +130,8 @@ def show_record(record: Path, host: str | None, changed: bool, failed: bool) -> 
 
 
 @click.command("diff")
-@click.argument("first", type=record_path)
-@click.argument("second", type=record_path)
+@click.argument("first", type=record_path, shell_complete=completion.records)
+@click.argument("second", type=record_path, shell_complete=completion.records)
 def diff_records(first: Path, second: Path) -> None:
     """Compare two records: parameters, versions, what each step found and changed, checks.
 
@@ -176,7 +177,7 @@ def query_records(sql: str, outputs: Path, as_json: bool) -> None:
 
 
 @click.command("export")
-@click.argument("record", type=record_path)
+@click.argument("record", type=record_path, shell_complete=completion.records)
 @click.option("--ro-crate", "target", type=FILE, required=True, metavar="FILE.zip", help="Write an RO-Crate 1.1.")
 def export_record(record: Path, target: Path) -> None:
     """Export RECORD for an archive: its files, unchanged, and metadata.

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import click
 
+from runbook.cli import completion
 from runbook.cli.common import DIRECTORY, FILE, close_dead, echo, record_path
 from runbook.cli.reading import READING
 
@@ -85,7 +86,7 @@ def _compare_anchors(site: Path, outputs: Path) -> bool:
 
 
 @record.command("sign")
-@click.argument("directory", metavar="RECORD", type=record_path)
+@click.argument("directory", metavar="RECORD", type=record_path, shell_complete=completion.records)
 @click.option("--key", metavar="KEY", help="A key file, agent, or agent:FINGERPRINT.  [default: as in settings]")
 def record_sign(directory: Path, key: str | None) -> None:
     """Add a signature to the closed record RECORD."""
@@ -96,7 +97,7 @@ def record_sign(directory: Path, key: str | None) -> None:
 
 
 @record.command("close")
-@click.argument("directory", metavar="RECORD", type=record_path)
+@click.argument("directory", metavar="RECORD", type=record_path, shell_complete=completion.records)
 @click.option("--reason", metavar="TEXT", help="Why the rollout ended, for the record.")
 def record_close(directory: Path, reason: str | None) -> None:
     """Close RECORD after its rollout was cut off.

@@ -8,6 +8,7 @@ from dataclasses import replace
 import pandas as pd
 
 from runbook.chapter import Chapter, ChapterT
+from runbook.records.results import StepTable
 from runbook.remote.checks import CheckOutcome, Precondition, require
 from runbook.remote.gate_request import GateRequest
 from runbook.remote.gates import Plan
@@ -55,7 +56,8 @@ class Operation(Chapter):
         steps = self._running.steps
         rows = [step for step in steps if step["status"] != Status.OK]
         caption = f"{plural(len(rows), 'difference')} in {plural(len(steps), 'step')}" if steps else "nothing to do"
-        return Table(pd.DataFrame(rows, columns=["host", "step", "status", "summary"]), caption, states=("status",))
+        frame = pd.DataFrame(rows, columns=["host", "step", "status", "summary"])
+        return StepTable(frame, caption, states=("status",))
 
     # the released names
     _on, _include, _api, _ask, _agree, _await, _changes = on, include, Chapter.run_step, ask, agree, wait_until, changes

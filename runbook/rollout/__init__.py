@@ -12,5 +12,5 @@ signals            the signals that end a command
 recording          a record while it is written: directory, journal and lock
 notebook_copy, masking   the notebook of a chapter that was opened by hand, without its secrets
 lock               one `apply` of a cluster at a time: lock_files on this machine, ensemble_lock in ZooKeeper, holder
-progress           the display on the terminal
+progress, finished   the display on the terminal, and what a command prints at its end
 """

@@ -45,6 +45,13 @@ class Notebook:
         return self.path.stem.lstrip("0123456789_").replace("_", " ")
 
     @property
+    def heading(self) -> str:
+        """The first heading of its text; without one, its `name`."""
+        text = "\n".join(cell.source for cell in self._load().cells if cell.cell_type == "markdown")
+        match = re.search(r"^#+ +(.+)", text, re.MULTILINE)
+        return match[1] if match else self.name
+
+    @property
     def stays_open(self) -> bool:
         """Whether the notebook shows a page that waits for a person."""
         return any("stays-open" in cell.metadata.get("tags", []) for cell in self._load().cells)

@@ -8,7 +8,7 @@ import os
 import socket
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 from types import TracebackType
@@ -24,7 +24,7 @@ from rich.text import Text
 from runbook import outcomes, sockets
 from runbook.outcomes import Outcome
 from runbook.records.journal import Entry, Tail
-from runbook.remote.modes import Status, Verdict
+from runbook.remote.modes import Mode, Status, Verdict
 from runbook.rollout.pulse import Pulse
 from runbook.views.marks import MARKS
 from runbook.wording import clock, duration
@@ -35,6 +35,10 @@ SHOWN = ("event", "chapter", "section", "host", "done", "total")
 """Fields of a progress event that the display uses, besides `step`. Others may be too large for a datagram."""
 VARIABLE = "RUNBOOK_PROGRESS"
 """Environment variable that passes the path of a rollout's socket to its Jupyter kernels."""
+
+
+Describe = Callable[[Entry], Text | None]
+"""Returns the line for an entry of the journal; None for an entry that is not shown."""
 
 
 class Channel:
@@ -168,90 +172,6 @@ class _Screen:
             self.__enter__()
 
 
-@contextlib.contextmanager
-def shown(journal: Path, console: Console) -> Iterator[ProgressServer]:
-    """Show a rollout while the `with` block runs: as a board on a terminal, as lines elsewhere."""
-    if not console.is_terminal:
-        with ProgressServer(journal, PlainProgress(console)) as listener:
-            yield listener
-        return
-    board = Board(console)
-    with _Screen(board) as screen, ProgressServer(journal, board, screen) as listener:
-        yield listener
-
-
-class PlainProgress:
-    """Progress for logs and pipes: a line with the elapsed time for each journal entry that `line_of` describes."""
-
-    def __init__(self, console: Console) -> None:
-        self._console = console
-        self._began = time.monotonic()
-
-    def entry(self, entry: Entry) -> None:
-        if line := line_of(entry):
-            self._console.print(Text(f"{clock(time.monotonic() - self._began)} ") + line, soft_wrap=True)
-
-    def progress(self, event: dict[str, Any]) -> None:
-        """Ignore the event: a log contains only results."""
-
-
-@dataclass
-class _Chapter:
-    title: str
-    began: float
-    ended: float | None = None
-    outcome: Outcome | None = None
-
-
-@dataclass
-class Board:
-    """A table of the chapters with their times and outcomes, and the current step of each host."""
-
-    console: Console
-    _chapters: list[_Chapter] = field(default_factory=list)
-    _section: str = ""
-    _hosts: dict[str, dict[str, Any]] = field(default_factory=dict)
-    _lock: threading.Lock = field(default_factory=threading.Lock)
-
-    def entry(self, entry: Entry) -> None:
-        """Update the table, and print the line of the entry, if it has one, above the table."""
-        with self._lock:
-            match entry["event"]:
-                case "chapter_started":
-                    self._chapters.append(_Chapter(f"{entry['chapter']}  {entry['title']}", time.monotonic()))
-                    self._hosts.clear()  # removes the row that showed the start of its kernel
-                case "chapter_finished" if self._chapters:
-                    self._chapters[-1].ended = time.monotonic()
-                    self._chapters[-1].outcome = Outcome(entry["outcome"])
-                case "section_started":
-                    self._section = f"{entry['section']} {entry['title']}"
-                case "section_finished":
-                    self._section = ""
-                    self._hosts.clear()
-                case "step":
-                    self._hosts.pop(entry["host"], None)
-        if line := line_of(entry):
-            self.console.print(line, soft_wrap=True)
-
-    def progress(self, event: dict[str, Any]) -> None:
-        with self._lock:
-            self._hosts[event["host"]] = event
-
-    def __rich__(self) -> Group:
-        with self._lock:
-            chapters = Table.grid(padding=(0, 2))
-            for chapter in self._chapters:
-                elapsed = (chapter.ended or time.monotonic()) - chapter.began
-                running = Spinner("dots", self._section)
-                chapters.add_row(chapter.title, clock(elapsed), _text(chapter.outcome) if chapter.outcome else running)
-            hosts = Table.grid(padding=(0, 2))
-            for name, event in sorted(self._hosts.items()):
-                total = event.get("total") or 0
-                bar = ProgressBar(total=total, completed=event.get("done", 0), width=30) if total else ""
-                hosts.add_row("  ", name, event["step"], bar)
-        return Group(chapters, hosts)
-
-
 def line_of(entry: Entry) -> Text | None:
     """Return the log line for an entry of the journal; None for entries that are not shown."""
     match entry["event"]:
@@ -283,6 +203,111 @@ def line_of(entry: Entry) -> Text | None:
         case "stopped":
             return Text(f"stopped: {entry['reason']}", style="bold red")
     return None
+
+
+def brief_line_of(entry: Entry, mode: Mode) -> Text | None:
+    """Like `line_of`, only for chapters, changes and problems.
+
+    The differences that `plan` and `verify` find are left to the end of the command, which groups them by host.
+    """
+    match entry["event"]:
+        case "section_finished" if (outcome := Outcome(entry["outcome"])) is Outcome.OK or outcome.is_omission:
+            return None
+        case "section_finished" if entry["outcome"] == Outcome.DRIFT:
+            return line_of({**entry, "error": None})
+        case "section_skipped":
+            return None
+        case "step" if outcomes.of_event(entry, mode) in (Outcome.WOULD_CHANGE, Outcome.DRIFT):
+            return None
+        case "check" if outcomes.verdict(entry) is not Verdict.FAILS:
+            return None
+    return line_of(entry)
+
+
+@contextlib.contextmanager
+def shown(journal: Path, console: Console, describe: Describe = line_of) -> Iterator[ProgressServer]:
+    """Show a rollout while the `with` block runs: as a board on a terminal, as lines elsewhere."""
+    if not console.is_terminal:
+        with ProgressServer(journal, PlainProgress(console, describe)) as listener:
+            yield listener
+        return
+    board = Board(console, describe=describe)
+    with _Screen(board) as screen, ProgressServer(journal, board, screen) as listener:
+        yield listener
+
+
+class PlainProgress:
+    """Progress for logs and pipes: a line with the elapsed time for each journal entry that has one."""
+
+    def __init__(self, console: Console, describe: Describe = line_of) -> None:
+        self._console = console
+        self._describe = describe
+        self._began = time.monotonic()
+
+    def entry(self, entry: Entry) -> None:
+        if line := self._describe(entry):
+            self._console.print(Text(f"{clock(time.monotonic() - self._began)} ") + line, soft_wrap=True)
+
+    def progress(self, event: dict[str, Any]) -> None:
+        """Ignore the event: a log contains only results."""
+
+
+@dataclass
+class _Chapter:
+    title: str
+    began: float
+    ended: float | None = None
+    outcome: Outcome | None = None
+
+
+@dataclass
+class Board:
+    """A table of the chapters with their times and outcomes, and the current step of each host."""
+
+    console: Console
+    describe: Describe = field(default=line_of, kw_only=True)
+    _chapters: list[_Chapter] = field(default_factory=list)
+    _section: str = ""
+    _hosts: dict[str, dict[str, Any]] = field(default_factory=dict)
+    _lock: threading.Lock = field(default_factory=threading.Lock)
+
+    def entry(self, entry: Entry) -> None:
+        """Update the table, and print the line of the entry, if it has one, above the table."""
+        with self._lock:
+            match entry["event"]:
+                case "chapter_started":
+                    self._chapters.append(_Chapter(f"{entry['chapter']}  {entry['title']}", time.monotonic()))
+                    self._hosts.clear()  # removes the row that showed the start of its kernel
+                case "chapter_finished" if self._chapters:
+                    self._chapters[-1].ended = time.monotonic()
+                    self._chapters[-1].outcome = Outcome(entry["outcome"])
+                case "section_started":
+                    self._section = f"{entry['section']} {entry['title']}"
+                case "section_finished":
+                    self._section = ""
+                    self._hosts.clear()
+                case "step":
+                    self._hosts.pop(entry["host"], None)
+        if line := self.describe(entry):
+            self.console.print(line, soft_wrap=True)
+
+    def progress(self, event: dict[str, Any]) -> None:
+        with self._lock:
+            self._hosts[event["host"]] = event
+
+    def __rich__(self) -> Group:
+        with self._lock:
+            chapters = Table.grid(padding=(0, 2))
+            for chapter in self._chapters:
+                elapsed = (chapter.ended or time.monotonic()) - chapter.began
+                running = Spinner("dots", self._section)
+                chapters.add_row(chapter.title, clock(elapsed), _text(chapter.outcome) if chapter.outcome else running)
+            hosts = Table.grid(padding=(0, 2))
+            for name, event in sorted(self._hosts.items()):
+                total = event.get("total") or 0
+                bar = ProgressBar(total=total, completed=event.get("done", 0), width=30) if total else ""
+                hosts.add_row("  ", name, event["step"], bar)
+        return Group(chapters, hosts)
 
 
 def _text(outcome: Outcome, text: str | None = None) -> Text:

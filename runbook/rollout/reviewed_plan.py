@@ -87,17 +87,26 @@ class ReviewedPlan:
         return frozenset(part for gate in self.gates if gate["chapter"] == chapter for part in gate["consequences"])
 
 
-def gate_lines(directory: Path, history: History) -> Iterator[str]:
-    """Yield the end of a plan: the gates that its apply will meet, if any, with their consequences."""
+def gate_lines(directory: Path, history: History, printed: Sequence[Mapping[str, Any]] = ()) -> Iterator[str]:
+    """Yield the end of a plan: the gates that its apply will meet, if any, with their consequences.
+
+    The table of a gate is left out if all its rows are among those that were `printed` before.
+    """
     if not (gates := expected_gates(history.sections)):
         return
     yield f"gates that the apply will meet (--mode apply --plan {directory} approves exactly these):"
     for gate in gates:
         yield f"  {gate['name']} in {gate['section']}{', OUTAGE' if gate['outage'] else ''}: {gate['question']}"
+        if printed and all(_is_among(row, printed) for row in gate["table"]):
+            continue
         for row in gate["table"][:RECORDED]:
             yield f"    {' | '.join(filter(None, row.values()))}"
         if (more := len(gate["table"]) - RECORDED) > 0:
             yield f"    and {more:,} more: see {directory / 'report.html'}"
+
+
+def _is_among(row: Mapping[str, str], others: Sequence[Mapping[str, Any]]) -> bool:
+    return any(all(str(other.get(name)) == cell for name, cell in row.items() if cell) for other in others)
 
 
 def _refusal(message: str, hint: str) -> ParameterError:

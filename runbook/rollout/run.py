@@ -15,6 +15,7 @@ import signal
 import sys
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from types import FrameType
 from typing import Any
@@ -30,13 +31,13 @@ from runbook.errors import LockHeld, LockUnavailable, ParameterError, Problem, R
 from runbook.outcomes import Outcome
 from runbook.paths import upwards
 from runbook.records import files, journal, record
-from runbook.records.coverage import Coverage
 from runbook.records.history import ChapterHistory, History
 from runbook.records.summary import Summary
 from runbook.remote.modes import Mode
 from runbook.rollout import anchors, own_code, progress, signals, terminal
 from runbook.rollout.approving import NOTHING, Approving
 from runbook.rollout.engine import RunbookEngine
+from runbook.rollout.finished import Finished as Finished
 from runbook.rollout.fork_server import ForkServer
 from runbook.rollout.interval import Span
 from runbook.rollout.kernel import NotebookKernel
@@ -46,7 +47,6 @@ from runbook.rollout.notebooks import KERNEL, Notebook, choose, hashes, needs, n
 from runbook.rollout.pulse import Pulse
 from runbook.rollout.recording import Recording
 from runbook.rollout.resuming import Resumption
-from runbook.rollout.reviewed_plan import gate_lines
 from runbook.rollout.scope import EVERYTHING, Scope
 from runbook.rollout.supervision import Terms, supervising
 from runbook.secrets import redact_data, references
@@ -74,28 +74,6 @@ class Interrupted(KeyboardInterrupt):
         super().__init__(f"interrupted by {self.signal.name}")
 
 
-@dataclass(frozen=True)
-class Finished:
-    """The result of a rollout: the directory of its record, its history, and the exit status of the command.
-
-    `left_out` has a line for the own apps of each chapter that it did not reach.
-    """
-
-    directory: Path
-    history: History
-    status: int
-    left_out: Sequence[str] = ()
-
-    def lines(self) -> list[str]:
-        """Return what the command prints: what was found, left out and foreseen, then outcome and directory."""
-        history = self.history
-        failures = [f"{chapter.number} {chapter.outcome}: {reason}" for chapter, reason in history.failures]
-        counts = ", ".join(f"{count} {name.replace('_', ' ')}" for name, count in history.counts.items())
-        gates = gate_lines(self.directory, history) if history.mode is Mode.PLAN else ()
-        limits = [*history.unknown, *self.left_out, *Coverage.of(history).lines(), *history.unfinished]
-        return [*history.differences, *failures, *limits, *gates, f"{history.outcome}: {counts}", str(self.directory)]
-
-
 def rollout(
     site_file: Path,
     *,
@@ -114,6 +92,7 @@ def rollout(
     console: Console | None = None,
     approving: Approving = NOTHING,
     retried: Mapping[str, Any] | None = None,
+    verbose: bool = True,
 ) -> Finished:
     """Run chapters on a site and leave a closed record. Must be called in the main thread.
 
@@ -122,8 +101,8 @@ def rollout(
     `yes` approves all gates in advance, `approving` some. `active_checks` allows `verify` to run checks that write
     something temporary. `cell_timeout` is the seconds for which a cell may be silent. `scope` limits sections and
     hosts. `resumed` has the earlier attempts if the rollout is being resumed. `server` forks the kernels if it can.
-    Progress is shown on `console`, by default on standard error. `retried` names the `record` of `--retry-failed`, and
-    what this rollout leaves `unfinished`.
+    Progress is shown on `console`, by default on standard error; unless `verbose`, only chapters, changes and
+    problems. `retried` names the `record` of `--retry-failed`, and what this rollout leaves `unfinished`.
 
     Raises, before anything is changed, ParameterError (parameter file, chapters, a notebook without a cell for the
     parameters, a secret that cannot be resolved, files that changed since the reviewed plan),
@@ -199,7 +178,9 @@ def rollout(
     with _signals():
         directory = resumed.directory if resumed else None
         recording = Recording.open(site, mode, outputs, show, resumed=directory, inputs=inputs)
-        running = _Rollout(recording, mode, cell_timeout, console, scopes, resumed, server, approving, read_again)
+        running = _Rollout(
+            recording, mode, cell_timeout, console, scopes, resumed, server, approving, read_again, verbose
+        )
         return running.run(prepared, notes, site if operation is None else None)
 
 
@@ -216,6 +197,7 @@ class _Rollout:
     server: ForkServer | None
     approving: Approving
     parameter_files: Mapping[str, str]
+    verbose: bool
 
     @property
     def directory(self) -> Path:
@@ -229,7 +211,7 @@ class _Rollout:
             for note in notes:
                 self.recording.note(note)
             with (
-                progress.shown(self.directory / journal.NAME, self.console) as listener,
+                progress.shown(self.directory / journal.NAME, self.console, self._describing()) as listener,
                 self._supervising(listener) as variables,
             ):
                 self.recording.show = lambda text: None  # the display shows new entries of the journal
@@ -241,6 +223,9 @@ class _Rollout:
             self.recording.close()
         history = self.recording.history
         return Finished(self.directory, history, status or EXIT_STATUSES.get(history.outcome, 0), left_out)
+
+    def _describing(self) -> progress.Describe:
+        return progress.line_of if self.verbose else partial(progress.brief_line_of, mode=self.mode)
 
     def _note_apps_left_out(self, site: Site) -> list[str]:
         lines = apps_left_out(site, record.history_of(self.directory)) if own_apps(site) else []

@@ -54,6 +54,7 @@ def start(site_file: Path, options: Options, resumed: Resumption | None = None) 
             scope=Scope.of_options(options),
             resumed=resumed,
             server=server,
+            verbose=options.get("verbose", False),
             retried=options.get("retried"),
             approving=Approving(tuple(options.get("approve", ())), plan, options.get("reason") or "", asked),
         )
@@ -94,6 +95,12 @@ def retry_failed(directory: Path, site_file: Path | None, given: Options) -> Fin
 def apply_plan(site_file: Path | None, given: Options) -> Finished:
     """Apply the reviewed plan `given["plan"]`, by default with its own parameter file."""
     return start(site_file or _site_file(given["plan"].history), given)
+
+
+def operation_of(directory: Path) -> str | None:
+    """Return the name of the operation that left a record; None for a rollout of chapters. Raises RecordError."""
+    name: str | None = _history(directory).inputs["options"].get("operation")
+    return name
 
 
 def _imports(options: Options) -> list[str]:

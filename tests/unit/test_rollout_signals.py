@@ -39,7 +39,7 @@ def kernels(tmp_path: Path) -> Iterator[None]:
 @contextmanager
 def running(mode: str, *names: str) -> Iterator[subprocess.Popen[str]]:
     """The command, once the last of these notebooks has reached the cell that never ends."""
-    command = [sys.executable, "-c", PROGRAM, "rollout", str(SITE), "--mode", mode, "--notebooks"]
+    command = [sys.executable, "-c", PROGRAM, "rollout", str(SITE), "-v", "--mode", mode, "--notebooks"]
     notebooks = str(chapters(Path("notebooks"), *names))
     with subprocess.Popen([*command, notebooks], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
         assert process.stderr is not None

@@ -1,0 +1,73 @@
+"""The list of operations, and the help of each: from its notebook and its class `Arguments`."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from pathlib import Path
+from types import NoneType, UnionType
+from typing import Any, Literal, Union, get_args, get_origin
+
+import click
+from pydantic.fields import FieldInfo
+
+from runbook import chapters
+from runbook.cli.common import NOTEBOOK_OPTIONS
+from runbook.errors import ParameterError, Problem
+from runbook.rollout import own_code
+from runbook.rollout.notebooks import Notebook, operations_in
+from runbook.site.arguments import Metavar
+from runbook.stdio import VISIBLE
+
+_METAVARS: dict[Any, str] = {bool: "true|false", int: "INTEGER", float: "NUMBER", str: "TEXT", Path: "PATH"}
+
+
+def write_list(formatter: click.HelpFormatter, notebooks: Path) -> None:
+    """Write the name and title of each operation. No module of the user is imported. Raises ParameterError."""
+    if not (present := operations_in(notebooks)):
+        hint = "run this in a working directory (`runbook init`), or name its notebooks with --notebooks"
+        raise ParameterError([Problem(notebooks / "operations", 0, "", "no operations here", hint)])
+    with formatter.section("Operations"):
+        formatter.write_dl([(_plain(notebook.number), _plain(notebook.heading)) for notebook in present])
+    formatter.write_paragraph()
+    formatter.write_text("`runbook operate NAME --help` shows the parameters of one.")
+
+
+def write_help(formatter: click.HelpFormatter, notebook: Notebook) -> None:
+    """Write what an operation does, and its parameters. Raises ParameterError if its module cannot be imported."""
+    kind = own_code.chapter_of(notebook) or chapters.operation(notebook.number)
+    formatter.write_paragraph()
+    with formatter.indentation():
+        formatter.write_text(_plain(f"{notebook.heading}. {(kind and kind.__doc__) or ''}"))
+        formatter.write_paragraph()
+        formatter.write_text(_plain(f"Details, and how to undo it: {notebook.path}"))
+    if rows := list(_parameters(notebook, kind.Arguments.model_fields if kind else {})):
+        with formatter.section("Parameters"):
+            formatter.write_dl(rows)
+
+
+def _parameters(notebook: Notebook, fields: dict[str, FieldInfo]) -> Iterator[tuple[str, str]]:
+    """Yield each parameter with its description. The defaults are those of the notebook, which may be customised."""
+    defaults = {name: value for name, value in notebook.defaults.items() if name not in NOTEBOOK_OPTIONS}
+    for name in dict.fromkeys([*(name for name in fields if name in defaults), *defaults]):
+        field, default = fields.get(name) or FieldInfo(annotation=type(defaults[name]), default=None), defaults[name]
+        if default not in ("", None, [], ()):
+            note = f"[default: {str(default).lower() if isinstance(default, bool) else default}]"
+        else:
+            note = "[required]" if field.is_required() else ""
+        named = [item.text for item in field.metadata if isinstance(item, Metavar)]
+        metavar = named[-1] if named else _metavar(field.annotation)
+        yield _plain(f"-p {name}={metavar}"), f"{_plain(field.description or '')}  {_plain(note)}".strip()
+
+
+def _metavar(annotation: Any) -> str:
+    origin, parts = get_origin(annotation), get_args(annotation)
+    if origin is Literal:
+        return "|".join(map(str, parts))
+    if origin in (Union, UnionType):
+        return "|".join(dict.fromkeys(_metavar(part) for part in parts if part is not NoneType))
+    return "[LIST]" if (origin or annotation) in (list, tuple) else _METAVARS.get(annotation, "VALUE")
+
+
+def _plain(text: str) -> str:
+    return re.sub(r"\s+", " ", text).strip().translate(VISIBLE)

@@ -1,0 +1,42 @@
+"""What a shell offers after Tab. These functions run at each key press, so they import little and read no journal."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from pathlib import Path
+
+import click
+
+from runbook.paths import upwards
+
+
+def operations(ctx: click.Context, parameter: click.Parameter, begun: str) -> list[str]:
+    """Offer the names of the operations."""
+    paths = (upwards(ctx.params.get("notebooks") or "notebooks") / "operations").glob("*.ipynb")
+    return _matching((path.stem for path in paths if not _is_page(path)), begun)
+
+
+def gates(ctx: click.Context, parameter: click.Parameter, begun: str) -> list[str]:
+    """Offer the gates of the runbook."""
+    from runbook.site import GATES
+
+    return _matching(GATES, begun)
+
+
+def records(ctx: click.Context, parameter: click.Parameter, begun: str) -> list[str]:
+    """Offer `last` and the names of the records in `outputs`; for a path, the directories that begin with it."""
+    if "/" in begun:
+        parent = begun.rpartition("/")[0]
+        return _matching((f"{parent}/{path.name}" for path in Path(parent or "/").glob("*/")), begun)
+    return _matching(["last", *(path.parent.name for path in upwards("outputs").glob("*/journal.jsonl"))], begun)
+
+
+def _is_page(notebook: Path) -> bool:
+    try:
+        return b'"stays-open"' in notebook.read_bytes()
+    except OSError:  # a traceback would land in the command line
+        return False
+
+
+def _matching(words: Iterable[str], begun: str) -> list[str]:
+    return sorted(word for word in words if word.startswith(begun) and word.isprintable())

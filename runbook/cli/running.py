@@ -1,0 +1,137 @@
+"""What `runbook rollout` and `runbook operate` share: options, the choice of how to start, and the output."""
+
+from __future__ import annotations
+
+import json
+import shutil
+import sys
+from collections.abc import Callable, Collection
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import click
+from click.core import ParameterSource
+
+from runbook.cli import completion
+from runbook.cli.common import DIRECTORY, WIDE, cell_timeout_option, echo, record_path
+from runbook.cli.gates import with_plan
+
+if TYPE_CHECKING:
+    from runbook.rollout.run import Finished
+
+FIXED = ("chapters", "mode", "from", "to", "hosts", "outputs", "active_checks", "retry_failed")
+"""Options that cannot be changed when a rollout is resumed."""
+
+_OPTIONS = (
+    click.option(
+        "--max-concurrency",
+        metavar="N|P%",
+        help="How many hosts are changed at the same time: a number, or a percentage of the hosts of a step. Services "
+        "that are restarted one host at a time are not affected.  [default: 32]",
+    ),
+    click.option(
+        "--max-errors",
+        metavar="N|P%",
+        help="How many hosts may fail: with 3, no further change is started after the fourth failure. Changes that are "
+        "already running are completed.  [default: no limit]",
+    ),
+    click.option(
+        "--resume",
+        metavar="RECORD",
+        shell_complete=completion.records,
+        help="Continue the run that left RECORD, with its options, in the same record. Completed sections are not run "
+        "again. Give approvals (--yes, --approve, --plan) again if they are needed.",
+    ),
+    click.option(
+        "--accept-changes",
+        is_flag=True,
+        help="Resume even if the parameters or notebooks changed; all sections run again.",
+    ),
+    click.option("--outputs", type=DIRECTORY, help="Directory for the record.  [default: outputs]"),
+    click.option("--notebooks", type=DIRECTORY, help="Directory of the notebooks.  [default: notebooks]"),
+    cell_timeout_option,
+    click.option(
+        "--sign",
+        metavar="KEY",
+        help="Sign the record: an Ed25519 key file, agent, or agent:FINGERPRINT.  [default: signing.key of the "
+        "settings]",
+    ),
+    click.option(
+        "--notify",
+        metavar="COMMAND",
+        help="When the record closes, run COMMAND with its directory and outcome as arguments.  [default: notify of "
+        "SITE, else of the settings]",
+    ),
+    click.option("-v", "--verbose", is_flag=True, help="Also show the sections and checks that found nothing."),
+    click.option("--json", "as_json", is_flag=True, help="Print the result as one JSON object, and nothing else."),
+)
+
+
+def run_options(command: Callable[..., None]) -> Callable[..., None]:
+    """Add the options to a command."""
+    for option in reversed(_OPTIONS):
+        command = option(command)
+    return command
+
+
+def given_options(ctx: click.Context, names: Collection[str]) -> dict[str, Any]:
+    """Return those of the options with these names that the command line sets."""
+    return {name: ctx.params[name] for name in names if ctx.get_parameter_source(name) is not ParameterSource.DEFAULT}
+
+
+@dataclass(frozen=True)
+class Invocation:
+    """The options of one command. `given` has those for `rollout.start` that the command line sets."""
+
+    given: dict[str, Any]
+    resume: str | None
+    retry_failed: str | None
+    accept_changes: bool
+    sign: str | None
+    notify: str | None
+    as_json: bool
+
+    @classmethod
+    def of(cls, ctx: click.Context, options: Collection[str]) -> Invocation:
+        """Read these options. Raises UsageError for those that contradict each other, and the errors of `with_plan`."""
+        given = given_options(ctx, options)
+        if empty := [name for name in ("resume", "retry_failed") if given.get(name) == ""]:
+            raise click.UsageError(f"--{empty[0].replace('_', '-')} is empty: name a record")
+        resumed, accept_changes = given.pop("resume", None), given.pop("accept_changes", False)
+        if resumed and (fixed := [f"--{name.replace('_', '-')}" for name in FIXED if name in given]):
+            raise click.UsageError(f"--resume continues with the options of the record: remove {', '.join(fixed)}")
+        if accept_changes and not resumed:
+            raise click.UsageError("--accept-changes needs --resume")
+        retried = given.pop("retry_failed", None)
+        if retried and "plan" in given:
+            raise click.UsageError("--retry-failed runs other hosts and sections than a plan showed: remove --plan")
+        sign, notify, as_json = given.pop("sign", None), given.pop("notify", None), given.pop("as_json", False)
+        return cls(with_plan(given, resumed=bool(resumed)), resumed, retried, accept_changes, sign, notify, as_json)
+
+    def run(self, site: Path | None, **more: Any) -> int:
+        """Run the notebooks with `more` options, print the result, and return the exit status."""
+        from runbook import settings
+        from runbook.records import notification, signatures
+
+        with signatures.signing_with(self.sign), settings.given(notification.VARIABLE, self.notify):
+            finished = self._start(site, self.given | more)
+        if self.as_json:
+            click.echo(json.dumps(finished.data(), indent=2))
+        else:
+            for line in finished.lines(shutil.get_terminal_size().columns if sys.stdout.isatty() else WIDE):
+                echo(line)
+        return finished.status
+
+    def _start(self, site: Path | None, given: dict[str, Any]) -> Finished:
+        from runbook.rollout import start
+
+        if self.resume:
+            return start.resume(record_path(self.resume), site, given, accept_changes=self.accept_changes)
+        if self.retry_failed:
+            return start.retry_failed(record_path(self.retry_failed), site, given)
+        if "plan" in given:
+            return start.apply_plan(site, given)
+        if site is None:
+            raise click.UsageError("Missing argument 'SITE'.")
+        return start.start(site, given)

@@ -1,0 +1,124 @@
+"""What the sections of an operation return, as `result` events of the journal, and as text.
+
+A result has a `caption`, and `columns` and `rows` unless the caption is all. Steps and checks have their own events.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import asdict
+from itertools import groupby
+from operator import itemgetter
+from typing import Any
+
+import pandas as pd
+
+from runbook import events
+from runbook.findings import Findings
+from runbook.records.journal import Entry
+from runbook.remote.checks import CheckResult
+from runbook.remote.results import ApplyResult
+from runbook.secrets import mask, mask_data
+from runbook.site.values import shortened
+from runbook.views.headroom import Headroom
+from runbook.views.tables import Table, folded
+
+EVENT = "result"
+ROWS = 1000
+"""Maximum number of rows in an event. The notebook of the record has all."""
+LONGEST = 2000
+"""Maximum number of characters of a result that is no table."""
+
+
+class StepTable(Table):
+    """A table of steps that the journal has already, and so no result."""
+
+
+def record(title: str, value: object) -> None:
+    """Emit what the section with this title returned, masked, unless other events have its content."""
+    if content := _content(value):
+        events.emit(event=EVENT, title=title, **content)
+
+
+def _content(value: object) -> dict[str, Any] | None:
+    match value:
+        case None | StepTable() | ApplyResult():
+            return None
+        case CheckResult():
+            return None if value.outcome.table is None else _table(value.outcome.table, str(value))
+        case Findings():
+            content = _table(pd.DataFrame(map(asdict, value)), value.table.caption)
+            for row, finding in zip(content["rows"], value, strict=False):
+                row["hint"] = finding.hint  # not read from the cluster; masking by names would garble its options
+            return {**content, "kind": "findings"}
+        case Headroom():
+            return _table(
+                _fullest(value), f"{len(value.gauges)} values measured; of each kind, the nearest to its limit"
+            )
+        case Table():
+            return _table(value.frame, value.caption)
+        case pd.DataFrame():
+            return _table(value, "")
+    return {"kind": "text", "caption": shortened(mask(str(value)), LONGEST)}
+
+
+def _table(frame: pd.DataFrame, caption: str) -> dict[str, Any]:
+    index = frame.index.name
+    shown = frame.head(ROWS).reset_index(drop=index is None or index in frame.columns)
+    columns = [str(name) for name in shown.columns]
+    cells = shown.astype(object).itertuples(index=False, name=None)
+    rows = mask_data([dict(zip(columns, map(_cell, row), strict=True)) for row in cells])
+    return {
+        "kind": "table",
+        "caption": mask(caption),
+        "columns": columns,
+        "rows": rows,
+        "more": len(frame) - len(shown),
+    }
+
+
+def _cell(value: object) -> object:
+    """Return a JSON value: a number stays one, a missing value is None, and anything else becomes its text."""
+    if value is None or value is pd.NA or value is pd.NaT or (isinstance(value, float) and math.isnan(value)):
+        return None
+    return value if isinstance(value, int) or (isinstance(value, float) and math.isfinite(value)) else str(value)
+
+
+def _fullest(headroom: Headroom) -> pd.DataFrame:
+    """Return a row for each kind of value: the number of measurements, and the one that is nearest to its limit."""
+    rows: dict[str, dict[str, object]] = {}
+    for gauge in sorted(headroom.gauges, key=lambda gauge: -gauge.share):
+        if gauge.name not in rows:
+            count = sum(other.name == gauge.name for other in headroom.gauges)
+            nearest = {"nearest": gauge.subject, "value": gauge.value, "% of limit": round(100 * gauge.share, 1)}
+            rows[gauge.name] = {"what": gauge.name, "measured": count, **nearest}
+    return pd.DataFrame(rows.values())
+
+
+def of_last_attempt(entries: Iterable[Entry]) -> list[Entry]:
+    """Return the results among the entries of a journal. Those of earlier attempts may be out of date."""
+    results: list[Entry] = []
+    for entry in entries:
+        if entry["event"] == "attempt_started":
+            results.clear()
+        elif entry["event"] == EVENT:
+            results.append({name: value for name, value in entry.items() if name not in ("event", "seq", "prev")})
+    return results
+
+
+def lines(result: Mapping[str, Any], width: int) -> Iterator[str]:
+    """Yield a result as text. Tables are at most `width` characters wide."""
+    yield ": ".join(filter(None, [f"{result['section']} {result['title']}", result["caption"]]))
+    rows = result.get("rows", ())
+    if result["kind"] == "findings":
+        for hint, group in groupby(rows, itemgetter("hint")):
+            for row in group:
+                yield "  " + ": ".join(filter(None, itemgetter("severity", "subject", "cause", "evidence")(row)))
+            if hint:
+                yield f"    hint: {hint}"
+    elif rows:
+        frame = pd.DataFrame(rows, columns=list(dict.fromkeys(result["columns"])), dtype=object)
+        yield from (f"  {line}".rstrip() for line in folded(frame, width - 2).splitlines())
+    if result.get("more"):
+        yield f"  and {result['more']:,} more: see the report of the record"

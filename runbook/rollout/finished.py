@@ -1,0 +1,94 @@
+"""The end of a rollout, as lines for people and as data for scripts."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from pathlib import Path
+from typing import Any
+
+from runbook.records import journal
+from runbook.records.coverage import Coverage
+from runbook.records.history import History, expected_gates
+from runbook.records.journal import Entry
+from runbook.remote.modes import Mode
+from runbook.rollout.reviewed_plan import gate_lines
+from runbook.views.tables import WIDEST
+
+
+@dataclass(frozen=True)
+class Finished:
+    """The result of a rollout: the directory of its record, its history, and the exit status of the command.
+
+    `left_out` has a line for the own apps of each chapter that it did not reach.
+    """
+
+    directory: Path
+    history: History
+    status: int
+    left_out: Sequence[str] = ()
+
+    @cached_property
+    def results(self) -> list[Entry]:
+        """What the sections of an operation returned (`runbook.records.results`)."""
+        if not (self.history.inputs.get("options") or {}).get("operation"):
+            return []
+        from runbook.records import results
+
+        return results.of_last_attempt(journal.Tail(self.directory / journal.NAME).read())
+
+    def lines(self, width: int = WIDEST) -> list[str]:
+        """Return what the command prints: results, what was found, left out and foreseen, then outcome and directory.
+
+        Tables are at most `width` characters wide. Scripts read the last two lines.
+        """
+        history = self.history
+        failures = [f"{chapter.number} {chapter.outcome}: {reason}" for chapter, reason in history.failures]
+        counts = ", ".join(f"{count} {name.replace('_', ' ')}" for name, count in history.counts.items())
+        printed = [row for result in self.results for row in result.get("rows", ())]
+        gates = gate_lines(self.directory, history, printed) if history.mode is Mode.PLAN else ()
+        found = [*self._result_lines(width), *self._further_differences(), *failures]
+        return [*found, *self._limits(), *gates, f"{history.outcome}: {counts}", str(self.directory)]
+
+    def data(self) -> dict[str, Any]:
+        """Return the same as JSON values. docs/reference/commands.md describes the keys."""
+        history = self.history
+        gate_keys = ("name", "chapter", "section", "question", "outage", "hosts", "table")
+        return {
+            "record": str(self.directory),
+            "site": history.opened["site"],
+            "mode": history.mode,
+            "outcome": history.outcome,
+            "status": self.status,
+            "stopped": history.stopped,
+            "counts": history.counts,
+            "chapters": [
+                {"number": chapter.number, "title": chapter.title, "outcome": chapter.outcome}
+                for chapter in history.last_runs
+            ],
+            "results": self.results,
+            "differences": history.differences,
+            "failures": [{"chapter": chapter.number, "reason": reason} for chapter, reason in history.failures],
+            "limits": self._limits(),
+            "notes": history.notes,
+            "gates": [{key: gate.get(key) for key in gate_keys} for gate in expected_gates(history.sections)],
+        }
+
+    def _limits(self) -> list[str]:
+        history = self.history
+        return [*history.unknown, *self.left_out, *Coverage.of(history).lines(), *history.unfinished]
+
+    def _result_lines(self, width: int) -> list[str]:
+        if not self.results:
+            return []
+        from runbook.records import results
+
+        return [line for result in self.results for line in (*results.lines(result, width), "")]
+
+    def _further_differences(self) -> list[str]:
+        """Return the differences, without the drift that only repeats the findings of a result."""
+        listed = {result["section"] for result in self.results if result["kind"] == "findings" and result["rows"]}
+        sections = (section for section in self.history.sections if section.number in listed)
+        repeated = {f"section {section.number}: drift: {section.drift}" for section in sections}
+        return [line for line in self.history.differences if line not in repeated]
