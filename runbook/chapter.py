@@ -139,9 +139,10 @@ def section(
 
 def _with_result(site: Site, title: str, call: Callable[[], Result]) -> Result:
     """Run a section of an operation, and record what it returns, or the drift that it finds."""
-    from runbook.records import results  # it imports pandas, which some chapters do without
+    from runbook.records import results  # these import pandas and nbformat, which some chapters do without
+    from runbook.rollout.masking import register_secrets
 
-    site.missing_secrets()  # resolves all secrets, so that they are masked
+    register_secrets(site)
     try:
         result = call()
     except DriftFound as drift:

@@ -2,12 +2,22 @@
 
 from __future__ import annotations
 
+import contextlib
 import copy
 
 import nbformat
 from nbformat import NotebookNode
 
-from runbook.secrets import redact_data
+from runbook.errors import SecretError
+from runbook.secrets import redact_data, references
+from runbook.site import Site
+
+
+def register_secrets(site: Site) -> None:
+    """Resolve all secrets of the site, so that this process masks also those that it does not use."""
+    for reference in references(site.model_dump()):
+        with contextlib.suppress(SecretError):  # no cell can resolve it either
+            reference.resolve()
 
 
 def serialize(nb: NotebookNode) -> bytes:

@@ -27,7 +27,7 @@ from nbformat import NotebookNode
 from rich.console import Console
 
 from runbook import own, settings
-from runbook.errors import LockHeld, LockUnavailable, ParameterError, Problem, RecordError, SecretError
+from runbook.errors import LockHeld, LockUnavailable, ParameterError, Problem, RecordError
 from runbook.outcomes import Outcome
 from runbook.paths import upwards
 from runbook.records import files, journal, record
@@ -42,14 +42,14 @@ from runbook.rollout.fork_server import ForkServer
 from runbook.rollout.interval import Span
 from runbook.rollout.kernel import NotebookKernel
 from runbook.rollout.left_out import apps_left_out
-from runbook.rollout.masking import serialize
+from runbook.rollout.masking import register_secrets, serialize
 from runbook.rollout.notebooks import KERNEL, Notebook, choose, hashes, needs, notebook_of, notebooks_in, sources
 from runbook.rollout.pulse import Pulse
 from runbook.rollout.recording import Recording
 from runbook.rollout.resuming import Resumption
 from runbook.rollout.scope import EVERYTHING, Scope
 from runbook.rollout.supervision import Terms, supervising
-from runbook.secrets import redact_data, references
+from runbook.secrets import redact_data
 from runbook.site import Site
 from runbook.site.app_chapters import own_apps
 from runbook.views.terminal import SafeConsole
@@ -134,7 +134,7 @@ def rollout(
     deploys = not numbers.isdisjoint(own_apps(site).values())
     site.check_secrets(numbers | {"4"} if deploys else numbers)  # the secrets of all apps count as those of chapter 4
     own_code.validate(site, prepared, parameters or {})
-    _register_secrets(site)
+    register_secrets(site)
 
     console = console or SafeConsole(stderr=True)
 
@@ -343,13 +343,6 @@ def _idle(site: Site, prepared: Mapping[Notebook, NotebookNode]) -> dict[Noteboo
     """Return the chapters that need a role that no host has, each with a problem for every missing role."""
     idle = {notebook: site.lacking(notebook.number, needs(nb)) for notebook, nb in prepared.items()}
     return {notebook: problems for notebook, problems in idle.items() if problems}
-
-
-def _register_secrets(site: Site) -> None:
-    """Resolve the secrets of the site, so that this process can mask them in the output of kernels."""
-    for reference in references(site.model_dump()):
-        with contextlib.suppress(SecretError):  # kernels have the same environment, and cannot resolve it either
-            reference.resolve()
 
 
 def _insert_banner(nb: NotebookNode, chapter: ChapterHistory, selection: Mapping[str, str]) -> None:
