@@ -193,6 +193,16 @@ def test_json_is_all_of_standard_output() -> None:
     assert [key for key in data if f"`{key}`" not in documented] == []
 
 
+@pytest.mark.usefixtures("survey")
+def test_resumed_operation_prints_the_results_of_its_last_attempt() -> None:
+    ending = "def dust(self):\n        return open(os.environ['RUNBOOK_LOCKS'] + '/broom.txt').close() or 'swept'\n"
+    Path("own/survey.py").write_text(SURVEY.replace("def dust(self):\n", ending))
+    failed = run(f"operate survey {SITE} --mode apply", 1).stdout.splitlines()
+    Path("broom.txt").touch()
+    resumed = run("operate survey --resume last").stdout.splitlines()
+    assert (failed[0], resumed[0], resumed[-1]) == ("1 Shelves: hello", "2 Dust: swept", failed[-1])
+
+
 def recorded(value: object) -> list[dict[str, Any]]:
     emitted: list[dict[str, Any]] = []
     unsubscribe = events.subscribe(emitted.append)
