@@ -167,11 +167,18 @@ class ApplyResult:
     def _repr_html_(self) -> str:
         return matrix_html(self.heading(), *self._grid())
 
+    def _repr_mimebundle_(self, **_: object) -> dict[str, str]:
+        """Return the text that a notebook stores beside the table. It leaves out the steps that are `ok`."""
+        notable = tuple(result for result in self.results if result.status is not Status.OK)
+        return {"text/plain": self._text(notable)}
+
     def __str__(self) -> str:
+        return self._text(self.results)
+
+    def _text(self, results: Iterable[StepResult]) -> str:
         lines = [self.heading()]
         lines += [
-            f"  {result.host}: {result.step}: {result.status.value} {result.summary}".rstrip()
-            for result in self.results
+            f"  {result.host}: {result.step}: {result.status.value} {result.summary}".rstrip() for result in results
         ]
         return "\n".join(lines)
 
@@ -193,8 +200,8 @@ def grid(cells: Mapping[tuple[str, str], Content]) -> tuple[list[str], list[tupl
 
 
 _STYLE = (
-    "<style>div.runbook-result table tr>:is(td,th):not(:empty)"  # more specific than the rule of JupyterLab
-    "{text-align:left;vertical-align:top;min-width:9ch;overflow-wrap:anywhere}</style>"
+    "<style>.runbook-result td,.runbook-result th"  # JupyterLab aligns right, by a more specific selector
+    "{text-align:left!important;vertical-align:top;min-width:9ch;overflow-wrap:anywhere}</style>"
 )
 
 

@@ -72,7 +72,7 @@ class RunbookEngine:
                     timeout=execution_timeout,
                     startup_timeout=start_timeout,
                     log_output=log_output,
-                    **options,
+                    **{"record_timing": False, **options},  # papermill's metadata has the times of each cell
                 ).execute()
         finally:
             state.notebook_complete()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import copy
+import re
 
 import nbformat
 from nbformat import NotebookNode
@@ -27,7 +28,8 @@ def serialize(nb: NotebookNode) -> bytes:
     for cell in masked.cells:
         redact_outputs(cell)
     text: str = nbformat.v4.writes(masked)  # nbformat.writes would validate all cells again after each cell
-    return f"{text}\n".encode()
+    unindented = re.sub(r"\n +", "\n", text)  # a string of JSON has no line break, so this changes no content
+    return f"{unindented}\n".encode()
 
 
 def redact_outputs(cell: NotebookNode) -> None:

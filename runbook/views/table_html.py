@@ -11,21 +11,21 @@ from runbook.views.excerpts import excerpt_html
 from runbook.views.marks import tone
 from runbook.views.table_layout import LONGEST_WORD, READABLE, TextColumn, split
 
-WIDTH = 84
+WIDTH = 80
 """The characters that fit the output of a cell in a notebook 700 pixels wide."""
 
 STYLE = (
     "<style>"
-    "div.rb{overflow:auto}div.rb.large{max-height:32em}"
-    "div.rb table{margin:0 0 .8em}"
-    "div.rb caption{caption-side:top;text-align:left;font-weight:600;padding:.3em 0}"
-    "div.rb table tr>:is(td,th){text-align:left;vertical-align:top}"
-    "div.rb table tr>:is(td,th).n{text-align:right}"
-    "div.rb .w{overflow-wrap:anywhere}"
-    "div.rb table td.pre{font:90% monospace;white-space:pre-wrap;overflow-wrap:anywhere}"
+    ".rb{overflow:auto}.rb.large{max-height:32em}"
+    ".rb table{margin:0 0 .8em;font-size:13px}"
+    ".rb caption{caption-side:top;text-align:left;font-weight:600;padding:.3em 0}"
+    ".rb td,.rb th{text-align:left!important;vertical-align:top}"
+    ".rb .n{text-align:right!important}"
+    ".rb .w,.rb .pre{overflow-wrap:anywhere}"
+    ".rb .pre{font:90% monospace;white-space:pre-wrap}"
     "</style>"
 )
-"""The style of tables in a `div` of the class `rb`. Its selectors must be more specific than those of JupyterLab."""
+"""The style of tables in a `div` of the class `rb`. JupyterLab aligns all cells right, by a more specific selector."""
 
 _CLASSES = {"number": "n", "literal": "pre", "log": "w"}
 

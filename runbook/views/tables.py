@@ -81,8 +81,12 @@ class Table:
             yield _text_table(part, title=None if position else self.caption or None, title_justify="left")
 
     def __repr__(self) -> str:
-        frame = self.shown.to_string(index=False)
-        return f"{self.caption}\n{frame}" if self.caption else frame
+        columns = [
+            [column.name, *(cell.replace("\n", "\\n") for cell in column.cells)] for column in self._text_columns()
+        ]
+        widths = [max(map(len, column)) for column in columns]
+        lines = ["  ".join(map(str.ljust, row, widths)).rstrip() for row in zip(*columns, strict=True)]
+        return "\n".join([self.caption, *lines] if self.caption else lines)
 
 
 def _masked(cell: object) -> object:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 
+from IPython.core.formatters import DisplayFormatter
 from rich.console import Console
 
 from runbook.remote.modes import Mode, Status
@@ -54,6 +55,12 @@ def test_rows_have_the_fields_of_the_journal() -> None:
         "diff": "@@ -1 +1 @@\n-<old>\n+new\n",
         "seconds": 0.123,
     }
+
+
+def test_a_notebook_stores_the_table_and_a_text_without_the_steps_that_are_ok() -> None:
+    data, _ = DisplayFormatter().format(RESULT)
+    assert data["text/html"] == RESULT._repr_html_()
+    assert set(str(RESULT).splitlines()) - set(data["text/plain"].splitlines()) == {"  node1: service x: ok"}
 
 
 def test_html_shows_every_difference_escaped() -> None:
