@@ -11,13 +11,13 @@ from runbook.views.excerpts import excerpt_html
 from runbook.views.marks import tone
 from runbook.views.table_layout import LONGEST_WORD, READABLE, TextColumn, split
 
-WIDTH = 80
-"""The characters that fit the output of a cell in a notebook 700 pixels wide."""
+WIDTH = 74
+"""The characters that fit the output of a cell in a notebook 700 pixels wide, in a wide font (DejaVu Sans)."""
 
 STYLE = (
     "<style>"
     ".rb{overflow:auto}.rb.large{max-height:32em}"
-    ".rb table{margin:0 0 .8em;font-size:13px}"
+    ".rb table{margin:0 0 .8em}"
     ".rb caption{caption-side:top;text-align:left;font-weight:600;padding:.3em 0}"
     ".rb td,.rb th{text-align:left!important;vertical-align:top}"
     ".rb .n{text-align:right!important}"
