@@ -7,8 +7,7 @@ memory, so that neither a network nor a real service adds to the time.
 - Update: from the arrival of a changed state until the tables have their new rows.
 
 Both include decoding and the messages to the browser, but not the browser itself, which gets the visible rows only; the
-size of these messages is reported as well. Each time is the median of ROUNDS. The targets on two cores are 2 s for the
-first paint and 1 s for an update.
+size of these messages is reported as well. Each time is the median of ROUNDS.
 """
 
 from __future__ import annotations
@@ -23,6 +22,7 @@ from typing import Any
 
 from rich.console import Console
 
+from benchmarks.fleet import BenchmarkError
 from benchmarks.mesos_tables import big_state
 from benchmarks.report import Sheet
 from runbook.board.connections import Sources
@@ -87,17 +87,22 @@ def open_page(site: Site, document: Callable[[], bytes], tasks: int) -> BoardPag
     )
 
 
+def _await(what: str, is_shown: Callable[[], object]) -> None:
+    if not poll(is_shown, seconds=60, interval=0.005):
+        raise BenchmarkError(f"the board did not show {what} within 60 s")
+
+
 def measure(site: Site, before: bytes, after: bytes, tasks: int) -> tuple[float, float, int]:
     """Return the seconds of a first paint and of an update, and the size of the visible rows in bytes."""
     document = [before]
     began = time.perf_counter()
     page = open_page(site, lambda: document[0], tasks)
-    poll(lambda: page.tasks.view["total"] == tasks and page.apps.view["total"], seconds=60, interval=0.005)
+    _await("its rows", lambda: page.tasks.view["total"] == tasks and page.apps.view["total"])
     painted = time.perf_counter() - began
     document[0] = after
     began = time.perf_counter()
     page.refresh()
-    poll(lambda: "staging" in page.tasks.view["rows"][0][1][4][0], seconds=60, interval=0.005)
+    _await("the changed state", lambda: "staging" in page.tasks.view["rows"][0][1][4][0])
     updated = time.perf_counter() - began
     size = sum(len(json.dumps(table.view)) for table in (page.tasks, page.slaves, page.apps))
     page.stop()
@@ -112,11 +117,11 @@ def main() -> None:
     site = site_of(slaves)
     painted, updated, sizes = zip(*(measure(site, before, after, tasks) for _ in range(ROUNDS)), strict=True)
     rows = [
-        (name, f"{statistics.median(times):.2f}", target, f"{min(times):.2f}–{max(times):.2f}")
-        for name, target, times in (("first paint", "2", painted), ("update", "1", updated))
+        (name, f"{statistics.median(times):.2f}", f"{min(times):.2f}–{max(times):.2f}")
+        for name, times in (("first paint", painted), ("update", updated))
     ]
     title = f"{slaves:,} slaves, {tasks:,} tasks, {len(before) / 1e6:.1f} MB of JSON; {max(sizes) // 1000} kB of rows"
-    Console().print(Sheet(title, ("", "seconds", "target", "range"), rows))
+    Console().print(Sheet(title, ("", "seconds", "range"), rows))
 
 
 if __name__ == "__main__":

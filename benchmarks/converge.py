@@ -73,8 +73,7 @@ def main(
     sheets = [report.comparison(compared, count) for count in hosts]
     if grown:
         sheets.append(report.growth(grown))
-    targets = [*report.judgements(compared), *report.flatness(grown)]
-    report.publish("converge", versions, sheets, targets, failures, save=save)
+    report.publish("converge", "Twelve steps on simulated hosts", versions, sheets, failures, save=save)
 
 
 def _compare(

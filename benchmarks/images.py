@@ -28,7 +28,7 @@ from benchmarks.tools import all_tools
 from rehearsal.directory import site_file
 from runbook.errors import RunbookError
 from runbook.hashing import file_sha256, sha256
-from runbook.remote.hosts import Hosts
+from runbook.remote.hosts import UPLOAD_DEADLINE, Hosts
 from runbook.remote.modes import Mode
 from runbook.services.docker import steps
 from runbook.site import Site
@@ -90,7 +90,7 @@ def by_runbook(image: Image, relay: bool) -> None:
     parameters = yaml.safe_load(site_file().read_text())
     parameters["ssh"]["relay"] = relay
     with Hosts.of(Site.parse(yaml.safe_dump(parameters), site_file()), mode=Mode.APPLY) as hosts:
-        hosts.apply([image], deadline=steps.UPLOAD_DEADLINE)
+        hosts.apply([image], deadline=UPLOAD_DEADLINE)
 
 
 def by_ansible(image: Image, rivals: Path) -> None:
@@ -102,12 +102,14 @@ def by_ansible(image: Image, rivals: Path) -> None:
     lab.play(rivals, lab.site(), tasks, {})
 
 
-def _compare(hosts: Hosts, image: Image, rivals: Path, uplink: int, rounds: int) -> list[Sheet]:
+def _compare(hosts: Hosts, image: Image, rivals: Path | None, uplink: int, rounds: int) -> list[Sheet]:
+    """Return the seconds and the traffic of each tool. Without `rivals`, Ansible is left out."""
     tools = {
         "runbook with ssh.relay": lambda: by_runbook(image, relay=True),
         "runbook": lambda: by_runbook(image, relay=False),
-        "Ansible": lambda: by_ansible(image, rivals),
     }
+    if rivals:
+        tools["Ansible"] = lambda: by_ansible(image, rivals)
     check = f"[ \"$(docker inspect -f '{{{{.Id}}}}' {TAG})\" = {archived_id(image.file, TAG)} ]"
     seconds, traffic = defaultdict(list), {}
     with limited(hosts, uplink) as sent:
@@ -126,18 +128,20 @@ def _compare(hosts: Hosts, image: Image, rivals: Path, uplink: int, rounds: int)
 @click.option("--megabytes", type=click.IntRange(min=1), default=500, show_default=True)
 @click.option("--uplink", type=click.IntRange(min=1), default=1000, show_default=True, help="Mbit/s.")
 @click.option("--rounds", type=click.IntRange(min=1), default=1, show_default=True)
+@report.ANSIBLE
 @report.RIVALS
 @report.SAVE
-def main(megabytes: int, uplink: int, rounds: int, rivals: Path, save: bool) -> None:
+def main(megabytes: int, uplink: int, rounds: int, ansible: bool, rivals: Path, save: bool) -> None:
     """Measure how long it takes until every node has an image, and how much this machine sends."""
     try:
-        versions = all_tools(rivals)["ansible"].versions()
+        versions = all_tools(rivals)["ansible"].versions() if ansible else {}
         with Hosts.of(lab.site(), mode=Mode.APPLY) as hosts, tempfile.TemporaryDirectory() as directory:
-            hosts.apply([steps.install(hosts.site), steps.service(hosts.site)], deadline=steps.UPLOAD_DEADLINE)
-            sheets = _compare(hosts, random_image(Path(directory) / "random.tar", megabytes), rivals, uplink, rounds)
+            hosts.apply([steps.install(hosts.site), steps.service(hosts.site)], deadline=UPLOAD_DEADLINE)
+            image = random_image(Path(directory) / "random.tar", megabytes)
+            sheets = _compare(hosts, image, rivals if ansible else None, uplink, rounds)
     except (BenchmarkError, RunbookError) as error:
         raise click.ClickException(str(error)) from error
-    report.publish(f"images-{uplink}mbit", versions, sheets, save=save)
+    report.publish(f"images-{uplink}mbit", f"An image to all nodes, at {uplink} Mbit/s", versions, sheets, save=save)
 
 
 if __name__ == "__main__":

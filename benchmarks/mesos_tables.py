@@ -3,7 +3,7 @@
 The state of a big cluster is made by multiplying the slave and the Docker task of a recorded one
 (tests/payloads/mesos-0.28.0/one-node). The tables are compared with `json.loads` of the same bytes, and with
 `pandas.json_normalize` of the slaves and the tasks. Each time is the best of five, since other load on the machine can
-only add to it. The target from the bytes to all tables is less than half a second.
+only add to it.
 """
 
 from __future__ import annotations
@@ -96,10 +96,8 @@ def main(slaves: int, tasks: int, save: bool) -> None:
     title = f"{slaves} slaves, {tasks} tasks, {len(document) / 1e6:.1f} MB of JSON"
     rows = [(action, f"{seconds:.3f}", f"{seconds / reference:.2f}") for action, seconds in measured.items()]
     sheet = Sheet(title, ("action", "seconds", "÷ json_normalize"), rows)
-    target = report.at_most("seconds from bytes to all tables", measured["from bytes to all tables"], 0.5)
-    report.publish(
-        "mesos-tables", {"pandas": pd.__version__, "msgspec": msgspec.__version__}, [sheet], [target], save=save
-    )
+    versions = {"pandas": pd.__version__, "msgspec": msgspec.__version__}
+    report.publish("mesos-tables", "The state of Mesos as tables", versions, [sheet], save=save)
 
 
 if __name__ == "__main__":

@@ -9,7 +9,7 @@ each: directories and links, without images. Its catalog and the tags of all rep
 
 The results must be equal. Each time is the best of three, since other load on the machine can only add to it. A page of
 the registry console is measured as well: 100 repositories from the middle of the catalog. Plain `requests`, which
-is slow and no part of a target, runs once.
+is slow, runs once.
 """
 
 from __future__ import annotations
@@ -136,14 +136,8 @@ def main(count: int, save: bool) -> None:
         for name, client_name, seconds in sorted(measured, key=lambda row: list(own).index(row[0]))
     ]
     sheet = Sheet(f"{count} repositories, {len(TAGS)} tags each", COLUMNS, rows, names=2)
-    limits = {"catalog": 1.5, "tags": 1.0}
-    targets = [
-        report.at_most(f"{name}, time of the runbook ÷ {client_name}", own[name] / seconds, limits[name])
-        for name, client_name, seconds in measured
-        if client_name.startswith("curl")
-    ]
     versions = {"registry": "2.8.2", "requests": requests.__version__}
-    report.publish("registry-catalog", versions, [sheet], targets, save=save)
+    report.publish("registry-catalog", "The full list of a registry", versions, [sheet], save=save)
 
 
 if __name__ == "__main__":

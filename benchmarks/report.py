@@ -20,10 +20,11 @@ from benchmarks.measure import Kind, Run
 CORE = "runbook"
 KINDS: tuple[Kind, Kind] = ("first", "again")
 RESULTS = Path(__file__).parent / "results"
-SAVE = click.option("--save/--no-save", default=True, help="Write a page to benchmarks/results/.")
+SAVE = click.option("--save/--no-save", default=True, help="Rewrite the page in benchmarks/results/.")
 RIVALS = click.option(
     "--rivals", type=click.Path(path_type=Path, resolve_path=True), default=".venv-bench", help="Their environment."
 )
+ANSIBLE = click.option("--ansible/--no-ansible", default=True, help="Compare with Ansible.")
 
 
 @dataclass(frozen=True)
@@ -126,50 +127,6 @@ def _per_host(medians: Mapping[int, float]) -> dict[int, float]:
     return {count: (value - medians[fewest]) / (count - fewest) for count, value in medians.items() if count > fewest}
 
 
-def at_most(name: str, value: float, limit: float) -> str:
-    """Describe whether a measured value meets its upper limit."""
-    return f"{'met' if value <= limit else 'MISSED'}: {name}: {value:.2f}, target at most {limit:g}"
-
-
-def at_least(name: str, value: float, limit: float) -> str:
-    """Describe whether a measured value meets its lower limit."""
-    return f"{'met' if value >= limit else 'MISSED'}: {name}: {value:.2f}, target at least {limit:g}"
-
-
-TARGET_HOSTS = 50
-FASTER_THAN = {"pyinfra": 7, "Ansible with Mitogen": 25, "Ansible with pipelining": 100}
-WITHIN = {"libssh2 (C client)": 1.3, "floor (C client, empty script)": 2}
-
-
-def judgements(runs: Sequence[Run]) -> list[str]:
-    """Describe the result for each target that was measured. All concern second runs on TARGET_HOSTS hosts."""
-    core = select(runs, CORE, TARGET_HOSTS, "again")
-    if not core:
-        return []
-    texts = []
-    for tool, limit in FASTER_THAN.items():
-        if other := select(runs, tool, TARGET_HOSTS, "again"):
-            texts.append(at_least(f"time of {tool} ÷ {CORE}", wall(other) / wall(core), limit))
-    for tool, limit in WITHIN.items():
-        if other := select(runs, tool, TARGET_HOSTS, "again"):
-            texts.append(at_most(f"time of {CORE} ÷ {tool}", wall(core) / wall(other), limit))
-    client = 1000 * statistics.median(run.client for run in core) / TARGET_HOSTS
-    return [*texts, at_most("ms of client CPU per host, including imports", client, 10)]
-
-
-def flatness(runs: Sequence[Run]) -> list[str]:
-    """Describe how the cost of an additional host in larger fleets compares with that at TARGET_HOSTS hosts."""
-    texts = []
-    for name, field in (("time", "wall"), ("memory", "memory")):
-        costs = _per_host(_medians(runs, CORE, field))
-        texts += [
-            at_most(f"{name} per additional host, at {count} ÷ at {TARGET_HOSTS}", cost / costs[TARGET_HOSTS], 1.15)
-            for count, cost in costs.items()
-            if count > TARGET_HOSTS and TARGET_HOSTS in costs
-        ]
-    return texts
-
-
 def machine(versions: Mapping[str, str]) -> dict[str, str]:
     """Describe the machine, and the versions of what was measured."""
     names = (line.partition(":") for line in Path("/proc/cpuinfo").read_text().splitlines())
@@ -190,42 +147,40 @@ def machine(versions: Mapping[str, str]) -> dict[str, str]:
     }
 
 
-def page(facts: Mapping[str, str], sheets: Iterable[Sheet], targets: Sequence[str], failures: Sequence[str]) -> str:
+def page(title: str, facts: Mapping[str, str], sheets: Iterable[Sheet], failures: Sequence[str]) -> str:
     """Return the whole page as Markdown."""
     lines = [
-        f"# Benchmark of {facts['date']}",
+        f"# {title}",
         "",
         *(f"- {name}: {value}" for name, value in facts.items()),
         "",
         *(sheet.markdown() for sheet in sheets),
     ]
-    for title, texts in (("Targets", targets), ("Failed runs (not counted)", failures)):
-        if texts:
-            lines += [f"## {title}", "", *(f"- {text}" for text in texts), ""]
+    if failures:
+        lines += ["## Failed runs (not counted)", "", *(f"- {text}" for text in failures), ""]
     return "\n".join(lines)
 
 
 def publish(
-    kind: str,
+    subject: str,
+    title: str,
     versions: Mapping[str, str],
     sheets: Sequence[Sheet],
-    targets: Sequence[str] = (),
     failures: Sequence[str] = (),
     *,
     save: bool,
     chart: str = "",
 ) -> None:
-    """Print the results, and with `save` write them to a page in results/. `chart` is an SVG picture for its end."""
+    """Print the results, and with `save` rewrite results/SUBJECT.md. `chart` is an SVG picture for its end."""
     console = Console()
-    for part in (*sheets, *targets, *failures):
+    for part in (*sheets, *failures):
         console.print(part, markup=False)
     if not save:
         return
-    facts = machine(versions)
-    path = RESULTS / f"{facts['date'][:16].replace(' ', 'T').replace(':', '')}-{kind}.md"
-    text = page(facts, sheets, targets, [failure.splitlines()[0] for failure in failures])
+    path = RESULTS / f"{subject}.md"
+    text = page(title, machine(versions), sheets, [failure.splitlines()[0] for failure in failures])
     if chart:
         path.with_suffix(".svg").write_text(chart)
-        text += f"\n![Where the time goes]({path.stem}.svg)\n"
+        text += f"\n![Where the time goes]({subject}.svg)\n"
     path.write_text(text)
     console.print(f"saved {path}")

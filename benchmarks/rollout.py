@@ -193,27 +193,28 @@ def chapters_sheet(rollout: Span) -> Sheet:
 
 @click.command()
 @click.option("--rounds", type=click.IntRange(min=1), default=3, show_default=True)
+@report.ANSIBLE
 @report.RIVALS
 @report.SAVE
-def main(rounds: int, rivals: Path, save: bool) -> None:
+def main(rounds: int, ansible: bool, rivals: Path, save: bool) -> None:
     """Measure a rollout that changes nothing, from the command to the closed record."""
+    rollouts, plays = [], []
     try:
-        versions = all_tools(rivals)["ansible"].versions()
+        versions = all_tools(rivals)["ansible"].versions() if ansible else {}
         nodes = len(lab.site().hosts)
         steps = steps_of_notebooks()
-        rollouts, plays = zip(*((by_runbook(), by_ansible(rivals, steps)) for _ in range(rounds)), strict=True)
+        for _ in range(rounds):
+            rollouts.append(by_runbook())
+            if ansible:
+                plays.append(by_ansible(rivals, steps))
     except BenchmarkError as error:
         raise click.ClickException(str(error)) from error
     own = [rollout.seconds for rollout in rollouts]
     median = rollouts[own.index(statistics.median_high(own))]
     title = f"{len(median.parts)} chapters, {sum(map(len, steps))} SSH steps on {nodes} nodes, nothing to change"
-    sheet = report.times(title, {"runbook: steps, checks, tables, record": own, "Ansible: the steps only": plays})
-    overhead = (median.seconds - sum(chapter.in_parts for chapter in median.parts)) / len(median.parts)
-    targets = [
-        report.at_most("time of runbook ÷ Ansible", statistics.median(own) / statistics.median(plays), 0.4),
-        report.at_most("seconds outside of sections, per chapter", overhead, 0.35),
-    ]
-    report.publish("rollout", versions, [sheet, chapters_sheet(median)], targets, save=save, chart=flame_chart(median))
+    seconds = {"runbook: steps, checks, tables, record": own} | ({"Ansible: the steps only": plays} if ansible else {})
+    sheets = [report.times(title, seconds), chapters_sheet(median)]
+    report.publish("rollout", "A whole rollout on the lab", versions, sheets, save=save, chart=flame_chart(median))
 
 
 if __name__ == "__main__":

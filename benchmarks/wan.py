@@ -18,8 +18,6 @@ from benchmarks.fleet import BenchmarkError, Fleet
 from benchmarks.measure import Run
 from benchmarks.tools import Tool, all_tools
 
-TARGET_RTT = 20
-
 
 async def _forward(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, delay: float) -> None:
     """Pass data on, each part `delay` seconds after its arrival."""
@@ -73,12 +71,7 @@ def main(count: int, rtts: tuple[int, ...], names: tuple[str, ...], rounds: int,
     except BenchmarkError as error:
         raise click.ClickException(str(error)) from error
     sheets = [replace(report.comparison(runs[rtt], count), title=f"{count} hosts, round trip {rtt} ms") for rtt in rtts]
-    core, pyinfra = (report.select(runs.get(TARGET_RTT, ()), tool, count, "again") for tool in (report.CORE, "pyinfra"))
-    targets = []
-    if core and pyinfra:
-        ratio = report.wall(pyinfra) / report.wall(core)
-        targets.append(report.at_least(f"time of pyinfra ÷ {report.CORE} at {TARGET_RTT} ms", ratio, 10))
-    report.publish("wan", versions, sheets, targets, save=save)
+    report.publish("wan", "Simulated hosts with latency", versions, sheets, save=save)
 
 
 if __name__ == "__main__":

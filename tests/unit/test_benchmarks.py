@@ -21,6 +21,8 @@ from benchmarks.tools import Ansible, Core, all_tools
 from runbook.site import Site
 from runbook.steps import services
 
+NEEDS_SSHD = pytest.mark.skipif(fleets.SSHD is None, reason="needs sshd (Debian: openssh-server)")
+
 
 @pytest.fixture
 def fleet(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Fleet:
@@ -147,7 +149,7 @@ def test_ansible_gets_one_fork_per_host_up_to_50(fleet: Fleet) -> None:
     assert ansible.environment(fleet.sized(500))["ANSIBLE_FORKS"] == "50"
 
 
-@pytest.mark.skipif(fleets.SSHD is None, reason="needs sshd (Debian: openssh-server)")
+@NEEDS_SSHD
 def test_the_core_converges_real_ssh_hosts() -> None:
     with fleets.start(2) as hosts:
         first, again = measure.converge(Core("runbook", Path(sys.executable)), hosts)
@@ -156,7 +158,7 @@ def test_the_core_converges_real_ssh_hosts() -> None:
     assert not hosts.directory.exists()
 
 
-@pytest.mark.skipif(fleets.SSHD is None, reason="needs sshd (Debian: openssh-server)")
+@NEEDS_SSHD
 def test_a_run_that_fails_or_leaves_work_undone_is_an_error() -> None:
     class Failing(Core):
         def command(self, fleet: Fleet) -> list[str]:
@@ -199,15 +201,6 @@ def test_ratios_are_of_medians() -> None:
     assert sheet.rows[1] == ("pyinfra", "1", "12.00", "9.00", "9.00 to 9.00", "7.50", "4.50", "2.25", "0.5")
 
 
-def test_measured_targets_are_judged() -> None:
-    assert report.judgements(RUNS) == [
-        "met: time of pyinfra ÷ runbook: 7.50, target at least 7",
-        "MISSED: time of runbook ÷ libssh2 (C client): 1.50, target at most 1.3",
-        "MISSED: ms of client CPU per host, including imports: 12.00, target at most 10",
-    ]
-    assert report.judgements(run("runbook", 3, 1.0)) == []
-
-
 def test_growth_is_the_cost_per_additional_host() -> None:
     runs = [*run("runbook", 1, 0.5), *run("runbook", 11, 0.7), *run("runbook", 101, 2.5)]
     assert report.growth(runs).rows[:2] == [
@@ -216,20 +209,42 @@ def test_growth_is_the_cost_per_additional_host() -> None:
     ]
 
 
-def test_a_cost_per_host_that_rises_misses_its_target() -> None:
-    runs = [*run("runbook", 1, 0.01), *run("runbook", 50, 0.5), *run("runbook", 201, 3.01)]
-    assert report.flatness(runs) == [
-        "MISSED: time per additional host, at 201 ÷ at 50: 1.50, target at most 1.15",
-        "met: memory per additional host, at 201 ÷ at 50: 1.00, target at most 1.15",
-    ]
-
-
-def test_pages_are_markdown() -> None:
-    facts = report.machine({"pyinfra": "3.10.0"})
-    page = report.page(facts, [report.comparison(RUNS, 50)], ["met: a target"], ["round 1: pyinfra ended"])
-    assert "- pyinfra: 3.10.0\n" in page
-    assert "## 50 hosts\n\n| tool | rounds |" in page
+def test_a_run_rewrites_the_page_of_its_subject(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(report, "RESULTS", tmp_path)
+    sheets = [report.comparison(RUNS, 50)]
+    report.publish("converge", "Steps", {"pyinfra": "3.9.0"}, sheets, save=True)
+    report.publish("converge", "Steps", {"pyinfra": "3.10.0"}, sheets, ["round 1: pyinfra ended\nwith"], save=True)
+    assert [path.name for path in tmp_path.iterdir()] == ["converge.md"]
+    page = (tmp_path / "converge.md").read_text()
+    assert page.startswith("# Steps\n\n- date: ")
+    assert "- pyinfra: 3.10.0\n\n## 50 hosts\n\n| tool | rounds |" in page
     assert "\n| --- | ---: |" in page
-    failed = "## Failed runs (not counted)\n\n- round 1: pyinfra ended\n"
-    assert page.endswith(f"\n## Targets\n\n- met: a target\n\n{failed}")
-    assert report.page(facts, [], ["met: a target"], []).endswith("## Targets\n\n- met: a target\n")
+    assert page.endswith("\n## Failed runs (not counted)\n\n- round 1: pyinfra ended\n")
+
+
+# every benchmark, at a tiny size. See also tests/lab/test_benchmarks_nodes.py and test_registry_benchmark.py.
+
+
+@pytest.mark.parametrize(
+    ("command", "title"),
+    [
+        pytest.param(
+            "converge --hosts 1 --tools core --growth 1 --no-first --rounds 1 --no-save",
+            "Cost per host",
+            marks=NEEDS_SSHD,
+        ),
+        pytest.param("wan --hosts 1 --rtt 2 --tool core --rounds 1 --no-save", "round trip 2 ms", marks=NEEDS_SSHD),
+        ("mesos_tables 2 10 --no-save", "2 slaves, 10 tasks"),
+        ("board 3 40", "3 slaves, 40 tasks"),
+    ],
+)
+def test_a_benchmark_runs(command: str, title: str) -> None:
+    done = subprocess.run(
+        [sys.executable, "-m", *f"benchmarks.{command}".split()],
+        cwd=Path(__file__).parents[2],
+        env=os.environ | {"COLUMNS": "200"},
+        capture_output=True,
+        text=True,
+    )
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert title in " ".join(done.stdout.split())
