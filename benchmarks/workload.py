@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import Any
 
 from paramiko import Channel
 
 from benchmarks.fleet import PACKAGE, SERVICE, Fleet
 from runbook.remote import hosts, session
-from runbook.remote.shell import TranscriptReader
 from runbook.remote.step import Step, state_path
 from runbook.steps import File, Package, Service
 
@@ -33,8 +33,8 @@ def keep_state_in(fleet: Fleet) -> None:
     """Replace /var/lib/runbook in all scripts with a directory per host, since the hosts share one machine."""
 
     class SessionWithOwnState(session.SshSession):
-        def _converse(self, channel: Channel, script: str, reader: TranscriptReader) -> int:
+        def _converse(self, channel: Channel, script: str, *others: Any) -> int:
             directory = str(fleet.root(self.login.address) / "state")
-            return super()._converse(channel, script.replace(state_path(), directory), reader)
+            return super()._converse(channel, script.replace(state_path(), directory), *others)
 
     hosts.SshSession = SessionWithOwnState  # type: ignore[attr-defined]
