@@ -4,22 +4,11 @@ The source directory is the top of the repository, so that every page has the sa
 relative links work in both.
 """
 
-from __future__ import annotations
-
-import sys
-from pathlib import Path
-
-from sphinx.application import Sphinx
-
-sys.path.insert(0, str(Path(__file__).parent))  # reference.py
-
-import reference
-
 project = "runbook"
 author = copyright = "the authors of runbook"
 html_show_copyright = False
 
-extensions = ["myst_nb", "sphinx_click"]
+extensions = ["myst_nb"]
 root_doc = "docs/index"
 include_patterns = [
     "docs/**",
@@ -37,7 +26,6 @@ exclude_patterns = [
 
 myst_heading_anchors = 4
 nb_execution_mode = "off"  # a chapter needs a cluster
-default_role = "literal"  # docstrings and help texts write `code` with single backticks
 
 html_theme = "furo"
 html_title = "runbook"
@@ -47,9 +35,3 @@ html_show_search_summary = False  # it fetches pages, which browsers refuse for 
 html_static_path = ["static"]
 html_css_files = ["site.css"]
 templates_path = ["templates"]
-
-
-def setup(app: Sphinx) -> None:
-    """Fill the places of the pages whose content comes from the code."""
-    app.connect("source-read", reference.fill)
-    app.connect("env-get-outdated", reference.generated)

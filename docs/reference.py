@@ -1,10 +1,12 @@
-"""The parts of the documentation that are generated from the code, as Markdown.
+"""Write the parts of the documentation that come from the code: `python -m docs.reference`.
 
-A page contains `<!-- generated: NAME -->` in the place of each part; `PARTS` has the names.
+A page has a line `<!-- generated: NAME …-->`; everything after it is replaced. `PARTS` has the names. The pages are
+committed, so that they can be read without the site, and a test keeps them in step.
 """
 
 from __future__ import annotations
 
+import difflib
 import inspect
 import json
 import pkgutil
@@ -18,33 +20,23 @@ from pathlib import Path
 from types import UnionType
 from typing import Any
 
+import click
 import nbformat
 from pydantic import BaseModel
 from pydantic_core import PydanticUndefined
-from sphinx.application import Sphinx
-from sphinx.environment import BuildEnvironment
 from sphinx.pycode import ModuleAnalyzer
 
 import runbook.services
 import runbook.steps
-from runbook.cli import EXIT_STATUSES
+from docs import versions
+from runbook import cli
 from runbook.remote.step import Step
 from runbook.site import schema, values
 
 ROOT = Path(__file__).parents[1]
-PLACE = re.compile(r"<!-- generated: ([\w-]+) -->")
+PLACE = re.compile(r"^<!-- generated: ([\w-]+).*-->$", re.MULTILINE)
 SECTIONS = re.compile(r" ?\((\d[\d.]*(?:, \d[\d.]*| and \d[\d.]*)*)\):? ?")
 """Sections of the document in a comment of the schema: `(2.2.3)`, `(1, 2.2.1)`."""
-
-
-def fill(app: Sphinx, document: str, source: list[str]) -> None:
-    """Replace the places of generated parts in a page (Sphinx's event `source-read`)."""
-    source[0] = PLACE.sub(lambda place: PARTS[place[1]](), source[0])
-
-
-def generated(app: Sphinx, environment: BuildEnvironment, *changes: set[str]) -> list[str]:
-    """Return the pages that are read again in every build (Sphinx's event `env-get-outdated`)."""
-    return [page for page in environment.found_docs if page.startswith("docs/reference/") or page == "docs/deviations"]
 
 
 # parameters
@@ -159,10 +151,12 @@ def _default(value: Any) -> str:
         return "*required*"
     if isinstance(value, BaseModel):
         return ""
+    if isinstance(value, Mapping) and {*map(repr, value.values())} == {"1"}:  # one number stands for all keys
+        value = 1
     if isinstance(value, tuple):
         value = list(value)
     text = value if isinstance(value, str) else json.dumps(value, default=str)
-    text = text.strip('"').replace(str(Path.home()), "~")
+    text = re.sub(f"^{re.escape(str(Path.home()).rstrip('/'))}/(?=[.])", "~/", text.strip('"'))
     return f"`{text}`" if len(text) < 100 else "those of the document"
 
 
@@ -171,16 +165,54 @@ def anchor(path: str) -> str:
     return re.sub(r"[^\w-]", "", path.lower())
 
 
+def _row(*cells: str) -> str:
+    return "| " + " | ".join(cell.replace("|", r"\|") for cell in cells) + " |"
+
+
 def _parameters() -> str:
     lines = []
     for path, description, rows in parameters():
         lines += [f"## {path or 'Top level'}", "", description, ""]
         lines += ["| parameter | meaning | type | default | document |", "| --- | --- | --- | --- | --- |"]
         for row in rows:
-            cells = (f"`{row.name}`", row.description, row.type, row.default, row.sections)
-            lines.append(f"| {' | '.join(cell.replace('|', chr(92) + '|') for cell in cells)} |")
+            lines.append(_row(f"`{row.name}`", row.description, row.type, row.default, row.sections))
         lines.append("")
     return "\n".join(lines)
+
+
+# commands
+
+
+def commands(command: click.Command = cli.main, parent: click.Context | None = None) -> Iterator[click.Context]:
+    """Yield the context of a command, and of each command below it."""
+    context = click.Context(command, parent, command.name if parent else "runbook")
+    yield context
+    if isinstance(command, click.Group):
+        for name in command.list_commands(context):
+            nested = command.get_command(context, name)
+            assert nested is not None
+            yield from commands(nested, context)
+
+
+def _commands() -> str:
+    lines = []
+    for context in list(commands())[1:]:
+        command, path = context.command, context.command_path
+        usage = " ".join([path, *command.collect_usage_pieces(context)])
+        lines += [f"### {path}", "", f"`{usage}`", "", _help(command), ""]
+        options = [option.get_help_record(context) for option in command.params if isinstance(option, click.Option)]
+        if rows := [_row(f"`{names}`", " ".join(text.split())) for names, text in filter(None, options)]:
+            lines += ["| option | meaning |", "| --- | --- |", *rows, ""]
+    return "\n".join(lines)
+
+
+def _help(command: click.Command) -> str:
+    """Return the help of a command. Paragraphs that click does not wrap, after a backspace, become blocks."""
+    return re.sub(
+        r"\x08\n((?:.+\n?)+)",
+        lambda block: f"```text\n{block[1].rstrip()}\n```\n",
+        inspect.cleandoc(command.help or ""),
+    )
 
 
 # steps
@@ -232,7 +264,7 @@ def _text(thing: object) -> str:
 
 
 def _exit_statuses() -> str:
-    rows = [f"| {status} | {meaning} |" for status, meaning in EXIT_STATUSES.items()]
+    rows = [f"| {status} | {meaning} |" for status, meaning in cli.EXIT_STATUSES.items()]
     return "\n".join(["| exit status | meaning |", "| --- | --- |", *rows])
 
 
@@ -270,7 +302,39 @@ def _deviations() -> str:
 
 PARTS: Mapping[str, Callable[[], str]] = {
     "parameters": _parameters,
+    "commands": _commands,
     "steps": _steps,
     "exit-statuses": _exit_statuses,
     "deviations": _deviations,
 }
+
+
+def pages() -> Iterator[tuple[Path, str]]:
+    """Yield each generated page with the text that it should have."""
+    yield versions.PAGE, versions.page()
+    for path in sorted((ROOT / "docs").rglob("*.md")):
+        text = path.read_text(encoding="utf-8")
+        if place := PLACE.search(text):
+            mark = f"<!-- generated: {place[1]}. `python -m docs.reference` rewrites the rest of this page. -->"
+            yield path, f"{text[: place.start()]}{mark}\n\n{PARTS[place[1]]().strip()}\n"
+
+
+@click.command()
+@click.option("--check", is_flag=True, help="Write nothing. Print the differences, and exit with 1 if there are any.")
+def main(check: bool) -> None:
+    """Rewrite the generated pages of docs/."""
+    outdated = {path: text for path, text in pages() if path.read_text(encoding="utf-8") != text}
+    for path, text in outdated.items():
+        name = str(path.relative_to(ROOT))
+        if check:
+            current = path.read_text(encoding="utf-8").splitlines()
+            click.echo("\n".join(difflib.unified_diff(current, text.splitlines(), name, name, n=0, lineterm="")))
+        else:
+            path.write_text(text, encoding="utf-8")
+            click.echo(f"wrote {name}")
+    if check and outdated:
+        raise click.ClickException("generated pages are outdated: run `python -m docs.reference`")
+
+
+if __name__ == "__main__":
+    main()

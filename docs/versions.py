@@ -1,4 +1,4 @@
-"""Write docs/reference/versions.md from the table of versions: `python -m docs.versions`."""
+"""The text of docs/reference/versions.md, from the table of versions. `python -m docs.reference` writes it."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from runbook.services.versions.table import CGROUP_V2, CONFLICTS, SUPPORTED, dot
 PAGE = Path(__file__).parent / "reference" / "versions.md"
 
 _TEXT = """\
-<!-- Written by `python -m docs.versions` from runbook/services/versions/. -->
+<!-- Written by `python -m docs.reference` from runbook/services/versions/. -->
 
 # Supported versions
 
@@ -63,7 +63,3 @@ def page() -> str:
         stations=_table(("version", "cause"), stations),
         drivers=_table(("driver", "Docker"), STORAGE_DRIVERS.items()),
     )
-
-
-if __name__ == "__main__":
-    PAGE.write_text(page(), encoding="utf-8")

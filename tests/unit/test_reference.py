@@ -1,14 +1,14 @@
-"""The generated parts of the documentation are complete."""
+"""The generated parts of the documentation are complete, and in step with the code."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import subprocess
+import sys
 from pathlib import Path
 
 import click
 
 from docs import reference
-from runbook.cli import main
 
 DOCS = Path(__file__).parents[2] / "docs"
 
@@ -34,18 +34,9 @@ def test_every_step_is_described() -> None:
     assert [step.__name__ for step in steps if not step.__doc__ or step.__doc__.startswith(f"{step.__name__}(")] == []
 
 
-def commands(command: click.Command, path: str) -> Iterator[tuple[str, click.Command]]:
-    yield path, command
-    if isinstance(command, click.Group):
-        context = click.Context(command)
-        for name in command.list_commands(context):
-            nested = command.get_command(context, name)
-            assert nested is not None
-            yield from commands(nested, f"{path} {name}")
-
-
 def test_every_command_and_option_has_a_help_text() -> None:
-    for path, command in commands(main, "runbook"):
+    for context in reference.commands():
+        path, command = context.command_path, context.command
         assert command.help, path
         options = [option for option in command.params if isinstance(option, click.Option)]
         assert [f"{path} {option.name}" for option in options if not option.help] == []
@@ -59,3 +50,10 @@ def test_every_chapter_explains_its_deviations() -> None:
 def test_pages_have_a_place_for_each_generated_part() -> None:
     places = [place for page in DOCS.rglob("*.md") for place in reference.PLACE.findall(page.read_text("utf-8"))]
     assert sorted(places) == sorted(reference.PARTS)
+
+
+def test_generated_pages_are_current() -> None:
+    """In a process of its own, because other tests define further steps."""
+    command = [sys.executable, "-m", "docs.reference", "--check"]
+    done = subprocess.run(command, cwd=DOCS.parent, capture_output=True, text=True)
+    assert done.returncode == 0, done.stdout + done.stderr

@@ -94,7 +94,7 @@ def planned(step: Step, state: str) -> Change:
 
 
 def test_the_page_prints_the_table() -> None:
-    assert documentation.PAGE.read_text(encoding="utf-8") == documentation.page(), "run python -m docs.versions"
+    assert documentation.PAGE.read_text(encoding="utf-8") == documentation.page(), "run python -m docs.reference"
 
 
 def test_a_run_or_a_recording_names_its_release() -> None:
