@@ -84,7 +84,7 @@ $(VENV)/.third-party: rehearsal/tests/contract/third_party/requirements.txt | $(
 # The tests on nodes take longest and mostly wait, so one more process runs all others beside them; a third would only
 # slow them down. Contract tests come last: they use the lab's engine, which the first tests on nodes kill.
 .PHONY: test
-test: environment ## everything: checks, unit, contract, lab and browser tests
+test: environment ## checks, and unit, contract, lab and browser tests; not test-operations, sweep or soak
 	@$(MAKE) --no-print-directory -j 2 lab check $(VENV)/.third-party
 	$(call need,$(CHROMIUM) shellcheck busybox:busybox-static dash jq ssh-agent:openssh-client)
 	$(BIN)/pytest --rerun-show-tracebacks -rfEsR --durations 15 -n 2 --no-loadscope-reorder \

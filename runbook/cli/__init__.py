@@ -26,7 +26,7 @@ EXIT_STATUSES: Mapping[str, str] = {
     "4": "a chapter died: its kernel was killed or a cell timed out, or the rollout was stopped between two chapters",
     "130, 143": "ended by Ctrl-C or SIGTERM; the record is closed",
 }
-"""What the exit statuses of all commands mean. README.md has the same table."""
+"""What the exit statuses of all commands mean."""
 
 COMMANDS: Mapping[str, str] = {
     "adopt": "adopt",

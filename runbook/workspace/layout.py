@@ -72,7 +72,7 @@ def upgrade(directory: Path) -> list[str]:
     notes, hashes = [], {}
     for source in _sources():
         name = source.relative_to(FILES).as_posix()
-        content, target = source.read_bytes(), directory / name
+        content, target = _content(source), directory / name
         hashes[name] = sha256(content)
         if target.exists():
             current = sha256(target.read_bytes())
@@ -154,6 +154,14 @@ def _sources() -> list[Path]:
     notebooks = FILES / "notebooks"
     installed = (path for path in paths if path.suffix == ".ipynb" or not path.is_relative_to(notebooks))
     return sorted(path for path in installed if ".ipynb_checkpoints" not in path.parts)
+
+
+def _content(source: Path) -> bytes:
+    """Return a file as it is installed. A working directory has no docs/, so links there become text."""
+    content = source.read_bytes()
+    if source.suffix != ".md":
+        return content
+    return re.sub(rb"\[([^][]+)\]\(\.\./(docs/[^)#]+)[^)]*\)", rb"\1 (`\2` in the repository)", content)
 
 
 def _installed(directory: Path) -> Mapping[str, str]:

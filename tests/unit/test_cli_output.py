@@ -114,8 +114,6 @@ def test_original_standard_output_stays_usable(directory: Path) -> None:
     assert out.endswith(b"after\n")
 
 
-def test_readme_and_help_explain_the_same_exit_statuses() -> None:
-    readme = (Path(__file__).parents[2] / "README.md").read_text(encoding="utf-8")
-    table = readme.partition("| exit status | meaning |\n| --- | --- |\n")[2].partition("\n\n")[0]
-    assert table.splitlines() == [f"| {status} | {meaning} |" for status, meaning in EXIT_STATUSES.items()]
-    assert "Exit status:" in main.get_help(click.Context(main))
+def test_help_explains_the_exit_statuses() -> None:
+    explained = " ".join(main.get_help(click.Context(main)).partition("Exit status:")[2].split())
+    assert [status for status, meaning in EXIT_STATUSES.items() if f"{status} {meaning}" not in explained] == []

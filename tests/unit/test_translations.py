@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 
 import nbformat
@@ -9,7 +10,6 @@ import pytest
 from nbformat.v4 import new_code_cell, new_markdown_cell, new_notebook
 
 from docs.translations import README, README_ZH, Entry, notebooks, prose, read, sections, translated, update, write
-from runbook.cli import EXIT_STATUSES
 
 
 @pytest.mark.parametrize(("path", "catalogue"), list(notebooks()), ids=lambda path: path.name)
@@ -25,8 +25,9 @@ def test_readme_is_translated() -> None:
     entries = read(README_ZH)
     assert {name: entry.english for name, entry in entries.items()} == sections(README.read_text(encoding="utf-8"))
     assert [name for name, entry in entries.items() if entry.outdated] == []
-    table = "\n".join(entry.text for entry in entries.values())
-    assert all(f"| {status} | " in table for status in EXIT_STATUSES)
+    for name, entry in entries.items():
+        english, chinese = (re.findall(r"\]\((?!README)(.*?)\)", text) for text in (entry.english, entry.text))
+        assert chinese == english, f"the links of {name}"
 
 
 def test_changed_and_new_text_is_outdated_until_it_is_translated(tmp_path: Path) -> None:
