@@ -25,18 +25,18 @@ def status(ctx: click.Context, site: Path, as_json: bool) -> None:
     from rich.text import Text
 
     from runbook.operations.status import ClusterStatus
-    from runbook.secrets import mask, mask_data
+    from runbook.secrets import redact, redact_data
     from runbook.site import Site
     from runbook.views.marks import MARKS
 
     result = ClusterStatus.ask(Site.load(site))
-    if as_json:
-        click.echo(json.dumps(mask_data({"state": result.state, **asdict(result)}), indent=2))
+    if as_json:  # only known secrets: masking by names would hide the state of an app such as /token-service
+        click.echo(json.dumps(redact_data({"state": result.state, **asdict(result)}), indent=2))
     else:
         table = Table.grid(padding=(0, 2))
         for part in result.parts:
             mark = MARKS[part.state]
-            table.add_row(Text(f"{mark.symbol} {part.part}", mark.tone.style), Text(mask(part.summary)))
+            table.add_row(Text(f"{mark.symbol} {part.part}", mark.tone.style), Text(redact(part.summary)))
         print_table(table)
         click.echo(f"{result.site}: {result.state}")
     ctx.exit(result.exit_status)

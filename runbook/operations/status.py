@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
 from runbook.concurrency import run_concurrently
 from runbook.errors import RunbookError, ServiceError
 from runbook.findings import Severity
+from runbook.secrets import mask
 from runbook.services.marathon.client import InstanceView, Marathon
 from runbook.services.mesos.checks import masters_of
 from runbook.services.mesos.client import State
@@ -16,6 +17,7 @@ from runbook.services.mesos.election import MasterView, address_of
 from runbook.services.registry.client import Registry
 from runbook.services.zookeeper.checks import Ensemble
 from runbook.site import Role, Site
+from runbook.site.app_chapters import own_apps
 from runbook.wording import first, plural
 
 NAMED = 5
@@ -26,7 +28,7 @@ NAMED = 5
 class PartStatus:
     """One part of the cluster. `warning`: it works with less than it should have. `problem`: it does not work.
 
-    `members`: the state of each host or app, by name.
+    `members`: the state of each host or app, by name. What a service wrote is masked in `summary`.
     """
 
     part: str
@@ -56,8 +58,8 @@ class ClusterStatus:
 
     @property
     def state(self) -> Severity:
-        """The worst state of any part."""
-        states = {part.state for part in self.parts}
+        """The worst state of any part; unknown if the site has none that could be asked."""
+        states = {part.state for part in self.parts} or {Severity.UNKNOWN}
         worst = (state for state in (Severity.PROBLEM, Severity.UNKNOWN, Severity.WARNING) if state in states)
         return next(worst, Severity.OK)
 
@@ -94,7 +96,7 @@ def _ask_marathon(site: Site) -> Iterator[PartStatus]:
         return
     with Marathon.of(site, serving) as marathon:
         try:
-            yield apps_status(marathon.apps())
+            yield apps_status(marathon.apps(), own_apps(site))
         except ServiceError as error:
             yield _unknown("apps", error.message)
 
@@ -105,7 +107,7 @@ def _ask_registry(site: Site) -> Iterator[PartStatus]:
         with Registry.of(site) as registry:
             registry.ping()
     except ServiceError as error:
-        yield PartStatus("registry", Severity.PROBLEM, error.message, {host: "no answer"})
+        yield PartStatus("registry", Severity.PROBLEM, mask(error.message), {host: "no answer"})
     else:
         yield PartStatus("registry", Severity.OK, f"answers at {site.registry_address}", {host: "running"})
 
@@ -160,8 +162,11 @@ def slaves_status(site: Site, leader: State) -> PartStatus:
     return _judged("slaves", f"{active} of {len(states)} active", states, ("active",), works=active > 0)
 
 
-def apps_status(apps: Sequence[Mapping[str, Any]]) -> PartStatus:
-    """Judge the apps, as Marathon lists them with their counts. An app without any task is down."""
+def apps_status(apps: Sequence[Mapping[str, Any]], declared: Iterable[str] = ()) -> PartStatus:
+    """Judge the apps, as Marathon lists them with their counts.
+
+    An app without any task is down. One of the keys `declared` that Marathon does not list is missing.
+    """
 
     def state(app: Mapping[str, Any]) -> str:
         running, wanted = app["tasksRunning"], app["instances"]
@@ -173,10 +178,11 @@ def apps_status(apps: Sequence[Mapping[str, Any]]) -> PartStatus:
             return "deploying"
         return f"{running} of {wanted} tasks" if running < wanted else "running" if wanted else "suspended"
 
-    states = {app["id"]: state(app) for app in apps}
+    states = {f"/{key}": "missing" for key in declared} | {app["id"]: state(app) for app in apps}
     running, wanted = (sum(app[name] for app in apps) for name in ("tasksRunning", "instances"))
     summary = f"{plural(len(apps), 'app')}, {running} of {plural(wanted, 'task')}"
-    return _judged("apps", summary, states, ("running", "suspended"), works="down" not in states.values())
+    works = {"down", "missing"}.isdisjoint(states.values())
+    return _judged("apps", summary, states, ("running", "suspended"), works=works)
 
 
 def _leads(view: MasterView | RunbookError) -> bool:
@@ -199,4 +205,4 @@ def _judged(part: str, summary: str, states: Mapping[str, str], healthy: Sequenc
 
 
 def _unknown(part: str, reason: str) -> PartStatus:
-    return PartStatus(part, Severity.UNKNOWN, reason, {})
+    return PartStatus(part, Severity.UNKNOWN, mask(reason), {})

@@ -60,7 +60,7 @@ def _content(value: object) -> dict[str, Any] | None:
             return _table(value.frame, value.caption)
         case pd.DataFrame():
             return _table(value, "")
-    return {"kind": "text", "caption": shortened(mask(str(value)), LONGEST)}
+    return {"kind": "text", "caption": shortened(mask(_text(value)), LONGEST)}
 
 
 def _table(frame: pd.DataFrame, caption: str) -> dict[str, Any]:
@@ -82,7 +82,12 @@ def _cell(value: object) -> object:
     """Return a JSON value: a number stays one, a missing value is None, and anything else becomes its text."""
     if value is None or value is pd.NA or value is pd.NaT or (isinstance(value, float) and math.isnan(value)):
         return None
-    return value if isinstance(value, int) or (isinstance(value, float) and math.isfinite(value)) else str(value)
+    return value if isinstance(value, int) or (isinstance(value, float) and math.isfinite(value)) else _text(value)
+
+
+def _text(value: object) -> str:
+    """Return a value as text. Data is masked first: its text no longer shows what is an environment."""
+    return str(mask_data(value) if isinstance(value, Mapping | list | tuple) else value)
 
 
 def _fullest(headroom: Headroom) -> pd.DataFrame:

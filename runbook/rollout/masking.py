@@ -5,12 +5,13 @@ from __future__ import annotations
 import contextlib
 import copy
 import re
+from collections.abc import Iterator
 
 import nbformat
 from nbformat import NotebookNode
 
 from runbook.errors import SecretError
-from runbook.secrets import redact_data, references
+from runbook.secrets import SecretReference, redact_data, references
 from runbook.site import Site
 
 
@@ -19,6 +20,17 @@ def register_secrets(site: Site) -> None:
     for reference in references(site.model_dump()):
         with contextlib.suppress(SecretError):  # no cell can resolve it either
             reference.resolve()
+    for text in _texts(site.own):  # their models are not imported, so any text may be a reference
+        with contextlib.suppress(SecretError):
+            SecretReference(text).within(site.file.parent).resolve()
+
+
+def _texts(data: object) -> Iterator[str]:
+    if isinstance(data, str):
+        yield data
+    elif isinstance(data, dict | list):
+        for item in data.values() if isinstance(data, dict) else data:
+            yield from _texts(item)
 
 
 def serialize(nb: NotebookNode) -> bytes:

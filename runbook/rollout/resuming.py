@@ -15,7 +15,6 @@ from runbook.records.history import ChapterHistory, History, SectionHistory
 from runbook.remote.modes import Mode
 from runbook.rollout.notebooks import APP_FILE, Notebook, hashes, notebooks_in, operations_in, sources
 from runbook.rollout.scope import Completed, Scope
-from runbook.secrets import redact_data
 from runbook.site import Site
 from runbook.wording import first
 
@@ -72,7 +71,7 @@ class Resumption:
 
     def entry(self, site: Site) -> dict[str, Any]:
         """Return the journal fields that describe the new attempt."""
-        parameters = redact_data(site.model_dump(mode="json"))
+        parameters = site.masked()
         changed = parameters != self.history.opened["parameters"]
         entry = {"attempt": self.attempt, "accepted": list(self.accepted), "afresh": bool(self.notes)}
         entry["overtaken"] = list(self.overtaken)

@@ -18,6 +18,7 @@ from runbook.records.history import History
 from runbook.remote.modes import Mode
 from runbook.rollout import fork_server
 from runbook.rollout.scope import Scope
+from runbook.secrets import MASK
 
 if TYPE_CHECKING:  # these import papermill, which must not delay the start of the fork server
     from runbook.rollout.resuming import Resumption
@@ -117,7 +118,13 @@ def _imports(options: Options) -> list[str]:
 
 
 def _inherited(history: History) -> dict[str, Any]:
-    """Return the options of an earlier rollout without its approvals, which are valid for one attempt."""
+    """Return the options of an earlier rollout without its approvals, which are valid for one attempt.
+
+    Raises RecordError if the record has a mask in place of a part of them.
+    """
+    if MASK in str(history.inputs["options"].get("parameters", "")):
+        reason = "a value of -p contained a secret, which the record does not keep"
+        raise RecordError(f"{history.opened['record']}: cannot be continued: {reason}", "run the operation again")
     return {name: value for name, value in history.inputs["options"].items() if name not in APPROVING and value != ""}
 
 

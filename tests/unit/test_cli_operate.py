@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import shlex
 import subprocess
 import sys
@@ -203,6 +204,27 @@ def test_resumed_operation_prints_the_results_of_its_last_attempt() -> None:
     assert (failed[0], resumed[0], resumed[-1]) == ("1 Shelves: hello", "2 Dust: swept", failed[-1])
 
 
+@pytest.mark.usefixtures("survey")
+def test_resumed_attempt_records_the_parameters_masked() -> None:
+    Path("own/survey.py").write_text(SURVEY.replace("def dust(self):\n", "def dust(self):\n        raise OSError\n"))
+    Path("own/other.py").write_text('# OwnSection("survey", Login)')
+    text = f"{Path(SITE).read_text()}own: {{survey: {{password: kingfisher}}}}\n"
+    Path("site.yml").write_text(text)
+    run("operate survey site.yml --mode apply", 1)
+    Path("site.yml").write_text(f"{text}require_reason: true\n")
+    directory = run("operate survey --resume last --accept-changes", 1).stdout.splitlines()[-1]
+    attempt = next(line for line in Path(directory, "journal.jsonl").read_text().splitlines() if "attempt_st" in line)
+    assert json.loads(attempt)["parameters"]["own"] == {"survey": {"password": "***"}}
+
+
+@pytest.mark.usefixtures("survey")
+def test_masked_argument_is_not_resumed() -> None:
+    failing = SURVEY.replace("def dust(self):\n", "def dust(self):\n        raise OSError\n")
+    Path("own/survey.py").write_text(re.sub("note: .*", 'note: str = "hello"', failing, count=1))
+    run(f"operate survey {SITE} --mode apply -p note={shlex.quote(os.environ['PRACTICE_SECRET'])}", 1)
+    assert "a value of -p contained a secret" in run("operate survey --resume last", 1).stderr
+
+
 def recorded(value: object) -> list[dict[str, Any]]:
     emitted: list[dict[str, Any]] = []
     unsubscribe = events.subscribe(emitted.append)
@@ -211,6 +233,12 @@ def recorded(value: object) -> list[dict[str, Any]]:
     finally:
         unsubscribe()
     return emitted
+
+
+def test_environment_in_a_result_is_masked() -> None:
+    app = {"id": "/shop", "env": {"DB": "kingfisher"}}
+    shown = json.dumps([recorded(app), recorded(pd.DataFrame({"app": [app]}))])
+    assert (shown.count("/shop"), shown.count("kingfisher")) == (2, 0)
 
 
 def test_any_table_becomes_json_of_a_limited_size() -> None:

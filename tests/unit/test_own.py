@@ -18,6 +18,8 @@ from runbook import own
 from runbook.cli import main
 from runbook.errors import GateRefused, ParameterError
 from runbook.remote.gates import Approval
+from runbook.rollout.masking import register_secrets
+from runbook.secrets import redact
 from runbook.site import Site
 
 SITE = Path("parameters/mine.yml")
@@ -157,6 +159,12 @@ def test_secret_in_a_section_is_resolved_early_and_never_recorded(monkeypatch: p
     with pytest.raises(ParameterError, match=r"m\.yml:4: own\.db\.password: .*OWN_PASSWORD"):
         Site.parse(f"{HOST}own: {{db: {{password: 'env:OWN_PASSWORD'}}}}", Path("m.yml")).own_section("db", Login)
     assert "heron" not in Site.parse(f"{HOST}own: {{db: {{password: heron}}}}", Path("m.yml")).to_json()
+
+
+def test_secret_in_a_section_is_masked_without_its_chapter(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("OWN_LOGIN", "sandpiper-7")
+    register_secrets(Site.parse(f"{HOST}own: {{db: {{host: db, logins: ['env:OWN_LOGIN']}}}}", Path("m.yml")))
+    assert redact("db refused sandpiper-7") == "db refused ***"
 
 
 @pytest.mark.parametrize(

@@ -18,7 +18,14 @@ from mesos_site import site
 from runbook.cli import main
 from runbook.errors import EndpointUnreachable
 from runbook.findings import Severity
-from runbook.operations.status import apps_status, marathon_status, masters_status, slaves_status, zookeeper_status
+from runbook.operations.status import (
+    ClusterStatus,
+    apps_status,
+    marathon_status,
+    masters_status,
+    slaves_status,
+    zookeeper_status,
+)
 from runbook.services.marathon.client import InstanceView
 from runbook.services.mesos.election import MasterView
 from runbook.services.zookeeper.checks import Ensemble, EnsembleMember
@@ -109,6 +116,24 @@ def test_a_slave_that_registered_again_counts_once() -> None:
 def test_apps(app: dict[str, Any], word: str, state: Severity) -> None:
     part = apps_status([{"id": "/shop", "instances": 2, "tasksRunning": 2} | app])
     assert (part.members, part.state) == ({"/shop": word}, state)
+
+
+def test_a_declared_app_that_marathon_lacks_is_a_problem() -> None:
+    part = apps_status([{"id": "/shop", "instances": 1, "tasksRunning": 1}], declared=["shop", "team/mail"])
+    assert (part.members, part.state) == ({"/shop": "running", "/team/mail": "missing"}, PROBLEM)
+
+
+def test_nothing_to_ask_is_not_well() -> None:
+    assert ClusterStatus("test", ()).exit_status == 1
+
+
+def test_the_name_of_an_app_does_not_mask_its_state(working_directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    part = apps_status([{"id": "/api-token", "instances": 1, "tasksRunning": 0}])
+    monkeypatch.setattr(ClusterStatus, "ask", lambda site: ClusterStatus(site.name, (part,)))
+    Path("site.yml").write_text("name: test\nhosts: [{name: node1, address: 127.0.0.1, roles: [docker]}]")
+    text, data = (CliRunner().invoke(main, ["status", "site.yml", *more]).stdout for more in ([], ["--json"]))
+    assert "/api-token: down" in text
+    assert json.loads(data)["parts"][0]["members"] == {"/api-token": "down"}
 
 
 def test_the_command_reports_what_does_not_answer_and_leaves_no_record(working_directory: Path) -> None:
