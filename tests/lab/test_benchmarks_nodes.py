@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
 from asking import Ask
-from chapters import Operate
+from chapters import CHECKOUT, Operate
 
 from benchmarks import images, rollout
 from rehearsal import Lab
@@ -16,11 +18,14 @@ pytestmark = pytest.mark.operations
 ALONE = ["--rounds", "1", "--no-ansible", "--no-save"]
 
 
-def test_images(lab: Lab, ask: Ask, operate: Operate, capsys: pytest.CaptureFixture[str]) -> None:
+def test_images(lab: Lab, ask: Ask, operate: Operate) -> None:
+    """In a process of its own: its `tc` is for the lab, and is no part of the scripts that must suit CentOS 7."""
     if not lab.directory.engine_config.exists():
         pytest.skip("the benchmark limits the bridge of a lab that has an engine of its own")
-    images.main(["--megabytes", "2", *ALONE], standalone_mode=False)
-    assert "runbook with ssh.relay" in capsys.readouterr().out
+    command = [sys.executable, "-m", "benchmarks.images", "--megabytes", "2", *ALONE]
+    done = subprocess.run(command, cwd=CHECKOUT, capture_output=True, text=True)
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert "runbook with ssh.relay" in done.stdout
     assert [ask(node, f"docker images -q {images.TAG}") for node in lab.nodes] == [""] * len(lab.nodes)
 
 

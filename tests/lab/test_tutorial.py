@@ -96,7 +96,7 @@ def test_the_tutorial(terminal: Terminal, site: Site) -> None:
     assert Journal.of(record).steps("changed").keys() == set()
 
     terminal.enter(path)
-    assert "node3" in terminal.enter(status)
+    assert "3 of 3 masters" in terminal.enter(status)
     terminal.enter(damage)
     try:
         assert re.search(r"node2.*/etc/mesos-master/quorum", terminal.enter(verify, status=3))
