@@ -84,8 +84,9 @@ def own(site: Site, ssh_config: Path, tmp_path: Path, monkeypatch: pytest.Monkey
 
 
 @pytest.fixture
-def password(lab: Lab, ask: Ask, site: Site, own: Site, without_demonstrations: None) -> Iterator[None]:
+def password(request: pytest.FixtureRequest, lab: Lab, ask: Ask, site: Site, own: Site) -> Iterator[None]:
     """Let Marathon ask for a password, as its administrator would."""
+    request.getfixturevalue(without_demonstrations.__name__)  # first, while Marathon is open
 
     def restart(script: str, afterwards: Site) -> None:
         for node in lab.nodes:
