@@ -12,7 +12,6 @@ import click
 from runbook.cli.common import (
     DIRECTORY,
     FILE,
-    cell_timeout_option,
     cut_off,
     echo,
     mode_option,
@@ -20,7 +19,8 @@ from runbook.cli.common import (
     site_argument,
 )
 from runbook.cli.gates import gate_options
-from runbook.cli.operate import operate, place_options
+from runbook.cli.operate import operate
+from runbook.cli.running import run_options
 from runbook.errors import BackupError
 from runbook.wording import plural, size
 
@@ -98,8 +98,7 @@ def backup() -> None:
     show_default=True,
     help="plan shows what would be saved; apply saves it; verify checks the last backup with these parts.",
 )
-@place_options
-@cell_timeout_option
+@run_options
 @click.pass_context
 def backup_make(ctx: click.Context, /, site: Path, **options: Any) -> None:
     """Save SITE to a directory, and write a record. Nothing changes on the cluster.
@@ -161,7 +160,7 @@ def backup_list(directory: Path) -> None:
     help="Load one backup, by default the last, into scratch servers on the hosts of SITE, and compare.",
 )
 @of_site_option
-@place_options
+@run_options
 @click.pass_context
 def backup_verify(ctx: click.Context, /, site: Path | None, **options: Any) -> None:
     """Check the manifest and every file of the backups in DIR.
@@ -267,8 +266,7 @@ def backup_extract(
     "plan shows what would be replaced; apply does it; verify reports differences as drift.", "apply", "verify"
 )
 @gate_options
-@place_options
-@cell_timeout_option
+@run_options
 @click.pass_context
 def restore(ctx: click.Context, /, site: Path, **options: Any) -> None:
     """Restore SITE from a backup, and write a record.

@@ -2,12 +2,35 @@
 
 from __future__ import annotations
 
+import contextlib
 import copy
+import re
+from collections.abc import Iterator
 
 import nbformat
 from nbformat import NotebookNode
 
-from runbook.secrets import redact_data
+from runbook.errors import SecretError
+from runbook.secrets import SecretReference, redact_data, references
+from runbook.site import Site
+
+
+def register_secrets(site: Site) -> None:
+    """Resolve all secrets of the site, so that this process masks also those that it does not use."""
+    for reference in references(site.model_dump()):
+        with contextlib.suppress(SecretError):  # no cell can resolve it either
+            reference.resolve()
+    for text in _texts(site.own):  # their models are not imported, so any text may be a reference
+        with contextlib.suppress(SecretError):
+            SecretReference(text).within(site.file.parent).resolve()
+
+
+def _texts(data: object) -> Iterator[str]:
+    if isinstance(data, str):
+        yield data
+    elif isinstance(data, dict | list):
+        for item in data.values() if isinstance(data, dict) else data:
+            yield from _texts(item)
 
 
 def serialize(nb: NotebookNode) -> bytes:
@@ -17,7 +40,8 @@ def serialize(nb: NotebookNode) -> bytes:
     for cell in masked.cells:
         redact_outputs(cell)
     text: str = nbformat.v4.writes(masked)  # nbformat.writes would validate all cells again after each cell
-    return f"{text}\n".encode()
+    unindented = re.sub(r"\n +", "\n", text)  # a string of JSON has no line break, so this changes no content
+    return f"{unindented}\n".encode()
 
 
 def redact_outputs(cell: NotebookNode) -> None:

@@ -18,6 +18,7 @@ from runbook.records.history import History
 from runbook.remote.modes import Mode
 from runbook.rollout import fork_server
 from runbook.rollout.scope import Scope
+from runbook.secrets import MASK
 
 if TYPE_CHECKING:  # these import papermill, which must not delay the start of the fork server
     from runbook.rollout.resuming import Resumption
@@ -54,6 +55,7 @@ def start(site_file: Path, options: Options, resumed: Resumption | None = None) 
             scope=Scope.of_options(options),
             resumed=resumed,
             server=server,
+            verbose=options.get("verbose", False),
             retried=options.get("retried"),
             approving=Approving(tuple(options.get("approve", ())), plan, options.get("reason") or "", asked),
         )
@@ -96,6 +98,12 @@ def apply_plan(site_file: Path | None, given: Options) -> Finished:
     return start(site_file or _site_file(given["plan"].history), given)
 
 
+def operation_of(directory: Path) -> str | None:
+    """Return the name of the operation that left a record; None for a rollout of chapters. Raises RecordError."""
+    name: str | None = _history(directory).inputs["options"].get("operation")
+    return name
+
+
 def _imports(options: Options) -> list[str]:
     """Return the names that the notebooks import from this package, for the fork server.
 
@@ -110,7 +118,13 @@ def _imports(options: Options) -> list[str]:
 
 
 def _inherited(history: History) -> dict[str, Any]:
-    """Return the options of an earlier rollout without its approvals, which are valid for one attempt."""
+    """Return the options of an earlier rollout without its approvals, which are valid for one attempt.
+
+    Raises RecordError if the record has a mask in place of a part of them.
+    """
+    if MASK in str(history.inputs["options"].get("parameters", "")):
+        reason = "a value of -p contained a secret, which the record does not keep"
+        raise RecordError(f"{history.opened['record']}: cannot be continued: {reason}", "run the operation again")
     return {name: value for name, value in history.inputs["options"].items() if name not in APPROVING and value != ""}
 
 

@@ -43,6 +43,7 @@ from runbook.errors import (
     NotReady,
     RequestMalformed,
     ServiceError,
+    TlsFailed,
     TunnelFailed,
     UnexpectedAnswer,
 )
@@ -115,7 +116,7 @@ class InstanceView:
     """Whether the leader reports that it is elected; None if it does not report this."""
     problem: str | None = None
     silent: bool = False
-    """Whether it neither answered nor refused the connection. It may still serve others."""
+    """Whether it may serve others: it neither answered nor refused the connection, or did not let this client in."""
 
 
 def instance_url(site: Site, host: HostParameters) -> str:
@@ -404,8 +405,8 @@ class Marathon(HttpClient):
                 return answer
         if len(errors) == 1:
             raise errors[0]
-        # an instance without a leader, or one that may run behind a broken tunnel, explains more than one that is down
-        telling = (error for kind in (ELECTING, TunnelFailed) for error in errors if isinstance(error, kind))
+        # an instance without a leader, or one that may run but cannot be asked, explains more than one that is down
+        telling = (error for kind in (ELECTING, TlsFailed, TunnelFailed) for error in errors if isinstance(error, kind))
         worst = next(telling, errors[-1])
         messages = "; ".join(error.message for error in errors)
         raise type(worst)(f"no instance of Marathon answers: {messages}", worst.hint, answer=worst.answer)
@@ -414,8 +415,7 @@ class Marathon(HttpClient):
         try:
             info = self._object(_ask(endpoint, "GET", "/v2/info", None, {}), "version", "leader")
         except ServiceError as error:
-            silent = error.answer is None and presence_of(error) is not Presence.ABSENT
-            return InstanceView(name, self.announced(name), problem=error.message, silent=silent)
+            return InstanceView(name, self.announced(name), problem=error.message, silent=_may_serve(error))
         framework = info.get("frameworkId")
         return InstanceView(name, self.announced(name), info["version"], info["leader"], framework, info.get("elected"))
 
@@ -448,6 +448,13 @@ def _actions(step: Any) -> list[Json]:
         {("action" if name == "type" and "action" not in action else name): value for name, value in action.items()}
         for action in actions
     ]
+
+
+def _may_serve(error: ServiceError) -> bool:
+    """Return whether an instance that failed to answer this client may answer others. 404 is from another program."""
+    if isinstance(error.answer, Answer):
+        return error.answer.status in range(300, 500) and error.answer.status != 404
+    return presence_of(error) is not Presence.ABSENT
 
 
 def _ask(endpoint: Endpoint, method: str, path: str, body: object, params: Mapping[str, str | list[str]]) -> Answer:

@@ -1,0 +1,37 @@
+"""The benchmarks that need the lab run, at a tiny size and without Ansible, which only `make bench` installs."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from asking import Ask
+from chapters import CHECKOUT, Operate
+
+from benchmarks import images, rollout
+from rehearsal import Lab
+
+pytestmark = pytest.mark.operations
+
+ALONE = ["--rounds", "1", "--no-ansible", "--no-save"]
+
+
+def test_images(lab: Lab, ask: Ask, operate: Operate) -> None:
+    """In a process of its own: its `tc` is for the lab, and is no part of the scripts that must suit CentOS 7."""
+    if not lab.directory.engine_config.exists():
+        pytest.skip("the benchmark limits the bridge of a lab that has an engine of its own")
+    command = [sys.executable, "-m", "benchmarks.images", "--megabytes", "2", *ALONE]
+    done = subprocess.run(command, cwd=CHECKOUT, capture_output=True, text=True)
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert "runbook with ssh.relay" in done.stdout
+    assert [ask(node, f"docker images -q {images.TAG}") for node in lab.nodes] == [""] * len(lab.nodes)
+
+
+def test_rollout(
+    operate: Operate, site_file: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setenv("RUNBOOK_LAB_SITE", str(site_file))
+    rollout.main(ALONE, standalone_mode=False)
+    assert "9 chapters, " in capsys.readouterr().out
