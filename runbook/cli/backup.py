@@ -19,8 +19,8 @@ from runbook.cli.common import (
     site_argument,
 )
 from runbook.cli.gates import gate_options
-from runbook.cli.operate import operate
-from runbook.cli.running import run_options
+from runbook.cli.operate import validated_parameters
+from runbook.cli.running import Invocation, given_options, record_options
 from runbook.errors import BackupError
 from runbook.wording import plural, size
 
@@ -40,12 +40,10 @@ signers_option = click.option(
 of_site_option = click.option("--of-site", metavar="NAME", help="The site that was backed up, if it has another name.")
 without_option = click.option("--without", metavar="PARTS", help="Leave out these parts.")
 
-RUN = ("mode", "approve", "plan", "yes", "reason", "no_input", "outputs", "notebooks", "cell_timeout")
-"""The options of `runbook operate`. All others are parameters of the notebook."""
 
-
-def _operate(ctx: click.Context, name: str, site: Path, options: Mapping[str, Any]) -> None:
-    """Run an operation as `runbook operate` does, and exit with its status."""
+def _operate(ctx: click.Context, name: str, site: Path, mode: str, options: Mapping[str, Any]) -> None:
+    """Run an operation as `runbook operate` does, and exit. The options that it has as arguments become its `-p`."""
+    from runbook import chapters
 
     def text(option: str, value: object) -> str:
         if not str(value).strip(", "):  # an empty variable must not select everything
@@ -54,10 +52,14 @@ def _operate(ctx: click.Context, name: str, site: Path, options: Mapping[str, An
             return ",".join(text(option, item) for item in value)
         return str(value.absolute() if isinstance(value, Path) else value)
 
-    given = {option: value for option, value in options.items() if option not in RUN and value not in (None, (), False)}
-    parameters = {option: text(option, value) for option, value in given.items()}
-    run = {option: options[option] for option in RUN if option in options}
-    ctx.invoke(operate, name=name, site=site, parameters=parameters, **run)
+    kind = chapters.operation(name)
+    assert kind is not None
+    own = options.keys() & kind.Arguments.model_fields.keys()
+    texts = {option: text(option, value) for option, value in given_options(ctx, sorted(own)).items()}
+    invocation = Invocation.of(ctx, options.keys() - own)
+    is_planned = "plan" in invocation.given and not texts  # the parameters are then those of the plan
+    values = {} if is_planned else validated_parameters(name, site, options["notebooks"] or Path("notebooks"), texts)
+    ctx.exit(invocation.run(site, operation=name, parameters=values, mode=mode))
 
 
 class _BackupCommands(click.Group):
@@ -98,14 +100,14 @@ def backup() -> None:
     show_default=True,
     help="plan shows what would be saved; apply saves it; verify checks the last backup with these parts.",
 )
-@run_options
+@record_options
 @click.pass_context
 def backup_make(ctx: click.Context, /, site: Path, **options: Any) -> None:
     """Save SITE to a directory, and write a record. Nothing changes on the cluster.
 
     If a part cannot be saved, the backup is marked as partial and the exit status is 1.
     """
-    _operate(ctx, "backup", site, options)
+    _operate(ctx, "backup", site, options["mode"], options)
 
 
 def _open(directory: Path, identities: Sequence[Path] = ()) -> Store:
@@ -160,7 +162,7 @@ def backup_list(directory: Path) -> None:
     help="Load one backup, by default the last, into scratch servers on the hosts of SITE, and compare.",
 )
 @of_site_option
-@run_options
+@record_options
 @click.pass_context
 def backup_verify(ctx: click.Context, /, site: Path | None, **options: Any) -> None:
     """Check the manifest and every file of the backups in DIR.
@@ -171,9 +173,10 @@ def backup_verify(ctx: click.Context, /, site: Path | None, **options: Any) -> N
     from runbook.signing.allowed_signers import AllowedSigners
 
     if site is not None:
-        _operate(ctx, "prove_backup", site, {**options, "mode": "verify"})
-    if idle := [name for name in ("of_site", "outputs", "notebooks") if options[name]]:
-        raise click.UsageError(f"--{idle[0].replace('_', '-')} needs --restore")
+        _operate(ctx, "prove_backup", site, "verify", options)
+    idle = given_options(ctx, options.keys() - {"directory", "backup", "identities", "signers"})
+    if flags := [option.opts[-1] for option in ctx.command.params if option.name in idle]:
+        raise click.UsageError(f"{flags[0]} needs --restore")
     store = _open(options["directory"], options["identities"])
     signers = AllowedSigners.load(options["signers"]) if options["signers"] else None
     backups, errors = ([store.find(options["backup"])], {}) if options["backup"] else store.backups()
@@ -266,7 +269,7 @@ def backup_extract(
     "plan shows what would be replaced; apply does it; verify reports differences as drift.", "apply", "verify"
 )
 @gate_options
-@run_options
+@record_options
 @click.pass_context
 def restore(ctx: click.Context, /, site: Path, **options: Any) -> None:
     """Restore SITE from a backup, and write a record.
@@ -275,4 +278,4 @@ def restore(ctx: click.Context, /, site: Path, **options: Any) -> None:
     """
     if options["directory"] is None and options["plan"] is None:
         raise click.UsageError("Missing option '--from'.")
-    _operate(ctx, "restore", site, options)
+    _operate(ctx, "restore", site, options["mode"], options)

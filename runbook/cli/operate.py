@@ -44,7 +44,7 @@ def _value(name: str, text: str, default: object) -> Any:
     return text if isinstance(value, date) else value  # a notebook gets times as texts
 
 
-def _validated(name: str, site_file: Path | None, notebooks: Path, texts: dict[str, str]) -> dict[str, Any]:
+def validated_parameters(name: str, site_file: Path | None, notebooks: Path, texts: dict[str, str]) -> dict[str, Any]:
     """Return the values of an operation's parameters. Raises ParameterError, before there is a record.
 
     Without `site_file`, only their names are validated.
@@ -143,5 +143,5 @@ def operate(
     if site is None and not planned:
         raise click.UsageError("Missing argument 'SITE'.")
     # the parameters of a plan were validated when it was made
-    values = _validated(name, site, notebooks, parameters) if parameters or not planned else {}
+    values = validated_parameters(name, site, notebooks, parameters) if parameters or not planned else {}
     ctx.exit(invocation.run(site, operation=name, parameters=values))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import shutil
 import sys
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -14,7 +14,7 @@ import click
 from click.core import ParameterSource
 
 from runbook.cli import completion
-from runbook.cli.common import DIRECTORY, WIDE, cell_timeout_option, echo, record_path
+from runbook.cli.common import DIRECTORY, WIDE, Decorator, cell_timeout_option, echo, record_path
 from runbook.cli.gates import with_plan
 
 if TYPE_CHECKING:
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 FIXED = ("chapters", "mode", "from", "to", "hosts", "outputs", "active_checks", "retry_failed")
 """Options that cannot be changed when a rollout is resumed."""
 
-_OPTIONS = (
+_SCOPE_OPTIONS = (
     click.option(
         "--max-concurrency",
         metavar="N|P%",
@@ -48,6 +48,8 @@ _OPTIONS = (
         is_flag=True,
         help="Resume even if the parameters or notebooks changed; all sections run again.",
     ),
+)
+_RECORD_OPTIONS = (
     click.option("--outputs", type=DIRECTORY, help="Directory for the record.  [default: outputs]"),
     click.option("--notebooks", type=DIRECTORY, help="Directory of the notebooks.  [default: notebooks]"),
     cell_timeout_option,
@@ -70,7 +72,16 @@ _OPTIONS = (
 
 def run_options(command: Callable[..., None]) -> Callable[..., None]:
     """Add the options to a command."""
-    for option in reversed(_OPTIONS):
+    return _with(_SCOPE_OPTIONS, record_options(command))
+
+
+def record_options(command: Callable[..., None]) -> Callable[..., None]:
+    """Add only the options for the record and the output, to a command that is run again instead of resumed."""
+    return _with(_RECORD_OPTIONS, command)
+
+
+def _with(options: Sequence[Decorator], command: Callable[..., None]) -> Callable[..., None]:
+    for option in reversed(options):
         command = option(command)
     return command
 
