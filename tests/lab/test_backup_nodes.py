@@ -30,7 +30,7 @@ def test_a_deleted_app_is_restored(operate: Operate, site: Site, tmp_path: Path)
             assert "only-in-marathon" not in str(journal)
             restored = marathon.app(APP["id"])
             assert (restored["env"], restored["tasksRunning"]) == (APP["env"], 1)
-            assert operate("restore", mode="verify", **source).statuses() == {"ok": 1}
+            assert operate("restore", mode="verify", **source).statuses == {"ok": 1}
         finally:
             if marathon.find(APP["id"]):
                 follow(marathon, marathon.delete(APP["id"], force=True))

@@ -298,6 +298,16 @@ def test_a_restore_without_effect_is_not_recorded_as_a_change(
     assert of_kind(emitted, "step", "status") == ["ok", "failed"]
 
 
+def test_what_a_failed_restore_has_changed_is_recorded(cluster: dict[str, str], emitted: list[events.Event]) -> None:
+    back_up()
+    cluster["database"] = ""
+    InMemory.hooks["database.restore"] = fail
+    emitted.clear()
+    with pytest.raises(HostUnreachable):
+        restore()
+    assert of_kind(emitted, "step", "status") == ["unreachable", "changed"]
+
+
 def test_a_damaged_backup_is_refused_before_any_change(cluster: dict[str, str]) -> None:
     back_up()
     cluster |= LATER

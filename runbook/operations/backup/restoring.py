@@ -213,17 +213,26 @@ class Restore(Operation):
             raise
         except RunbookError as error:
             record_failure("restore", part.name, error)
+            try:
+                self._record_changes(part, plan)
+            except RunbookError as further:
+                note(f"{part.name} may be partly restored, and cannot be compared: {further.message}")
             raise
-        left = part.compare(self._backup)
-        places = {(item.host, item.subject) for item in left}
-        if done := [item for item in plan.differences if (item.host, item.subject) not in places]:
-            _record(part, done, Status.CHANGED)
+        left = self._record_changes(part, plan)
         if left:
             _record(part, left, Status.FAILED)
             subjects = first([item.subject for item in left], 10)
             raise StepFailed(
                 f"{subjects}: still not as in the backup", "find out what else changes it, and restore again"
             )
+
+    def _record_changes(self, part: RestorablePart, plan: RestorePlan) -> Sequence[Difference]:
+        """Record the differences of a plan that are gone, and return those that the part has now."""
+        left = part.compare(self._backup)
+        places = {(item.host, item.subject) for item in left}
+        if done := [item for item in plan.differences if (item.host, item.subject) not in places]:
+            _record(part, done, Status.CHANGED)
+        return left
 
 
 def _record(part: RestorablePart, differences: Sequence[Difference], status: Status) -> None:
