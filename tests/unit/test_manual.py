@@ -57,7 +57,8 @@ def test_command_lines_name_commands_and_options_that_exist() -> None:
         }
         for context in reference.commands()
     }
-    lines = [line for page in PAGES for line in command_lines(page)]
+    short = re.compile(r"^runbook backup (?=SITE|\S+\.yml)")
+    lines = [short.sub("runbook backup make ", line) for page in PAGES for line in command_lines(page)]
     assert len(lines) > 100
     unknown = []
     for line in lines:
