@@ -10,7 +10,7 @@ import time
 from pathlib import Path
 
 from runbook.operations.backup.parts import PARTS
-from runbook.operations.backup.selection import Selection
+from runbook.operations.backup.selection import BackupSelection
 from runbook.remote.hosts import Hosts
 from runbook.site import Site
 from runbook.store import Recipients, Store
@@ -21,7 +21,7 @@ def main(site_file: str, name: str, directory: str, *recipients: str) -> None:
     site, (kind,) = Site.load(Path(site_file)), [kind for kind in PARTS if kind.name == name]
     started = time.perf_counter()
     with Hosts.of(site) as hosts, Store.create(Path(directory)).writer(site.name, Recipients.of(recipients)) as writer:
-        writer.parts[name] = kind(hosts, Selection()).save(writer)
+        writer.parts[name] = kind(hosts, BackupSelection()).save(writer)
         writer.finish()
     print(f"seconds={time.perf_counter() - started}")
 

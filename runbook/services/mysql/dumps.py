@@ -132,9 +132,11 @@ class ContainedServer:
 
     def tables(self) -> ServerTables:
         """Return what a dump would contain."""
+        # The comment of an invalid view is its error. MariaDB finds that only if a column makes it open the view.
         rows = self.rows(
             "SELECT schema_name FROM information_schema.schemata;"
-            "SELECT table_schema, table_name, IFNULL(engine, ''), table_type = 'VIEW' AND table_comment <> 'VIEW'"
+            "SELECT table_schema, table_name, IFNULL(engine, ''),"
+            " table_type = 'VIEW' AND table_comment <> 'VIEW', table_rows"
             f" FROM information_schema.tables WHERE table_schema NOT IN {SYSTEM_DATABASES};"
         )
         # Up to 5.7, a directory such as lost+found is listed as a database, with this prefix.
