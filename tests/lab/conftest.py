@@ -30,6 +30,7 @@ ORDER = (
     *("test_own_apps_nodes", "test_own_cluster", "test_reviewed_plan"),
     *("test_tutorial", "test_benchmarks_nodes"),
     "test_backup_nodes",
+    "test_backup_parts_nodes",
     "test_zookeeper_archive",
     *("test_operations", "test_drain", "test_drills", "test_move_registry", "test_members", "test_by_hand"),
 )
