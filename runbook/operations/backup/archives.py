@@ -6,7 +6,7 @@ import io
 import tarfile
 from collections.abc import Iterable, Iterator
 from pathlib import PurePosixPath
-from typing import Any, cast
+from typing import cast
 
 from runbook.errors import BackupError
 
@@ -22,7 +22,7 @@ def members(chunks: Iterable[bytes], name: str) -> Iterator[Member]:
     source = _Chunks(iter(chunks))
     links: set[PurePosixPath] = set()
     try:
-        with tarfile.open(fileobj=io.BufferedReader(source), mode="r|", bufsize=1 << 16) as archive:
+        with tarfile.open(fileobj=source, mode="r|", bufsize=1 << 16) as archive:
             while member := archive.next():
                 archive.members.clear()  # type: ignore[attr-defined]  # it would remember every member
                 path = PurePosixPath(member.name)
@@ -44,11 +44,9 @@ class _Chunks(io.RawIOBase):
     def __init__(self, chunks: Iterator[bytes]) -> None:
         self.chunks, self._rest = chunks, memoryview(b"")
 
-    def readable(self) -> bool:
-        return True
-
-    def readinto(self, buffer: Any) -> int:
+    def read(self, size: int = -1) -> bytes:
+        """Return at most the rest of one chunk; tarfile asks again for more."""
         self._rest = self._rest or memoryview(next(filter(None, self.chunks), b""))
-        count = min(len(buffer), len(self._rest))
-        buffer[:count], self._rest = self._rest[:count], self._rest[count:]
-        return count
+        piece = self._rest[:size] if size >= 0 else self._rest
+        self._rest = self._rest[len(piece) :]
+        return bytes(piece)
