@@ -86,7 +86,7 @@ $(VENV)/.third-party: rehearsal/tests/contract/third_party/requirements.txt | $(
 .PHONY: test
 test: environment ## checks, and unit, contract, lab and browser tests; not test-operations, sweep or soak
 	@$(MAKE) --no-print-directory -j 2 lab check $(VENV)/.third-party
-	$(call need,$(CHROMIUM) shellcheck busybox:busybox-static dash jq age ssh-agent:openssh-client)
+	$(call need,$(CHROMIUM) shellcheck busybox:busybox-static dash jq age createrepo_c:createrepo-c ssh-agent:openssh-client)
 	$(BIN)/pytest --rerun-show-tracebacks -rfEsR --durations 15 -n 2 --no-loadscope-reorder \
 		tests/lab tests/unit tests/simulation rehearsal/tests/unit tests/browser tests/contract rehearsal/tests/contract
 
@@ -114,6 +114,7 @@ notebooks: environment ## JupyterLab on the notebooks of this checkout themselve
 
 .PHONY: test-operations
 test-operations: environment ## the tests of operations that take minutes on the lab
+	$(call need,createrepo_c:createrepo-c ip:iproute2)
 	$(BIN)/pytest -m operations tests/lab
 
 .PHONY: sweep

@@ -194,6 +194,10 @@ artifacts:
     file: ../packages/marathon-1.1.1-1.0.472.el7.x86_64.rpm
     sha256: "0000000000000000000000000000000000000000000000000000000000000000"
 
+# Packages, ZooKeeper and images of a backup or bundle: the directory `software` that `runbook bundle unpack` writes.
+# They replace the hosts' yum repositories, and the files of `images` and `artifacts` that are not on this machine.
+software: null
+
 # Marathon apps by id, as in its API. A value under `env` may be {secret: "env:NAME"}, or {secret: NAME} for a secret of
 # Marathon that the app's `secrets` defines.
 apps:

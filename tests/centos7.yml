@@ -107,8 +107,8 @@ programs:
   ip: {operands: "-4 -6 -0 -o -oneline -s -stats -statistics -d -details -r -resolve -f -family -t -timestamp -V -b -batch -force -l -loops", source: "iproute2 v3.10.0, ip/ip.c (no -j, -br, -c, -n)"}
   ps: {short: "AaedfFljMywHo:p:C:u:U:g:G:t:s:", long: "no-headers headers forest sort= pid= ppid= user= format= cols= width= columns=", source: "procps-ng v3.3.10, ps/parser.c"}
   rpm:
-    short: "qapVeiUvhFfl"
-    long: "qf= queryformat= whatprovides= whatrequires= install upgrade freshen erase nodeps nodigest nosignature oldpackage replacepkgs replacefiles force test verify nofiles nomd5 quiet import root= dbpath= eval= changelog scripts requires provides list file last package"
+    short: "qapVeiUvhFflK"
+    long: "qf= queryformat= whatprovides= whatrequires= install upgrade freshen erase nodeps noscripts nodigest nosignature oldpackage replacepkgs replacefiles force test verify nofiles nomd5 quiet import root= dbpath= eval= changelog scripts requires provides list file last package"
     source: "rpm 4.11, doc/rpm.8 (no --recommends and the like: 4.12)"
   yum:
     permuted: true
@@ -123,7 +123,7 @@ programs:
   dmesg: {short: "CcDdEeFf:HhkLl:n:PrSs:TtuVwx", long: "", source: "util-linux v2.23, sys-utils/dmesg.c"}
   gzip: {short: "cdfhlLnNqrS:tvV123456789", long: "", source: "gzip 1.5, gzip(1) (no -k: 1.6)"}
   getent: {short: "s:i", long: "", source: "glibc 2.17, getent(1)"}
-  tar: {short: "cxzpf:C:T:", long: "strip-components= no-same-owner numeric-owner hard-dereference", source: "tar 1.26, tar(1)"}
+  tar: {short: "cxzphPf:C:T:", long: "strip-components= no-same-owner numeric-owner hard-dereference null transform=", source: "tar 1.26, tar(1)"}
   getconf: {short: "", long: "", source: "glibc 2.17, getconf(1)"}
   getent: {short: "", long: "", source: "glibc 2.17, getent(1)"}
   hostname: {short: "sfdiIA", long: "short fqdn domain ip-address all-ip-addresses all-fqdns", source: "CentOS 7's hostname 3.13, hostname(1)"}

@@ -33,6 +33,7 @@ COMMANDS: Mapping[str, str] = {
     "approve": "approve",
     "backup": "backup",
     "board": "pages",
+    "bundle": "bundle",
     "check": "rollout",
     "console": "pages",
     "images": "images",

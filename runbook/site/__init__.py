@@ -4,6 +4,7 @@ site         `Site`: load a parameter file, and check the files and secrets that
 schema       the sections, with their defaults
 roles        the facts of each role: ports, memory, packages, colours, …
 rules        the rules that involve several fields
+software     packages, ZooKeeper and images from a backup or bundle
 files        images, artifacts and certificates on this machine; zookeeper_archive checks that of ZooKeeper
 values       the types of single values
 errors       pydantic's errors, converted to problems of the parameter file

@@ -49,7 +49,8 @@ def missing_files(site: SiteParameters, file: ParameterFile, roles: Collection[R
     for location, upload in needed.items():
         yield from (problems := list(_wrong_upload(upload, location, file)))
         is_zookeeper = "zookeeper" in present and location == ("artifacts", site.zookeeper.artifact)
-        if is_zookeeper and not problems and (defect := zookeeper_archive.defect(upload.file)):
+        is_saved = site.software is not None and upload.file.is_relative_to(site.software)  # it need not be a release
+        if is_zookeeper and not is_saved and not problems and (defect := zookeeper_archive.defect(upload.file)):
             hint = "use apache-zookeeper-VERSION-bin.tar.gz, or zookeeper-VERSION.tar.gz of 3.4"
             yield file.problem((*location, "file"), f"{upload.file} {defect}", hint)
     for field in ("mesos.ca", "marathon.ca"):

@@ -545,6 +545,9 @@ class SiteParameters(Parameters):
     open_ports: PortRanges = PortRanges.parse("8000-9100")  # the ports that the firewall of the site opens (2.2.5)
     images: dict[Slug, ImageParameters] = {}  # Docker images that are copied to the hosts (5.3)
     artifacts: dict[Slug, ArtifactParameters] = {}  # other files that are copied to the hosts (4.1)
+    # packages, ZooKeeper and images of a backup or bundle (`runbook bundle unpack`), in place of the hosts'
+    # repositories and of missing files of `images` and `artifacts`; null: none
+    software: LocalPath | None = None
     # Marathon apps by id (4.3, 5.3). The default, the two demonstrations, applies only without `app_files`.
     apps: dict[AppId, AppDefinition] = Field(default_factory=_document_apps)
     # more apps: files, directories or globs. A file holds an app, a group, a list, or a saved answer of Marathon.

@@ -28,6 +28,7 @@ from runbook.site.schema import (
     Parameters,
     SiteParameters,
 )
+from runbook.site.software import Software, missing_packages, with_software
 from runbook.site.ssh_resolution import routes
 from runbook.site.yaml_source import Location, ParameterFile, parse, read_text
 
@@ -49,6 +50,7 @@ class Site(SiteParameters):
 
     _file: ParameterFile = PrivateAttr(default_factory=lambda: ParameterFile(Path("parameters")))
     _apps: DeclaredApps = PrivateAttr(default_factory=DeclaredApps)
+    _software: Software | None = PrivateAttr(default=None)
 
     @classmethod
     def load(cls, path: str | Path) -> Site:
@@ -133,8 +135,9 @@ class Site(SiteParameters):
         )
         resolved = routes(hosts, file)
         hosts = tuple(host.routed(resolved[host.name]) if host.name in resolved else host for host in hosts)
-        site = self.model_copy(update={"hosts": hosts, "apps": declared.definitions})
-        site._file, site._apps = file, declared
+        software, uploads = with_software(self, file)
+        site = self.model_copy(update={"hosts": hosts, "apps": declared.definitions, **uploads})
+        site._file, site._apps, site._software = file, declared, software
         return site
 
     @property
@@ -187,6 +190,11 @@ class Site(SiteParameters):
 
     # images, artifacts and certificates
 
+    @property
+    def saved_software(self) -> Software | None:
+        """The directory `software`; None without that parameter. `images` and `artifacts` include its files."""
+        return self._software
+
     def image(self, name: str) -> ImageParameters:
         """Return the image that is declared as `name` under `images`. Raises ParameterError if there is none."""
         return self._declared("images", self.images, name)
@@ -206,7 +214,8 @@ class Site(SiteParameters):
         A file is unusable if it is not declared, is missing, cannot be read, or has a wrong SHA-256. All files are read
         completely; no host is contacted.
         """
-        return sorted(files.missing_files(self, self._file, roles))
+        packages = missing_packages(self, self._software, self._file, roles) if self._software else ()
+        return sorted([*files.missing_files(self, self._file, roles), *packages])
 
     def check_files(self, roles: Collection[Role] = tuple(ROLES)) -> None:
         """Raise ParameterError with all `missing_files(roles)`, if there are any."""

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
+from runbook.errors import StepFailed
 from runbook.remote.diff import Differences, before_after
 from runbook.remote.queries import Queries, Query
 from runbook.remote.shell import facts, quote
 from runbook.remote.step import ANYTHING, Change, StateStep, Step, Upload, artifact_path, check_name
+from runbook.site.software import SavedPackage, Software
+from runbook.steps.saved import install_script, presence_probe, to_install, with_files
 
 _NONE = "not installed"
 
@@ -29,10 +32,14 @@ def _installed(package: str) -> str:
 
 @dataclass(frozen=True)
 class Package(StateStep):
-    """A package from the yum repositories of the host, in any version or in exactly `version` (`version-release`)."""
+    """A package from the yum repositories of the host, in any version or in exactly `version` (`version-release`).
+
+    With `software` (`Site.saved_software`), it and its dependencies come from there, and no repository is used.
+    """
 
     name: str
     version: str | None = None
+    software: Software | None = field(default=None, kw_only=True, repr=False)
 
     def __post_init__(self) -> None:
         for word in (self.name, self.version or "any"):
@@ -51,7 +58,24 @@ class Package(StateStep):
         return ((VERSION, self.name),)
 
     def probe(self) -> str:
-        return _installed(self.name)
+        return _installed(self.name) + presence_probe(self._dependencies)
+
+    @property
+    def saved(self) -> SavedPackage | None:
+        """The package in `software`, if it is there."""
+        return self.software.package(self.name, self.version) if self.software else None
+
+    @property
+    def _dependencies(self) -> tuple[SavedPackage, ...]:
+        return self.software.packages(self.saved.needs) if self.software and self.saved else ()
+
+    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+        change = super().plan(state, pending)
+        if change is None or self.software is None:
+            return change
+        if (saved := self.saved) is None:
+            raise StepFailed(*self.software.lacks(self.name, self.version))
+        return with_files(change, self.software, [saved, *to_install(self._dependencies, state, saved.version)])
 
     def compare(self, state: str, pending: frozenset[str]) -> Differences:
         installed = facts(state)["installed"]
@@ -62,6 +86,8 @@ class Package(StateStep):
         return f"install {self.name}" if current == _NONE else f"replace {current} by {desired}"
 
     def script(self, change: Change) -> str:
+        if self.software:
+            return install_script(change)
         if self.version is None:
             return f"yum -y -q install {quote(self.name)}\n"
         spec, name = quote(f"{self.name}-{self.version}"), quote(self.name)

@@ -32,7 +32,9 @@ ORDER = (
     "test_backup_nodes",
     "test_backup_parts_nodes",
     "test_zookeeper_archive",
+    "test_software_nodes",
     *("test_operations", "test_drain", "test_drills", "test_move_registry", "test_members", "test_by_hand"),
+    "test_rebuild",
 )
 """Modules that recreate nodes come before and after those that share the cluster."""
 

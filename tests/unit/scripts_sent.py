@@ -19,12 +19,14 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from functools import cache
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any, NoReturn, cast
 from unittest.mock import patch
 
 import pandas as pd
 import paramiko
 import pytest
+from saved_software import write_software
 
 import runbook
 from runbook._released import docker as released_docker
@@ -36,6 +38,9 @@ from runbook.operations.adopt import survey as adopt_survey
 from runbook.operations.backup import configuration as backup_configuration
 from runbook.operations.backup import data as backup_data
 from runbook.operations.backup import scratch_zookeeper, znodes
+from runbook.operations.backup.software import archives as software_archives
+from runbook.operations.backup.software import inventory as software_inventory
+from runbook.operations.backup.software import packages as software_packages
 from runbook.operations.cluster_check import hosts as check_hosts
 from runbook.operations.cluster_check import zookeeper as check_zookeeper
 from runbook.operations.collect import gathering
@@ -47,6 +52,7 @@ from runbook.operations.members.chapter import SLAVE_RUNS
 from runbook.operations.members.masters import VOTING
 from runbook.operations.move_registry.steps import retired_container
 from runbook.remote import relay
+from runbook.remote.heartbeat import BEATING
 from runbook.remote.hosts import Hosts
 from runbook.remote.login import Login
 from runbook.remote.modes import Mode
@@ -69,6 +75,7 @@ from runbook.services.docker import diagnose as docker_diagnose
 from runbook.services.docker import steps as docker_steps
 from runbook.services.docker import tables as docker_tables
 from runbook.services.docker import workload as docker_workload
+from runbook.services.docker.saved_images import undeclared_images
 from runbook.services.marathon import steps as marathon_steps
 from runbook.services.marathon import temporary
 from runbook.services.marathon.chapter import MarathonChapter
@@ -393,6 +400,9 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
         "operations.cluster_check.chapter.ClusterCheck._judged": lambda: (
             check_zookeeper.QUESTION + check_hosts.question(site)
         ),
+        "operations.backup.software.archives.save_zookeeper": lambda: software_archives.zookeeper_scripts(site)[0],
+        "operations.backup.software.inventory.ask.ask_one": lambda: software_inventory.question(site, host),
+        "operations.backup.software.packages._save_rebuilt": lambda: dict(_of_software())["software: state"],
         "operations.collect.chapter.CollectDiagnostics._gather_host": lambda: collecting(site),
         "operations.members.chapter.ChangeMembers._remove_slave": lambda: SLAVE_RUNS,
         "operations.members.chapter._answering": lambda: ":",
@@ -491,6 +501,28 @@ def collecting(site: Site) -> str:
     return commands + gathering.script(sources, settings, 20, 1000)
 
 
+def saved_steps() -> list[Step]:
+    """Return the steps that only a site with the parameter `software` has."""
+    with TemporaryDirectory() as directory:
+        saved = site(("software: null", f"software: {write_software(Path(directory), 'shop:latest')}"))
+    images = undeclared_images(saved, saved.having("mesos_slave")[0])
+    return [*installation(saved), *mesos_steps.install(saved), docker_steps.install(saved), *images]
+
+
+def _of_software() -> Iterator[tuple[str, str]]:
+    """Yield the scripts that save software, and those that install it."""
+    package = software_inventory.InstalledPackage("mesos", "0.28.0-2", "x86_64", "a" * 40)
+    yield "software: originals", BEATING + software_packages.originals_script([package])
+    yield "software: state", software_packages.state_script(package)
+    yield "software: files", software_packages.files_script(["/etc/it's one"])
+    yield "software: ZooKeeper", software_archives.zookeeper_scripts(site())[1]
+    yield "software: image", software_archives.image_script(software_inventory.UsedImage(f"sha256:{ID}", "x:1"))
+    upload = Upload(Path("/srv/a.rpm"), "0" * 64, artifact_path("0" * 64, "a.rpm"))
+    for step in saved_steps():
+        yield f"software: probe of {step.label}", question(step.probe())
+        yield f"software: change of {step.label}", step.script(Change("", actions=("load",), uploads=(upload,)))
+
+
 def _streamed_data(site: Site) -> Mapping[str, str]:
     """Return the scripts that save and restore the database, configuration and data directories."""
     server = ContainedServer(cast(Any, None), ID, 3306, mysql_client.Account("root", Secret("secret")))
@@ -549,7 +581,7 @@ def collected() -> dict[str, str]:
     made["scratch ZooKeeper"] = scratch_zookeeper.server_script(site(), 20000)
     made["input of a script"] = KEEP_INPUT + TAKE_INPUT
     made["sudo"] = SUDO_TEXT
-    made |= _streamed_data(site())
+    made |= _streamed_data(site()) | dict(_of_software())
     made["input of a stream"] = with_input("cat > /x && input_complete")
     unique = {text: name for name, text in reversed(made.items())}
     return {name: text for text, name in reversed(unique.items())}

@@ -319,6 +319,7 @@ CASES: dict[str, Case] = {
     "open_ports": Case("8000-8100", loading),
     **of_steps("images.other", tag="other:2", file="moved.tar", sha256=ONE),
     **of_steps("artifacts.marathon", file="moved.rpm", sha256=ONE),
+    "software": Case("software"),
     "apps": Case({"shop": {"cmd": "true"}}, apps),
     "app_files": Case(["shop.json"], apps),
     "approvals.0.gate": Case("kill-task", gate, APPROVED),
@@ -356,6 +357,8 @@ def surroundings(working_directory: Path, monkeypatch: pytest.MonkeyPatch) -> No
     (working_directory / "ssh_config").write_text("Host first\n  HostName 192.0.2.99\nHost *\n  User operator\n")
     (working_directory / "shop.json").write_text('{"id": "shop", "cmd": "true"}')
     (working_directory / "ca.pem").touch()
+    (working_directory / "software").mkdir()
+    (working_directory / "software" / "contents.json").write_text("{}")
 
 
 def test_every_parameter_has_a_case() -> None:

@@ -22,6 +22,7 @@ from scripts_sent import (
     kinds,
     parts,
     questions,
+    saved_steps,
     site,
     steps_of,
     strings_of_sh,
@@ -45,7 +46,8 @@ def scripts() -> Mapping[str, str]:
 def test_every_kind_of_step_is_checked(monkeypatch: pytest.MonkeyPatch) -> None:
     for name in SECRETS:
         monkeypatch.setenv(name, f"the:secret-of-{name}")
-    assert kinds() == {type(step) for changes in VARIANTS.values() for step in steps_of(site(*changes))}
+    steps = [step for changes in VARIANTS.values() for step in steps_of(site(*changes))]
+    assert kinds() == {type(step) for step in (*steps, *saved_steps())}
 
 
 def test_every_read_only_script_is_checked() -> None:

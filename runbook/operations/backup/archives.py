@@ -19,7 +19,7 @@ def members(chunks: Iterable[bytes], name: str) -> Iterator[Member]:
     The content must be read before the next member. Raises what `chunks` do, and BackupError if the archive is
     malformed, or if a member could be written outside of the archive's directory.
     """
-    source = _Chunks(iter(chunks))
+    source = ChunkReader(iter(chunks))
     links: set[PurePosixPath] = set()
     try:
         with tarfile.open(fileobj=source, mode="r|", bufsize=1 << 16) as archive:
@@ -38,7 +38,7 @@ def members(chunks: Iterable[bytes], name: str) -> Iterator[Member]:
         continue
 
 
-class _Chunks(io.RawIOBase):
+class ChunkReader(io.RawIOBase):
     """Chunks as a file."""
 
     def __init__(self, chunks: Iterator[bytes]) -> None:

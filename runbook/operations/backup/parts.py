@@ -10,11 +10,12 @@ from runbook.operations.backup.mesos import MesosSettings
 from runbook.operations.backup.parameters import ParameterFiles
 from runbook.operations.backup.part import Part
 from runbook.operations.backup.registry import RegistryPart
+from runbook.operations.backup.software.part import SoftwarePart
 from runbook.operations.backup.znodes import MarathonZnodes
 
 PARTS: tuple[type[Part], ...] = (
     ParameterFiles,
-    # software
+    SoftwarePart,
     ConfigurationPart,
     MesosSettings,
     RegistryPart,

@@ -24,6 +24,7 @@ from runbook.services.common.daemon import PackagedDaemon
 from runbook.services.docker import settings
 from runbook.services.docker.checks import DockerSnapshot
 from runbook.services.docker.client import SETTINGS, DaemonState, daemon_states
+from runbook.services.docker.saved_images import undeclared_images
 from runbook.services.docker.workload import READ_AWAITED, REMEMBER, RUNNING, Awaited, Workload
 from runbook.services.marathon.apps import image_of
 from runbook.services.versions.images import image_step
@@ -67,7 +68,7 @@ class DockerPackage(Package):
     mesos: str = ""
 
     def probe(self) -> str:
-        return super().probe() + (STORAGE_DRIVER if self.version else newest_probe(self.name)) + RUNNING
+        return super().probe() + (STORAGE_DRIVER if self.version else newest_probe(self.name, self.software)) + RUNNING
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         if (change := super().plan(state, pending)) is None:
@@ -88,7 +89,8 @@ class DockerPackage(Package):
 
     def script(self, change: Change) -> str:
         # The version that was judged, even if the repository has a newer one by now.
-        return REMEMBER + Package(self.name, self.version or change.observed or None).script(change)
+        package = Package(self.name, self.version or change.observed or None, software=self.software)
+        return REMEMBER + package.script(change)
 
 
 @dataclass(frozen=True)
@@ -140,7 +142,8 @@ def install(site: Site, host: HostParameters | None = None) -> Step:
     """
     hosts = site.having("docker") if host is None else (host,)
     has_slave = any(met_by_docker(site, member) for member in hosts)
-    return DockerPackage(site.docker.package, site.docker.version, site.mesos.version if has_slave else "")
+    mesos = site.mesos.version if has_slave else ""
+    return DockerPackage(site.docker.package, site.docker.version, mesos, software=site.saved_software)
 
 
 def service(site: Site) -> DockerService:
@@ -234,4 +237,4 @@ def _roles(site: Site, key: str, tag: str) -> set[Role]:
 
 def image_steps(site: Site, host: HostParameters) -> tuple[Image, ...]:
     """Return the steps that load the images that a host needs."""
-    return tuple(image_step(site, key) for key in needed_images(site, host))
+    return *(image_step(site, key) for key in needed_images(site, host)), *undeclared_images(site, host)

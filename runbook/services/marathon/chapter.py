@@ -39,7 +39,7 @@ from runbook.services.mesos.checks import Registrations
 from runbook.services.versions.inventory import Inventory
 from runbook.services.versions.order import UpgradeOrder, review_route, upgrades_daemons
 from runbook.site import HostParameters, app_chapters
-from runbook.steps import Rpm
+from runbook.steps import Rpm, saved
 from runbook.views.distribution import Distribution
 from runbook.views.tables import Table, blank_missing
 from runbook.wording import first, plural
@@ -102,7 +102,8 @@ class MarathonChapter(ChapterWithApps):
         step = self._package()
         if upgrades_daemons(review_route(self.hosts(), "marathon"), "marathon"):
             return self._roll(upgrade=True)
-        return self.members.apply([step], name=f"rpm -ivh {step.file.name}", deadline=UPLOAD_DEADLINE)
+        needed = *saved.java(self.site), *saved.dependencies(self.site, step.package, step.version)
+        return self.members.apply([*needed, step], name=f"rpm -ivh {step.file.name}", deadline=UPLOAD_DEADLINE)
 
     @section("4.1 versions", "Installed versions")
     def installed(self) -> Table:

@@ -60,7 +60,9 @@ def install(site: Site, order: UpgradeOrder | None = None) -> tuple[Step, ...]:
     """
     name, order = site.mesos.package, order or UpgradeOrder(site, "mesos_master")
     needs_cgroup_v1 = order.role == "mesos_slave" and not site.mesos.slave.allow_cgroup_v2
-    package = MesosPackage(name, site.mesos.version, order=order, needs_cgroup_v1=needs_cgroup_v1)
+    package = MesosPackage(
+        name, site.mesos.version, software=site.saved_software, order=order, needs_cgroup_v1=needs_cgroup_v1
+    )
     return BlockUnitStart(MASTER, name), BlockUnitStart(SLAVE, name), package
 
 

@@ -32,6 +32,7 @@ from runbook.services.versions.table import Component
 from runbook.services.zookeeper.install import NO_JAVA, is_declared
 from runbook.services.zookeeper.report import moved
 from runbook.site import ROLES, HostParameters, Role, Site
+from runbook.steps import saved
 from runbook.steps.containers import Published, published, way_out
 
 UNPACKED = 3
@@ -182,7 +183,7 @@ def _tools(site: Site, report: HostReport) -> Finding:
     if not {"ss", "netstat"}.intersection(installed):
         evidence = "without ss or netstat the owner of a port cannot be determined"
         return report.warning("no ss", evidence, "install iproute (ss)")
-    if "java" in required and "java" not in installed:
+    if "java" in required and "java" not in installed and not saved.java(site):
         evidence = "java is not in PATH: ZooKeeper and Marathon need it there, or JAVA_HOME in their settings"
         return report.warning("no java", evidence, "check that both find Java")
     return report.ok("complete")
@@ -194,7 +195,7 @@ def _zookeeper(site: Site, report: HostReport) -> Finding | None:
     Return None if nothing is wrong.
     """
     if "zookeeper" not in report.facts and is_declared(site):
-        return None if "zookeeper_java" in report.facts else report.problem("no java", *NO_JAVA)
+        return None if "zookeeper_java" in report.facts or saved.java(site) else report.problem("no java", *NO_JAVA)
     if "zookeeper" not in report.facts:
         evidence = f"no bin/zkServer.sh in {site.zookeeper.home}, where Hadoop's distribution installs it (section 1.1)"
         hint = "correct zookeeper.home, or add Apache's archive under `artifacts` as `zookeeper`"

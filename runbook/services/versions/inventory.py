@@ -15,6 +15,7 @@ from runbook.remote.shell import Facts, facts, quote
 from runbook.services.common.daemon import started_at
 from runbook.services.versions.table import Component
 from runbook.site import HostParameters, Role, Site
+from runbook.site.software import Software
 from runbook.steps.services import watched
 
 PACKAGED: Mapping[Role, Component] = {
@@ -66,8 +67,12 @@ fi
 """
 
 
-def newest_probe(package: str) -> str:
-    """Return the sh text that prints what the repositories offer of a package, unless it is installed."""
+def newest_probe(package: str, software: Software | None = None) -> str:
+    """Return the sh text that prints what the repositories, or `software` in their place, offer of a package."""
+    if software:
+        saved = software.package(package)
+        offered = f"{package}.saved {saved.version}" if saved else software.lacks(package, None)[0]
+        return f"echo {quote(f'offered={offered}')}\n"
     return _NEWEST.format(package=quote(package))
 
 

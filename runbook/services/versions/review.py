@@ -28,7 +28,8 @@ def question(site: Site, host: HostParameters) -> str:
     if "zookeeper" in host.roles:
         text += _ZOOKEEPER.format(home=quote(site.zookeeper.home))
     if "docker" in host.roles:
-        text += inventory.STORAGE_DRIVER if site.docker.version else inventory.newest_probe(site.docker.package)
+        newest = inventory.newest_probe(site.docker.package, site.saved_software)
+        text += inventory.STORAGE_DRIVER if site.docker.version else newest
     return text
 
 

@@ -21,6 +21,7 @@ from runbook.services.zookeeper.checks import Ensemble
 from runbook.services.zookeeper.config import pid_file
 from runbook.services.zookeeper.process import JAVA
 from runbook.site import Site, zookeeper_archive
+from runbook.steps import saved
 
 MARKER = ".runbook-archive"
 """The file in `zookeeper.home` with the SHA-256 of the archive from which it was installed."""
@@ -157,11 +158,26 @@ class Installation(Step):
         )
 
 
+@dataclass(frozen=True)
+class SavedInstallation(Installation):
+    """ZooKeeper from the parameter `software`. An existing installation stays: the archive was made from one."""
+
+    def probe(self) -> str:
+        script = quote(f"{self.site.zookeeper.home}/bin/zkServer.sh")
+        return f"[ ! -f {script} ] || {{ echo exists=yes; exit 0; }}\n{super().probe()}"
+
+    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+        return None if "exists" in facts(state) else super().plan(state, pending)
+
+
 def is_declared(site: Site) -> bool:
     """Return whether the parameters have an archive of ZooKeeper."""
     return site.zookeeper.artifact in site.artifacts
 
 
 def installation(site: Site) -> tuple[Step, ...]:
-    """Return the step that installs ZooKeeper; none if the parameters have no archive of it."""
-    return (Installation(site),) if is_declared(site) else ()
+    """Return the steps that install ZooKeeper, and the Java of `software`; none without an archive of ZooKeeper."""
+    if not is_declared(site):
+        return ()
+    is_saved = site.software is not None and site.artifact(site.zookeeper.artifact).file.is_relative_to(site.software)
+    return *saved.java(site), (SavedInstallation if is_saved else Installation)(site)

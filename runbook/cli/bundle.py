@@ -1,0 +1,152 @@
+"""`runbook bundle`."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+
+from runbook.cli.backup import backup_option, identity_option
+from runbook.cli.common import DIRECTORY, FILE, echo
+
+if TYPE_CHECKING:
+    from runbook.store import Backup
+
+_UNITS = {"k": 10**3, "m": 10**6, "g": 10**9, "ki": 1 << 10, "mi": 1 << 20, "gi": 1 << 30}
+_SMALLEST_PART = 10**5
+_ANY = click.Path(path_type=Path)
+signers_option = click.option(
+    "--signers", type=FILE, help="Require a signature by a key in this allowed signers file of ssh-keygen."
+)
+
+
+def _part_size(_context: click.Context, _option: click.Parameter, text: str | None) -> int | None:
+    if text is None:
+        return None
+    given = re.fullmatch(r"(\d{1,9}(?:\.\d+)?) ?([kmg]i?)b?", text.lower())
+    if not given or (count := int(float(given[1]) * _UNITS[given[2]])) < _SMALLEST_PART:
+        raise click.BadParameter(f"{text!r} is not a size of at least 100kB, such as 700MB, 4.7GB or 2GiB")
+    return count
+
+
+def _find(directory: Path, backup: str | None, identities: Sequence[Path]) -> Backup:
+    from runbook.store import Identities, Store
+
+    return Store.open(directory, Identities.of(identities)).find(backup or "last", parts=["software"])
+
+
+@click.group()
+def bundle() -> None:
+    """Take the software of a backup into a closed network."""
+
+
+@bundle.command("make")
+@click.argument("backups", type=DIRECTORY)
+@click.option("--to", "path", type=FILE, required=True, help="The archive to write.")
+@backup_option
+@identity_option
+@click.option("--since", type=_ANY, metavar="OLD", help="Leave out the files of this earlier bundle.")
+@click.option("--part-size", metavar="SIZE", callback=_part_size, help="Write parts of at most this size, such as 4GB.")
+@click.option("--wheels", type=DIRECTORY, help="Take these wheels, instead of downloading those of requirements.lock.")
+@click.option("--no-wheels", is_flag=True, help="Leave out the runbook itself.")
+@click.option("--no-repository", is_flag=True, help="Leave out yum's metadata, which a rollout does not need.")
+@click.option("--sign", "key", metavar="KEY", help="The private SSH key that signs.  [default: that of the settings]")
+def bundle_make(
+    backups: Path,
+    path: Path,
+    backup: str | None,
+    identities: tuple[Path, ...],
+    since: Path | None,
+    part_size: int | None,
+    wheels: Path | None,
+    no_wheels: bool,
+    no_repository: bool,
+    key: str | None,
+) -> None:
+    """Write a bundle from a backup in the directory BACKUPS.
+
+    It has the packages with a yum repository, ZooKeeper, the images, the parameters, the notebooks, and the wheels of
+    the runbook. It has no data, and is not encrypted.
+    """
+    from runbook.operations.bundle.contents import signed_by
+    from runbook.operations.bundle.making import make
+    from runbook.operations.bundle.reading import SoftwareBundle
+    from runbook.records.signatures import signing_with
+    from runbook.wording import plural, size
+
+    if wheels and no_wheels:
+        raise click.UsageError("--wheels and --no-wheels exclude each other")
+    with signing_with(key):
+        contents, parts = make(
+            _find(backups, backup, identities),
+            path,
+            wheels=wheels or not no_wheels,
+            repository=not no_repository,
+            since=SoftwareBundle.open(since).contents if since else None,
+            part_size=part_size,
+            note=lambda text: echo(text, err=True),
+        )
+    for part in parts:
+        echo(f"{part}  {size(part.stat().st_size)}")
+    earlier = f", of which {sum(file.earlier for file in contents.files.values())} are left out" if since else ""
+    signature = signed_by(SoftwareBundle.open(path).envelope, None)
+    echo(
+        f"bundle {contents.id} of backup {contents.backup}: {plural(len(contents.files), 'file')}{earlier}; {signature}"
+    )
+
+
+@bundle.command("verify")
+@click.argument("path", metavar="BUNDLE", type=_ANY)
+@click.option("--with", "earlier", type=_ANY, metavar="OLD", multiple=True, help="A bundle that `--since` built on.")
+@signers_option
+@click.pass_context
+def bundle_verify(ctx: click.Context, path: Path, earlier: tuple[Path, ...], signers: Path | None) -> None:
+    """Check every file of a bundle, and name what is missing or damaged.
+
+    BUNDLE and OLD are archives, one of their parts, or directories into which they were unpacked.
+    """
+    from runbook.operations.bundle.contents import signed_by
+    from runbook.operations.bundle.reading import SoftwareBundle
+    from runbook.signing.allowed_signers import AllowedSigners
+    from runbook.wording import plural
+
+    opened = SoftwareBundle.open(path)
+    signature = signed_by(opened.envelope, AllowedSigners.load(signers) if signers else None)
+    faults = opened.faults(digest for old in earlier for digest in SoftwareBundle.open(old).digests())
+    for name, text in faults.items():
+        echo(f"{name}: {text}")
+    result = plural(len(faults), "fault") if faults else "intact"
+    echo(f"bundle {opened.contents.id}: {plural(len(opened.contents.files), 'file')}, {result}; {signature}")
+    ctx.exit(1 if faults else 0)
+
+
+@bundle.command("unpack")
+@click.argument("source", type=_ANY)
+@click.option("--to", "target", type=DIRECTORY, required=True, help="The directory to write.")
+@backup_option
+@identity_option
+@signers_option
+def bundle_unpack(
+    source: Path, target: Path, backup: str | None, identities: tuple[Path, ...], signers: Path | None
+) -> None:
+    """Verify a bundle and unpack it, for the parameter `software`.
+
+    SOURCE is a bundle, or a directory of backups, from which software and parameters are taken. Unpack a bundle of
+    `--since` into the directory of the earlier one.
+    """
+    from runbook.operations.bundle.contents import signed_by
+    from runbook.operations.bundle.reading import SoftwareBundle
+    from runbook.signing.allowed_signers import AllowedSigners
+    from runbook.store.store import MARKER
+    from runbook.wording import plural
+
+    is_store = (source / MARKER).exists()
+    if not is_store and (backup or identities):
+        raise click.UsageError("--backup and --identity are for a directory of backups")
+    opened = SoftwareBundle.of(_find(source, backup, identities)) if is_store else SoftwareBundle.open(source)
+    signature = signed_by(opened.envelope, AllowedSigners.load(signers) if signers else None)
+    echo(f"{plural(opened.unpack(target), 'new file')} from backup {opened.contents.backup}; {signature}")
+    echo(f"add to the parameter file:\nsoftware: {target.absolute() / 'software'}")

@@ -1,0 +1,72 @@
+"""Save ZooKeeper's directory, and images.
+
+Sources: tar(1) of 1.26; `docker save` of 1.11.
+"""
+
+from __future__ import annotations
+
+import re
+
+from runbook.operations.backup.software.harvest import Harvest
+from runbook.operations.backup.software.inventory import UsedImage
+from runbook.remote.hosts import UPLOAD_DEADLINE, Hosts
+from runbook.remote.shell import quote
+from runbook.remote.streams import read_stream
+from runbook.services.zookeeper.install import MARKER
+from runbook.site import Site
+
+# Links are followed: those of Hadoop's distribution lead out of the directory. Of the settings, only those of logging
+# are taken; the others belong to one host, and may contain passwords.
+_LISTED = r"""
+set -e; cd {home}
+files=$(find -L . \( {skipped} \) -prune -o -type f -print)
+listed() {{
+  printf '%s\n' "$files" | LC_ALL=C sort
+  for file in ./conf/log4j.properties ./conf/logback.xml; do [ ! -f "$file" ] || echo "$file"; done
+}}
+"""
+_DIGEST = "listed | xargs -d '\\n' sha256sum | sha256sum\n"
+_ARCHIVE = "listed | tar -czhf - --hard-dereference --transform='s,^[.],zookeeper,' -T -\n"
+
+_IMAGE = """\
+docker save {name} || exit
+[ "$(docker inspect --type image -f '{{{{.Id}}}}' {name})" = {id} ] || {{ echo the tag was moved >&2; exit 1; }}
+"""
+
+
+def zookeeper_file(version: str) -> str:
+    """Return the path of ZooKeeper's archive in the part."""
+    return f"zookeeper/zookeeper-{re.sub(r'[^0-9A-Za-z.-]', '_', version)}.tar.gz"
+
+
+def zookeeper_scripts(site: Site) -> tuple[str, str]:
+    """Return the sh texts that print a digest of ZooKeeper's files, and an archive of them as chapter 1 installs it."""
+    zookeeper = site.zookeeper
+    own = (zookeeper.conf_dir, zookeeper.data_dir, zookeeper.log_dir, zookeeper.pid_dir)
+    inside = [f".{path.removeprefix(zookeeper.home)}" for path in own if path.startswith(f"{zookeeper.home}/")]
+    tests = [f"-path {quote(path)}" for path in dict.fromkeys(["./conf", "./conf.dist", "./logs", *inside])]
+    tests += [f"-name {quote(name)}" for name in (MARKER, "version-2", "myid", "*.out", "*.pid")]
+    listed = _LISTED.format(home=quote(zookeeper.home), skipped=" -o ".join(tests))
+    return listed + _DIGEST, listed + _ARCHIVE
+
+
+def save_zookeeper(harvest: Harvest, hosts: Hosts, host: str, version: str) -> None:
+    """Add the directory of ZooKeeper on a host. Raises RunbookError."""
+    digest, archive = zookeeper_scripts(hosts.site)
+    identity = hosts.only(host).run_checked(digest)[host][:64]
+    if not harvest.reuse(zookeeper_file(version), identity):
+        stream = read_stream(hosts.session(host), archive, "ZooKeeper's directory")
+        harvest.add(zookeeper_file(version), identity, stream, source=host)
+
+
+def image_script(image: UsedImage) -> str:
+    """Return the sh text that prints the archive of an image."""
+    return _IMAGE.format(name=quote(image.tag or image.id), id=quote(image.id))
+
+
+def save_image(harvest: Harvest, hosts: Hosts, host: str, image: UsedImage) -> None:
+    """Add an image, as the Docker of a host saves it. Raises RunbookError."""
+    if not harvest.reuse(image.file, image.id):
+        # Docker copies all layers before it prints the first byte.
+        stream = read_stream(hosts.session(host), image_script(image), f"image {image}", silence=UPLOAD_DEADLINE)
+        harvest.add(image.file, image.id, stream, source=host)

@@ -1,0 +1,32 @@
+"""Whether hosts could be rebuilt from a backup."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+
+from runbook.operations.backup.software import inventory
+from runbook.operations.backup.software.archives import zookeeper_file
+from runbook.operations.backup.software.harvest import entry_name
+from runbook.operations.backup.software.inventory import HostSoftware
+from runbook.remote.hosts import Hosts
+from runbook.store import Backup
+
+
+def rebuildable(backup: Backup, hosts: Hosts) -> dict[str, list[str]]:
+    """Return what a backup lacks of the software that each host has today, by name; nothing if it could be rebuilt.
+
+    Only the manifest is read, so no key is needed. A host that cannot be examined has an item that names the reason.
+    """
+    return {name: list(lacking(software, backup.manifest.entries)) for name, software in inventory.ask(hosts).items()}
+
+
+def lacking(software: HostSoftware, entries: Collection[str]) -> Iterator[str]:
+    """Yield what a host has, and what is not among the entries with these names."""
+    if software.failure:
+        yield f"unknown: {software.failure}"
+    yield from software.lacks
+    files = {package.file: f"package {package}" for package in sorted(software.packages)}
+    if software.zookeeper:
+        files[zookeeper_file(software.zookeeper)] = f"ZooKeeper's directory (version {software.zookeeper})"
+    files |= {image.file: f"image {image}" for image in sorted(software.images)}
+    yield from (text for file, text in files.items() if entry_name(file) not in entries)

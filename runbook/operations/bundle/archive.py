@@ -1,0 +1,126 @@
+"""The file of a bundle: a plain tar archive, or its parts `FILE.001-of-003`, …, which `cat` joins."""
+
+from __future__ import annotations
+
+import glob
+import os
+import re
+import tarfile
+import tempfile
+from collections.abc import Callable, Generator, Iterable, Iterator
+from dataclasses import dataclass
+from functools import partial
+from itertools import groupby
+from pathlib import Path
+
+from runbook.errors import BackupError
+from runbook.hashing import file_sha256, sha256
+from runbook.operations.bundle.contents import COPY_AGAIN
+from runbook.paths import open_regular
+from runbook.records.files import sync_directory
+
+CHUNK = 1 << 20
+_PART = re.compile(r"(.+)\.\d{3,}-of-(\d{3,6})")
+
+
+@dataclass(frozen=True)
+class Member:
+    """A file of a bundle, and how to read it."""
+
+    name: str
+    sha256: str
+    size: int
+    chunks: Callable[[], Iterable[bytes]]
+
+    @classmethod
+    def of_file(cls, name: str, path: Path) -> Member:
+        """Return a file of this machine. Raises OSError."""
+        return cls(name, file_sha256(path), path.stat().st_size, partial(chunks_of, path))
+
+    @classmethod
+    def of_bytes(cls, name: str, content: bytes) -> Member:
+        """Return a small file."""
+        return cls(name, sha256(content), len(content), lambda: [content])
+
+
+def chunks_of(*paths: Path) -> Generator[bytes, None, None]:
+    """Yield the contents of files. Raises BackupError."""
+    for path in paths:
+        try:
+            with open_regular(path) as file:
+                yield from iter(partial(file.read, CHUNK), b"")
+        except OSError as error:
+            raise BackupError(f"{path}: cannot be read: {error.strerror}", "correct the path") from error
+
+
+def tar_of(members: Iterable[Member]) -> Iterator[bytes]:
+    """Yield a tar archive of regular files that only their owner can read."""
+    for member in members:
+        header = tarfile.TarInfo(member.name)
+        header.size, header.mode = member.size, 0o600
+        yield header.tobuf(tarfile.PAX_FORMAT)
+        yield from member.chunks()
+        yield bytes(-member.size % tarfile.BLOCKSIZE)
+    yield bytes(2 * tarfile.BLOCKSIZE)
+
+
+def existing(path: Path) -> list[Path]:
+    """Return the file of a bundle, or those of its parts that exist."""
+    candidates = sorted(path.parent.glob(f"{glob.escape(path.name)}.*-of-*"))
+    return [path] if os.path.lexists(path) else [part for part in candidates if _PART.fullmatch(part.name)]
+
+
+def parts_of(path: Path) -> list[Path]:
+    """Return the files of a bundle, given its name or that of a part. Raises BackupError, with each missing part."""
+    if named := _PART.fullmatch(path.name):
+        path, count = path.with_name(named[1]), int(named[2])
+    elif not (found := existing(path)):
+        raise BackupError(
+            f"{path}: no such bundle", "name the file that `runbook bundle make` wrote, or one of its parts"
+        )
+    elif found == [path]:
+        return found
+    else:
+        return parts_of(found[0])
+    parts = _names(path, count)
+    if missing := [part.name for part in parts if not part.exists()]:
+        raise BackupError(f"{path}: parts are missing: {', '.join(missing)}", f"put all parts there, or {COPY_AGAIN}")
+    return parts
+
+
+def write(path: Path, chunks: Iterable[bytes], part_size: int | None) -> list[Path]:
+    """Write a bundle, in parts of `part_size` bytes if it is larger, and return its files. They appear at the end.
+
+    Raises OSError, and what `chunks` do.
+    """
+    with tempfile.TemporaryDirectory(dir=path.parent, prefix=f".{path.name}.") as directory:
+        staged = []
+        for number, pieces in groupby(_numbered(chunks, part_size), key=lambda piece: piece[0]):
+            staged.append(Path(directory, str(number)))
+            with staged[-1].open("wb") as file:
+                os.fchmod(file.fileno(), 0o600)
+                file.writelines(data for _, data in pieces)
+                file.flush()
+                os.fsync(file.fileno())
+        names = [path] if len(staged) == 1 else _names(path, len(staged))
+        for part, name in zip(staged, names, strict=True):
+            part.rename(name)
+    sync_directory(path.parent)
+    return names
+
+
+def _numbered(chunks: Iterable[bytes], part_size: int | None) -> Iterator[tuple[int, memoryview]]:
+    """Yield the chunks, cut at the ends of the parts, each with the number of its part."""
+    done = 0
+    for chunk in chunks:
+        rest = memoryview(chunk)
+        while rest:
+            number, used = divmod(done, part_size) if part_size else (0, 0)
+            piece = rest[: part_size - used] if part_size else rest
+            yield number, piece
+            done, rest = done + len(piece), rest[len(piece) :]
+
+
+def _names(path: Path, count: int) -> list[Path]:
+    width = max(3, len(str(count)))
+    return [path.with_name(f"{path.name}.{number:0{width}}-of-{count:03}") for number in range(1, count + 1)]

@@ -1,0 +1,185 @@
+"""Open, verify and unpack a bundle. Only names of its list become paths, and only regular files are written."""
+
+from __future__ import annotations
+
+import hashlib
+import io
+import os
+import tarfile
+import tempfile
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
+from contextlib import closing, suppress
+from dataclasses import dataclass
+from functools import partial
+from itertools import islice
+from pathlib import Path
+
+from runbook.errors import BackupError
+from runbook.hashing import sha256, stream_sha256
+from runbook.operations.backup.archives import ChunkReader
+from runbook.operations.bundle import archive, sources
+from runbook.operations.bundle.contents import COPY_AGAIN, LIST, STATEMENT, BundleContents, statement
+from runbook.operations.bundle.making import contents_of
+from runbook.paths import open_regular
+from runbook.records import files
+from runbook.signing.envelope import Envelope
+from runbook.store import Backup
+
+_LARGEST_LIST = 1 << 26
+
+Files = Generator[tuple[str, Iterable[bytes]], None, None]
+"""Names and contents. A content must be read before the next is asked for."""
+
+
+@dataclass(frozen=True)
+class SoftwareBundle:
+    """An archive, a directory into which one was unpacked, or the same files in a backup.
+
+    `envelope` has the signatures, which are valid. `listing` has the contents of `LIST` and `STATEMENT`.
+    """
+
+    contents: BundleContents
+    envelope: Envelope
+    listing: tuple[bytes, bytes]
+    files: Callable[[], Files]
+
+    @classmethod
+    def open(cls, path: Path) -> SoftwareBundle:
+        """Read the list of an archive or a directory. Raises BackupError, also if a part is missing."""
+        if path.is_dir():
+            listed, signed = (_small(archive.chunks_of(path / name)) for name in (LIST, STATEMENT))
+            contents, envelope = BundleContents.parse(listed, signed, path)
+            return cls(contents, envelope, (listed, signed), partial(_in_directory, path, list(contents.files)))
+        read = partial(_in_archive, archive.parts_of(path))
+        with closing(read()) as members:
+            first = {name: _small(chunks) for name, chunks in islice(members, 2)}
+        if list(first) != [LIST, STATEMENT]:
+            raise BackupError(f"{path}: not a bundle: it does not begin with {LIST} and {STATEMENT}", COPY_AGAIN)
+        listing = first[LIST], first[STATEMENT]
+        return cls(*BundleContents.parse(*listing, path), listing, read)
+
+    @classmethod
+    def of(cls, backup: Backup) -> SoftwareBundle:
+        """Return the software and the parameters of a backup, with its signatures. Raises BackupError."""
+        members = sources.of_backup(backup)
+        contents = contents_of(backup, members)
+        listing = contents.serialize(), Envelope(statement(contents.serialize())).serialize()
+        return cls(contents, backup.envelope, listing, lambda: ((item.name, item.chunks()) for item in members))
+
+    def digests(self) -> list[tuple[str, str]]:
+        """Read every byte, and return name and SHA-256 of each file."""
+        with closing(self.files()) as members:
+            return [(name, _digest(chunks)) for name, chunks in members]
+
+    def faults(self, earlier: Iterable[tuple[str, str]] = ()) -> dict[str, str]:
+        """Return what is wrong with each file that is not intact. `earlier`: `digests` of the bundles before it."""
+        listed, digests, faults = self.contents.files, self.digests(), {}
+        for name, digest in digests:
+            if name in listed and digest != listed[name].sha256:
+                faults[name] = "damaged: it is truncated, or has another SHA-256"
+            elif name not in listed and (name not in (LIST, STATEMENT) or digest not in map(sha256, self.listing)):
+                faults[name] = "not in the list of contents"
+        present, before = {name for name, _ in digests}, set(earlier)
+        for name, file in listed.items():
+            if name not in present and not (file.earlier and (name, file.sha256) in before):
+                faults[name] = f"missing: it is in the bundle {self.contents.since}" if file.earlier else "missing"
+        return faults
+
+    def unpack(self, target: Path) -> int:
+        """Write the files below `target`, and return how many were not there yet.
+
+        Raises BackupError, before anything is written, if a file is damaged or missing, if a link leads out of
+        `target`, or if a file would be replaced that no earlier bundle put there. After any other error, run it again.
+        """
+        listed = self.contents.files
+        paths = {name: _inside(target, name) for name in (*listed, LIST, STATEMENT)}
+        present = {name: _digest_of(path) for name, path in paths.items() if os.path.lexists(path)}
+        if faults := self.faults(present.items()):
+            raise BackupError(
+                f"the bundle is not complete:\n{described(faults)}", f"unpack earlier ones, or {COPY_AGAIN}"
+            )
+        new = {name for name, file in listed.items() if present.get(name) != file.sha256}
+        unpacked = SoftwareBundle.open(target).contents.files if LIST in present and STATEMENT in present else {}
+        if edited := [
+            name for name in new & present.keys() if name not in unpacked or unpacked[name].sha256 != present[name]
+        ]:
+            raise BackupError(f"{paths[min(edited)]} would be replaced", "move it away, or choose another directory")
+        try:
+            target.mkdir(0o700, parents=True, exist_ok=True)
+            with closing(self.files()) as members:
+                for name, chunks in members:
+                    if name in new:
+                        _place(paths[name], chunks, listed[name].sha256)
+            for name, content in zip((LIST, STATEMENT), self.listing, strict=True):
+                _place(paths[name], [content], sha256(content))
+        except OSError as error:
+            raise BackupError(
+                f"{target}: cannot be written: {error.strerror}", "make room, and run this again"
+            ) from error
+        return len(new)
+
+
+def described(faults: dict[str, str], most: int = 20) -> str:
+    """Return a line for each of the first faults."""
+    more = [f"and {len(faults) - most} more"] if len(faults) > most else []
+    return "\n".join([*(f"{name}: {text}" for name, text in islice(faults.items(), most)), *more])
+
+
+def _in_archive(parts: Sequence[Path]) -> Files:
+    """Yield the members as far as they can be read. What is no regular file has no content."""
+
+    def content(member: tarfile.TarInfo) -> Iterator[bytes]:
+        with suppress(tarfile.TarError):  # truncated, which its digest shows
+            if member.isreg() and (file := tar.extractfile(member)):
+                yield from iter(partial(file.read, archive.CHUNK), b"")
+
+    with (
+        closing(archive.chunks_of(*parts)) as chunks,
+        io.BufferedReader(ChunkReader(chunks)) as stream,
+        suppress(tarfile.TarError),  # the files after the damage count as missing
+        tarfile.open(fileobj=stream, mode="r|", bufsize=archive.CHUNK) as tar,
+    ):
+        for member in tar:
+            yield member.name if member.isreg() else f"{member.name} (not a regular file)", content(member)
+
+
+def _in_directory(directory: Path, names: Iterable[str]) -> Files:
+    return ((name, archive.chunks_of(directory / name)) for name in names if os.path.isfile(directory / name))
+
+
+def _small(chunks: Iterable[bytes]) -> bytes:
+    return b"".join(islice(chunks, _LARGEST_LIST // archive.CHUNK))
+
+
+def _digest(chunks: Iterable[bytes]) -> str:
+    digest = hashlib.sha256()
+    for chunk in chunks:
+        digest.update(chunk)
+    return digest.hexdigest()
+
+
+def _digest_of(path: Path) -> str:
+    try:
+        with open_regular(path) as file:
+            return stream_sha256(file)
+    except OSError as error:
+        raise BackupError(f"{path}: cannot be read: {error.strerror}", "move it away") from error
+
+
+def _inside(target: Path, name: str) -> Path:
+    if not (target / name).resolve().is_relative_to(target.resolve()):
+        raise BackupError(f"{target / name}: a link leads out of {target}", "remove it, or choose another directory")
+    return target / name
+
+
+def _place(path: Path, chunks: Iterable[bytes], expected: str) -> None:
+    """Write a file, which appears only with the expected digest: the bundle may have changed since it was verified."""
+    path.parent.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory(dir=path.parent, prefix=files.TEMPORARY) as directory:
+        staged = Path(directory, "file")
+        with staged.open("wb") as file:
+            os.fchmod(file.fileno(), 0o600)
+            file.writelines(chunks)
+        if _digest_of(staged) != expected:
+            raise BackupError(f"{path.name} changed while the bundle was unpacked", COPY_AGAIN)
+        staged.replace(path)

@@ -1,0 +1,103 @@
+"""Install packages from the files of the parameter `software`, by rpm alone: the host needs no repository.
+
+Source: rpm(8) of 4.11. It orders the packages of one command by their dependencies, and refuses all if one is unmet.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
+from pathlib import PurePosixPath
+
+from runbook.remote.probes import values
+from runbook.remote.shell import facts, quote
+from runbook.remote.step import ANYTHING, Change, Step, Upload, artifact_path
+from runbook.site import Site
+from runbook.site.software import SavedPackage, Software
+from runbook.wording import first
+
+_PRESENT = """\
+for p in {names}; do rpm -q --qf 'present=%{{NAME}} %{{VERSION}}-%{{RELEASE}}\\n' "$p" 2>/dev/null || :; done
+"""
+
+
+def presence_probe(packages: Sequence[SavedPackage]) -> str:
+    """Return the sh text that prints the installed versions of these packages."""
+    return _PRESENT.format(names=" ".join(quote(package.name) for package in packages)) if packages else ""
+
+
+def to_install(packages: Sequence[SavedPackage], state: str, version: str = "") -> list[SavedPackage]:
+    """Return the packages that are not installed, from the output of `presence_probe`.
+
+    An installed dependency keeps its version, unless it is saved in `version`, that of the package that needs it: both
+    are then parts of one program, like docker-engine and docker-engine-selinux.
+    """
+    present = values(state, "present")
+    names = {line.partition(" ")[0] for line in present}
+    return [
+        package
+        for package in packages
+        if package.name not in names or (package.version == version and f"{package.name} {version}" not in present)
+    ]
+
+
+def with_files(change: Change, software: Software, packages: Sequence[SavedPackage]) -> Change:
+    """Return the change with the uploads of these packages, and their names in its diff."""
+    uploads = tuple(
+        Upload(software.path(saved), saved.sha256, artifact_path(saved.sha256, PurePosixPath(saved.file).name))
+        for saved in packages
+    )
+    lines = (f"+{software.path(saved)}{' (rebuilt)' if saved.rebuilt else ''}\n" for saved in packages)
+    return replace(change, diff=change.diff + "".join(lines), uploads=uploads)
+
+
+def install_script(change: Change) -> str:
+    """Return the sh text that installs the uploads of a change. The files stay, for the next backup to find."""
+    return f"rpm -Uvh --oldpackage {' '.join(quote(upload.remote) for upload in change.uploads)}\n"
+
+
+@dataclass(frozen=True)
+class Dependencies(Step):
+    """The saved packages that a program needs, where a host lacks them and has no program `unless`."""
+
+    of: str
+    software: Software = field(repr=False)
+    files: tuple[str, ...]
+    unless: str = ""
+
+    @property
+    def touches(self) -> frozenset[str]:
+        return frozenset({ANYTHING})
+
+    @property
+    def label(self) -> str:
+        return f"packages of {self.of}"
+
+    def probe(self) -> str:
+        needless = f"! command -v {quote(self.unless)} >/dev/null || echo needless=yes\n" if self.unless else ""
+        return needless + presence_probe(self.software.packages(self.files))
+
+    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+        if "needless" in facts(state) or not (packages := to_install(self.software.packages(self.files), state)):
+            return None
+        summary = f"upload and install {first([package.name for package in packages], 3)}"
+        return with_files(Change(summary), self.software, packages)
+
+    def script(self, change: Change) -> str:
+        return install_script(change)
+
+
+def java(site: Site) -> tuple[Step, ...]:
+    """Return the step that installs the saved Java on a host without any; none if no Java is saved."""
+    software = site.saved_software
+    return (
+        (Dependencies("Java", software, software.contents.java, "java"),) if software and software.contents.java else ()
+    )
+
+
+def dependencies(site: Site, name: str, version: str) -> tuple[Step, ...]:
+    """Return the step that installs the saved dependencies of a package; none if it has none."""
+    software = site.saved_software
+    if software and (package := software.package(name, version)) and package.needs:
+        return (Dependencies(name, software, package.needs),)
+    return ()

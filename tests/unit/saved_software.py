@@ -1,0 +1,89 @@
+"""A backup with the part `software`, made of the packages in tests/payloads/rpm and of made-up images."""
+
+from __future__ import annotations
+
+import io
+import json
+import tarfile
+from collections.abc import Mapping
+from pathlib import Path
+
+import msgspec
+
+from runbook.hashing import sha256
+from runbook.site.software import SavedFile, SavedImageArchive, SavedPackage, SoftwareContents
+from runbook.store import Backup, Recipients, Store
+
+RPMS = Path(__file__).parents[1] / "payloads" / "rpm"
+SAMPLE, LIBRARY = (RPMS / f"runbook-{name}-1.0-1.noarch.rpm" for name in ("sample", "sample-library"))
+MESOS, MARATHON, DOCKER = "0.28.0-2.0.16.centos701406", "1.1.1-1.0.472.el7", "1.11.1-1.el7.centos"
+VERSIONS = {"mesos": MESOS, "marathon": MARATHON, "docker-engine": DOCKER, "docker-engine-selinux": DOCKER}
+NEEDS = {"mesos": ("apr", "subversion"), "docker-engine": ("docker-engine-selinux",), "marathon": ("apr",)}
+
+
+def tar(files: Mapping[str, bytes], mode: str = "w") -> bytes:
+    """Return an archive of these files."""
+    buffer = io.BytesIO()
+    with tarfile.open(fileobj=buffer, mode=mode) as archive:  # type: ignore[call-overload]
+        for name, content in files.items():
+            member = tarfile.TarInfo(name)
+            member.size = len(content)
+            archive.addfile(member, io.BytesIO(content))
+    return buffer.getvalue()
+
+
+def image(tag: str) -> bytes:
+    """Return what `docker save` prints for an image without layers."""
+    return tar(
+        {"manifest.json": json.dumps([{"Config": "c.json", "RepoTags": [tag]}]).encode(), "c.json": tag.encode()}
+    )
+
+
+def software_files(*tags: str) -> dict[str, bytes]:
+    """Return the files of a directory `software` by their paths."""
+    files: dict[str, bytes] = {}
+
+    def add(file: str, content: bytes) -> tuple[str, str]:
+        files[file] = content
+        return file, sha256(content)
+
+    packages = tuple(
+        SavedPackage(
+            *add(f"packages/{name}.rpm", (SAMPLE if name in NEEDS else LIBRARY).read_bytes()),
+            name,
+            VERSIONS.get(name, "1.0-1"),
+            needs=tuple(f"packages/{other}.rpm" for other in NEEDS.get(name, ())),
+        )
+        for name in (*VERSIONS, "apr", "subversion", "openjdk")
+    )
+    zookeeper = SavedFile(*add("zookeeper/zookeeper.tar.gz", tar({"zookeeper/bin/zkServer.sh": b""})))
+    images = tuple(
+        SavedImageArchive(
+            *add(f"images/{sha256(tag.encode())[:8]}.tar", image(tag)), tag, f"sha256:{sha256(tag.encode())}"
+        )
+        for tag in tags
+    )
+    add(
+        "contents.json",
+        msgspec.json.encode(SoftwareContents(1, packages, ("packages/openjdk.rpm",), zookeeper, images)),
+    )
+    return files
+
+
+def write_software(directory: Path, *tags: str) -> Path:
+    """Write a directory for the parameter `software`."""
+    for name, content in software_files(*tags).items():
+        (directory / name).parent.mkdir(parents=True, exist_ok=True)
+        (directory / name).write_bytes(content)
+    return directory
+
+
+def back_up(root: Path, *tags: str, recipients: Recipients | None = None) -> Backup:
+    """Add a backup with software, parameters and a database to the store at `root`."""
+    with Store.create(root).writer("site", recipients or Recipients()) as writer:
+        for name, content in software_files(*tags).items():
+            writer.add(f"software/{name}", [content])
+        writer.add("parameters/site.yml", [b"name: site\n"])
+        writer.add("database/dump.sql", [b"confidential rows"])
+        writer.parts |= {name: {"text": name} for name in ("parameters", "software", "database")}
+        return writer.finish()

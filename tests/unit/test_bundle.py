@@ -1,0 +1,183 @@
+"""`runbook bundle`. tests/payloads/bundles has a bundle of each format."""
+
+from __future__ import annotations
+
+import gzip
+import io
+import shutil
+import subprocess
+import tarfile
+from pathlib import Path
+
+import pyrage
+import pytest
+from click.testing import CliRunner
+from saved_software import back_up, software_files, tar
+
+from runbook.cli import main
+from runbook.operations.bundle.contents import FORMAT, LIST, STATEMENT, statement
+from runbook.signing.envelope import Envelope
+from runbook.site.software import Software
+from runbook.store import Recipients
+
+BUNDLES = Path(__file__).parents[1] / "payloads" / "bundles"
+MAKE = "make backups --no-wheels --no-repository"
+
+
+@pytest.fixture(autouse=True)
+def backups(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    back_up(tmp_path / "backups", "shop:1")
+
+
+def bundle(arguments: str, status: int = 0) -> str:
+    result = CliRunner().invoke(main, ["bundle", *arguments.split()], catch_exceptions=False)
+    assert result.exit_code == status, result.output
+    return result.output
+
+
+def members(path: str) -> dict[str, bytes]:
+    with tarfile.open(path) as archive:
+        return {member.name: file.read() for member in archive if (file := archive.extractfile(member))}
+
+
+def test_tar_alone_unpacks_software_wheels_and_notebooks_but_no_data() -> None:
+    Path("wheels").mkdir()
+    Path("wheels/runbook-1-py3-none-any.whl").write_text("a wheel")
+    bundle("make backups --to b.tar --wheels wheels --no-repository")
+    assert Path("b.tar").stat().st_mode & 0o077 == 0
+    assert b"confidential" not in Path("b.tar").read_bytes()
+    Path("out").mkdir()
+    subprocess.run(["tar", "-xf", "b.tar", "-C", "out"], check=True, capture_output=True)
+    assert "intact; not signed" in bundle("verify out")
+    assert {path.name for path in Path("out").iterdir()} == {
+        LIST,
+        STATEMENT,
+        "software",
+        "parameters",
+        "wheels",
+        "notebooks",
+    }
+    assert Software.read(Path("out/software")).image("shop:1")
+    Path("out/software/packages/apr.rpm").unlink()
+    assert "software/packages/apr.rpm: missing" in bundle("verify out", 1)
+
+
+@pytest.mark.skipif(shutil.which("createrepo_c") is None, reason="needs createrepo_c")
+def test_the_packages_are_a_yum_repository() -> None:
+    bundle("make backups --to b.tar --no-wheels")
+    primary = gzip.decompress(members("b.tar")["software/packages/repodata/primary.xml.gz"]).decode()
+    assert '<location href="mesos.rpm"/>' in primary
+
+
+def test_parts_fit_their_size_and_a_missing_one_is_named() -> None:
+    bundle(f"{MAKE} --to b.tar --part-size 100kB")
+    first, second, *_ = parts = sorted(Path().glob("b.tar.*"))
+    assert max(part.stat().st_size for part in parts) == 100_000
+    assert "intact" in bundle(f"verify {second}")
+    Path("joined.tar").write_bytes(b"".join(part.read_bytes() for part in parts))
+    assert "intact" in bundle("verify joined.tar")
+    assert f"{first} exists" in bundle(f"{MAKE} --to b.tar", 1)
+    first.unlink()
+    assert f"parts are missing: {first}" in bundle("verify b.tar", 1)
+
+
+def test_since_ships_what_is_new_and_needs_the_earlier_bundle(tmp_path: Path) -> None:
+    bundle(f"{MAKE} --to old.tar")
+    back_up(tmp_path / "backups", "shop:1", "shop:2")
+    bundle(f"{MAKE} --to new.tar --since old.tar")
+    new = software_files("shop:2").keys() - software_files().keys()
+    assert members("new.tar").keys() == {LIST, STATEMENT, "software/contents.json", f"software/{new.pop()}"}
+    assert "software/packages/mesos.rpm: missing: it is in the bundle site-" in bundle("verify new.tar", 1)
+    assert "intact" in bundle("verify new.tar --with old.tar")
+    assert "not complete" in bundle("unpack new.tar --to out", 1)
+    assert not Path("out").exists()
+    bundle("unpack old.tar --to out")
+    assert "2 new files" in bundle("unpack new.tar --to out")
+    assert "intact" in bundle("verify out")
+
+
+def test_an_edited_file_is_not_replaced() -> None:
+    bundle("unpack backups --to out")
+    assert "0 new files" in bundle("unpack backups --to out")
+    Path("out/parameters/site.yml").write_text("name: edited\n")
+    assert "site.yml would be replaced" in bundle("unpack backups --to out", 1)
+    assert Path("out/parameters/site.yml").read_text() == "name: edited\n"
+
+
+def test_an_encrypted_backup_needs_its_key(tmp_path: Path) -> None:
+    identity = pyrage.x25519.Identity.generate()
+    Path("key").write_text(str(identity))
+    back_up(tmp_path / "secret", recipients=Recipients.of([str(identity.to_public())]))
+    assert "--identity" in bundle("unpack secret --to out", 1)
+    bundle("unpack secret --to out --identity key")
+    assert Path("out/software/packages/mesos.rpm").read_bytes() == software_files()["packages/mesos.rpm"]
+
+
+@pytest.mark.parametrize(
+    ("name", "content", "message"),
+    [
+        ("software/packages/mesos.rpm", b"other", "software/packages/mesos.rpm: damaged"),
+        ("../outside", b"x", "../outside: not in the list of contents"),
+        (LIST, b'{"format": 2}', "format 2 is not known"),
+        (STATEMENT, Envelope(b"other").serialize(), "its list of contents was modified"),
+    ],
+    ids=["damaged", "unlisted", "format", "statement"],
+)
+def test_a_modified_bundle_is_refused_before_anything_is_written(name: str, content: bytes, message: str) -> None:
+    bundle(f"{MAKE} --to b.tar")
+    Path("bad.tar").write_bytes(tar(members("b.tar") | {name: content}))
+    assert message in bundle("verify bad.tar", 1)
+    assert message in bundle("unpack bad.tar --to out", 1)
+    assert {path.name for path in Path().iterdir()} == {"backups", "b.tar", "bad.tar"}
+
+
+@pytest.mark.parametrize("length", [0, 700, -3000])
+def test_a_truncated_bundle_is_refused(length: int) -> None:
+    bundle(f"{MAKE} --to b.tar")
+    Path("b.tar").write_bytes(Path("b.tar").read_bytes()[:length])
+    assert ("damaged" if length < 0 else "not a bundle") in bundle("verify b.tar", 1)
+
+
+@pytest.mark.parametrize("name", ["../outside", "/outside", "a/../../outside"])
+def test_a_listed_name_cannot_lead_out_of_the_target(name: str, tmp_path: Path) -> None:
+    bundle(f"{MAKE} --to b.tar")
+    name = name.replace("/outside", f"{tmp_path}/outside") if name.startswith("/") else name
+    files = members("b.tar")
+    files[LIST] = files[LIST].replace(b"parameters/site.yml", name.encode())
+    files |= {STATEMENT: Envelope(statement(files[LIST])).serialize(), name: files.pop("parameters/site.yml")}
+    Path("bad.tar").write_bytes(tar(files))
+    assert "its list of contents is damaged" in bundle("unpack bad.tar --to out", 1)
+    assert not Path("outside").exists()
+
+
+def test_links_lead_nowhere(tmp_path: Path) -> None:
+    bundle(f"{MAKE} --to b.tar")
+    for name in ("out", "outside"):
+        Path(name).mkdir()
+    Path("out/software").symlink_to(tmp_path / "outside")
+    assert "a link leads out of out" in bundle("unpack b.tar --to out", 1)
+    link = tarfile.TarInfo("software")
+    link.type, link.linkname = tarfile.SYMTYPE, str(tmp_path / "outside")
+    with tarfile.open("b.tar", "a") as archive:
+        archive.addfile(link, io.BytesIO())
+    assert "software (not a regular file): not in the list" in bundle("unpack b.tar --to other", 1)
+    assert list(Path("outside").iterdir()) == []
+
+
+def test_only_a_trusted_signature_counts() -> None:
+    for name in ("trusted", "other"):
+        subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", name], check=True)
+        bundle(f"{MAKE} --to {name}.tar --sign {name}")
+    bundle(f"{MAKE} --to unsigned.tar")
+    Path("signers").write_text(f"ann@example.org {Path('trusted.pub').read_text()}")
+    assert "intact; signed by ann@example.org" in bundle("verify trusted.tar --signers signers")
+    assert "its key is not in signers" in bundle("unpack other.tar --to out --signers signers", 1)
+    assert "it is not signed" in bundle("verify unsigned.tar --signers signers", 1)
+
+
+@pytest.mark.parametrize("number", range(1, FORMAT + 1))
+def test_a_bundle_of_each_format_is_unpacked(number: int) -> None:
+    Path("b.tar").write_bytes(gzip.decompress((BUNDLES / f"format-{number}.tar.gz").read_bytes()))
+    assert "signed with SHA256:" in bundle("unpack b.tar --to out")
+    assert Software.read(Path("out/software")).package("mesos")

@@ -1,0 +1,212 @@
+"""The part `software` on SSH servers of the loopback. tests/lab/test_software_nodes.py has the real rpm and yum."""
+
+from __future__ import annotations
+
+import gzip
+import hashlib
+import io
+import tarfile
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+from fleet import Fleet
+from saved_software import LIBRARY, SAMPLE
+
+from runbook.errors import BackupError, StepFailed
+from runbook.operations.backup.selection import BackupSelection
+from runbook.operations.backup.software.archives import save_zookeeper, zookeeper_file
+from runbook.operations.backup.software.coverage import rebuildable
+from runbook.operations.backup.software.harvest import Harvest, entry_name
+from runbook.operations.backup.software.inventory import UsedImage
+from runbook.operations.backup.software.part import SoftwarePart
+from runbook.operations.backup.software.rebuilding import REBUILT, Rebuild, build_of
+from runbook.operations.backup.software.rpm_header import MAGIC, RpmHeader, Tag, header_in
+from runbook.remote.hosts import Hosts
+from runbook.site import zookeeper_archive
+from runbook.store import Backup, Recipients, Store
+
+HOSTS = 2
+TOP = "/opt/runbook-sample"
+INSTALLED = {"program": b"program\n", "hardlink": b"program\n", "empty": b"", "settings": b"original\n"}
+HEADER = header_in(io.BytesIO(SAMPLE.read_bytes()))
+GHOST = 1 << 6
+
+
+# rebuilding
+
+
+def rebuilt(files: dict[str, bytes]) -> tuple[Rebuild, RpmHeader, bytes]:
+    """Return the rebuild of the sample from these files, its header and its payload."""
+    rebuild = Rebuild(HEADER)
+    contents = [(f"{TOP}/{name}", len(content), io.BytesIO(content)) for name, content in files.items()]
+    file = io.BytesIO(b"".join(rebuild.package("sample", contents, io.BytesIO(), [f"{TOP}/zk"])))
+    return rebuild, RpmHeader.parse(header_in(file)), gzip.decompress(file.read())
+
+
+def by_name(header: RpmHeader, values: list[Any]) -> dict[str, Any]:
+    return dict(zip((name.decode() for name in header.strings(Tag.BASENAMES)), values, strict=True))
+
+
+@pytest.mark.parametrize("package", [SAMPLE, LIBRARY], ids=lambda path: path.name)
+def test_a_header_is_written_as_rpmbuild_wrote_it(package: Path) -> None:
+    header = header_in(io.BytesIO(package.read_bytes()))
+    assert RpmHeader.parse(header).serialize() == MAGIC + header
+    assert build_of(MAGIC + header).encode() in package.read_bytes(), "its signature has this digest"
+
+
+def test_a_rebuilt_package_differs_only_in_its_payload_and_its_mark() -> None:
+    rebuild, header, _ = rebuilt(INSTALLED | {"zk": b"original\n", "it's a manual": b"manual\n"})
+    original = RpmHeader.parse(HEADER)
+    different = {tag for tag, value in header.values.items() if original.values[tag] != value}
+    assert different == {Tag.BUILDHOST, Tag.FILEINODES, Tag.PAYLOADCOMPRESSOR, Tag.PAYLOADFLAGS}
+    assert header.strings(Tag.BUILDHOST) == [REBUILT.encode()]
+    assert rebuild.changed_settings == []
+
+
+def test_changed_files_get_new_digests_and_missing_ones_become_ghosts() -> None:
+    rebuild, header, payload = rebuilt(INSTALLED | {"settings": b"changed since\n", "zk": b"zk://user:password@a/b"})
+    digests, flags = by_name(header, header.strings(Tag.FILEDIGESTS)), by_name(header, header.numbers(Tag.FILEFLAGS))
+    assert digests["settings"].decode() == hashlib.sha256(b"changed since\n").hexdigest()
+    assert by_name(header, header.numbers(Tag.FILESIZES))["settings"] == 14
+    assert {name for name, flag in flags.items() if flag & GHOST} == {"log", "zk", "it's a manual"}
+    assert b"changed since" in payload
+    assert b"password" not in payload
+    assert rebuild.changed_settings == [f"{TOP}/settings"]
+
+
+@pytest.mark.parametrize(
+    ("name", "tag"),
+    [
+        ("centos", "centos:latest"),
+        ("docker.io/library/mysql:5.7", "mysql:5.7"),
+        ("10.0.0.1:8600/shop", "10.0.0.1:8600/shop:latest"),
+        (f"shop@sha256:{'b' * 64}", ""),
+        ("aaaaaaaaaaaa", ""),
+        ("", ""),
+    ],
+)
+def test_the_tag_of_an_image_is_the_name_that_it_was_started_by(name: str, tag: str) -> None:
+    assert UsedImage.of(f"sha256:{'a' * 64} {name}".strip()).tag == tag
+
+
+# the part
+
+# The sample is installed, and its library counts as part of a minimal host. No original file can be found.
+RPM = """\
+case "$*" in
+  (*HEADERIMMUTABLE*) cat ~/header;;
+  (-V*) cat ~/verify;;
+  (*SHA1HEADER*BUILDHOST*) echo "package=docker-engine 1.0-1 noarch $(cat ~/build) example";;
+  (*REQUIRENAME*) echo /bin/sh;;
+  (*--whatprovides*) echo bash-4.2-1.x86_64;;
+  (-qp*) exit 1;;
+  (*) echo docker-engine-1.0-1.noarch;;
+esac
+"""
+DOCKER = """\
+case "$*" in
+  (ps*) echo c1;;
+  (*'--type container'*) echo "$(cat ~/id) shop";;
+  (*'--type image'*) cat ~/id;;
+  (save*) echo "$2" >> ~/saved; echo "layers of $(cat ~/id)"; [ ! -e ~/broken ];;
+esac
+"""
+
+
+@pytest.fixture
+def hosts(fleet: Fleet, tmp_path: Path) -> Iterator[Hosts]:
+    """Two Docker hosts with the same package and image."""
+    top = tmp_path / "installed"
+    top.mkdir()
+    for name, content in INSTALLED.items():
+        (top / name).write_bytes(content)
+    header = RpmHeader.parse(HEADER)
+    header.set_strings(Tag.DIRNAMES, [f"{tmp_path}/".encode(), f"{top}/".encode()])
+    for server in fleet.servers.values():
+        for name, text in {"rpm": RPM, "docker": DOCKER, "yum": "exit 1", "systemctl": "exit 3"}.items():
+            server.program(name, text)
+        (server.home / "header").write_text(header.serialize().removeprefix(MAGIC).hex())
+        (server.home / "build").write_text(build_of(header.serialize()))
+        (server.home / "verify").write_text(f"missing   c {top}/zk\n")
+        (server.home / "id").write_text(f"sha256:{'a' * 64}\n")
+    with fleet.hosts() as opened:
+        yield opened
+
+
+def back_up(hosts: Hosts, directory: Path) -> tuple[Backup, int]:
+    with Store.create(directory / "backups").writer("site", Recipients()) as writer:
+        writer.parts["software"] = SoftwarePart(hosts, BackupSelection()).save(writer)
+        return writer.finish(), writer.new_bytes
+
+
+def test_each_thing_is_saved_once_and_again_only_when_it_changes(hosts: Hosts, fleet: Fleet, tmp_path: Path) -> None:
+    first, _ = back_up(hosts, tmp_path)
+    package, image = "software/packages/docker-engine-1.0-1.noarch.rpm", f"software/images/shop_latest-{'a' * 12}.tar"
+    assert first.names() == ["software/contents.json", image, package]
+    assert first.entry(package).facts["verify"] == [f"missing   c {tmp_path}/installed/zk"]
+    assert first.manifest.parts["software"]["text"].endswith("rebuilt from installed files: docker-engine-1.0-1")
+    assert rebuildable(first, hosts) == {"node1": [], "node2": []}
+
+    assert back_up(hosts, tmp_path)[1] == 0
+    assert (fleet["node1"].home / "saved").read_text() == "shop:latest\n"
+    assert not (fleet["node2"].home / "saved").exists()
+
+    (fleet["node2"].home / "id").write_text(f"sha256:{'b' * 64}\n")
+    assert rebuildable(first, hosts) == {"node1": [], "node2": [f"image shop:latest ({'b' * 12})"]}
+    assert rebuildable(back_up(hosts, tmp_path)[0], hosts) == {"node1": [], "node2": []}
+
+
+def test_a_package_is_rebuilt_from_the_host_with_the_fewest_changes(hosts: Hosts, fleet: Fleet, tmp_path: Path) -> None:
+    (fleet["node2"].home / "verify").write_text("")
+    backup, _ = back_up(hosts, tmp_path)
+    assert backup.entry(backup.names("software/packages/")[0]).facts["source"] == "node2"
+
+
+def test_an_image_that_docker_fails_to_save_is_not_stored(hosts: Hosts, fleet: Fleet, tmp_path: Path) -> None:
+    (fleet["node1"].home / "broken").touch()
+    with pytest.raises(StepFailed, match="node1: image shop:latest"):
+        back_up(hosts, tmp_path)
+    assert not any(b"layers" in path.read_bytes() for path in (tmp_path / "backups").glob("files/*/*"))
+
+
+def test_a_damaged_header_is_refused(hosts: Hosts, fleet: Fleet, tmp_path: Path) -> None:
+    (fleet["node1"].home / "header").write_text(HEADER.hex())
+    with pytest.raises(BackupError, match=r"node1: cannot rebuild docker-engine-1\.0-1\.noarch: .* another digest"):
+        back_up(hosts, tmp_path)
+
+
+def test_a_host_that_cannot_be_examined_fails_the_part_after_the_others(
+    hosts: Hosts, fleet: Fleet, tmp_path: Path
+) -> None:
+    complete, _ = back_up(hosts, tmp_path)
+    fleet["node1"].program("rpm", "exit 1")
+    assert rebuildable(complete, hosts) == {"node1": ["unknown: rpm lists no package"], "node2": []}
+    with Store.create(tmp_path / "other").writer("site", Recipients()) as writer:
+        with pytest.raises(BackupError, match="could not determine the software of node1"):
+            SoftwarePart(hosts, BackupSelection()).save(writer)
+        assert writer.entries.keys() == complete.manifest.entries.keys()
+
+
+def test_zookeepers_directory_is_saved_as_a_release_without_data_and_settings(fleet: Fleet, tmp_path: Path) -> None:
+    home = tmp_path / "it's hdp"
+    kept = ["bin/zkServer.sh", "lib/log4j.jar", "zookeeper-3.4.6.2.4.0.0-169.jar"]
+    outside = ["../etc/zoo.cfg", "../etc/log4j.properties", "../share/netty.jar"]
+    for name in (*kept, *outside, "logs/zookeeper.log", "data/version-2/log.1", "data/acceptedEpoch", "zookeeper.out"):
+        (home / name).parent.mkdir(parents=True, exist_ok=True)
+        (home / name).write_text(name)
+    (home / "conf").symlink_to(tmp_path / "etc")
+    (home / "lib/netty.jar").symlink_to(tmp_path / "share/netty.jar")
+    (home / "man").symlink_to(tmp_path / "gone")
+    with fleet.hosts() as opened, Store.create(tmp_path / "backups").writer("site", Recipients()) as writer:
+        zookeeper = opened.site.zookeeper.model_copy(update={"home": str(home), "data_dir": f"{home}/data"})
+        site = opened.site.model_copy(update={"zookeeper": zookeeper})
+        with Hosts.of(site) as hosts:
+            save_zookeeper(Harvest(writer), hosts, "node1", "3.4.6")
+        (archive := tmp_path / "saved.tar.gz").write_bytes(writer.finish().read(entry_name(zookeeper_file("3.4.6"))))
+    with tarfile.open(archive) as tar:
+        assert {member.name for member in tar if member.isreg()} == {
+            f"zookeeper/{name}" for name in (*kept, "lib/netty.jar", "conf/log4j.properties")
+        }
+    assert zookeeper_archive.defect(archive) is None

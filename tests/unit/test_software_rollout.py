@@ -1,0 +1,162 @@
+"""The parameter `software`: a rollout installs saved files, and asks no repository."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+from local_host import LocalHost
+from saved_software import DOCKER, MESOS, write_software
+
+from runbook.errors import ParameterError, StepFailed
+from runbook.remote.step import Change, Step
+from runbook.services.docker import steps as docker
+from runbook.services.marathon import steps as marathon
+from runbook.services.mesos import steps as mesos
+from runbook.services.versions import review
+from runbook.services.zookeeper.install import installation
+from runbook.site import Site
+from runbook.steps import saved
+
+ROLES = ["zookeeper", "mesos_master", "mesos_slave", "marathon", "docker"]
+GONE = {"file": "gone", "sha256": "0" * 64}
+RPM = """\
+for name; do :; done
+version=$(sed -n "s/^$name //p" "$INSTALLED"); [ -n "$version" ] || exit 1
+case $3 in (present*) echo "present=$name $version";; (*) echo "$version";; esac
+"""
+Load = Callable[..., Site]
+
+
+@pytest.fixture
+def load(tmp_path: Path) -> Load:
+    write_software(tmp_path / "software", "mysql:5.7.13", "shop:latest", "192.0.2.1:8600/pushed:1")
+
+    def loaded(**fields: Any) -> Site:
+        hosts = [{"name": f"node{n}", "address": f"192.0.2.{n}", "roles": ROLES} for n in (1, 2, 3)]
+        images = {"mysql": {"tag": "mysql:5.7.13", **GONE}}
+        data = {"name": "site", "hosts": hosts, "images": images, "software": "software", **fields}
+        return Site.parse(json.dumps(data), tmp_path / "site.yml")
+
+    return loaded
+
+
+@pytest.fixture
+def installed(host: LocalHost, program: Callable[[str, str], None], tmp_path: Path) -> Path:
+    """The file with a line `NAME VERSION` for each installed package."""
+    program("rpm", RPM)
+    program("yum", f"touch {tmp_path}/yum-was-called")
+    program("docker", "exit 1")
+    host.environment["INSTALLED"] = str(file := tmp_path / "installed")
+    file.touch()
+    return file
+
+
+def uploads(change: Change | None) -> list[str]:
+    assert change is not None
+    return [upload.local.stem for upload in change.uploads]
+
+
+def mesos_package(site: Site) -> Step:
+    return mesos.install(site)[-1]
+
+
+def test_missing_files_come_from_the_software_and_present_ones_stay(load: Load, tmp_path: Path) -> None:
+    site = load(artifacts={"marathon": GONE})
+    assert site.missing_files() == []
+    assert marathon.install(site).file == tmp_path / "software/packages/marathon.rpm"
+    assert site.image("mysql").file.parent == tmp_path / "software/images"
+    (tmp_path / "gone").touch()
+    site = load(artifacts={"marathon": GONE})
+    assert marathon.install(site).file == site.image("mysql").file == tmp_path / "gone"
+
+
+def test_without_the_parameter_nothing_is_added(load: Load) -> None:
+    site = load(software=None)
+    assert (site.saved_software, site.artifacts, installation(site), saved.java(site)) == (None, {}, (), ())
+    assert "yum -y -q install" in mesos_package(site).script(Change("install"))
+    assert [step.tag for step in docker.image_steps(site, site.hosts[0])] == ["mysql:5.7.13"]
+
+
+def test_a_package_comes_with_the_dependencies_that_the_host_lacks(
+    load: Load, host: LocalHost, installed: Path
+) -> None:
+    installed.write_text("apr 9.9-1\n")
+    change = host.plan(step := mesos_package(load()))
+    assert change is not None
+    assert uploads(change) == ["mesos", "subversion"]
+    assert step.script(change) == f"rpm -Uvh --oldpackage {' '.join(upload.remote for upload in change.uploads)}\n"
+    installed.write_text(f"mesos {MESOS}\n")
+    assert host.plan(step) is None
+
+
+def test_docker_without_a_version_is_the_saved_one(
+    load: Load, host: LocalHost, installed: Path, tmp_path: Path
+) -> None:
+    installed.write_text("docker-engine-selinux 1.10.0-1\n")
+    change = host.plan(step := docker.install(site := load()))
+    assert change is not None
+    assert DOCKER in change.summary
+    assert uploads(change) == ["docker-engine", "docker-engine-selinux"]
+    assert "yum" not in step.script(change) + review.question(site, site.hosts[0])
+    assert not (tmp_path / "yum-was-called").exists()
+
+
+def test_another_version_than_the_saved_one_is_refused(load: Load, host: LocalHost, installed: Path) -> None:
+    site = load(mesos={"version": "0.28.2-1"})
+    message = f"has no package mesos 0.28.2-1, only {MESOS}"
+    assert [problem.message.endswith(message) for problem in site.missing_files()] == [True]
+    with pytest.raises(StepFailed, match=message):
+        host.plan(mesos_package(site))
+
+
+def test_java_is_installed_only_where_there_is_none(load: Load) -> None:
+    [step] = saved.java(load())
+    assert uploads(step.plan("")) == ["openjdk"]
+    assert step.plan("needless=yes\n") is None
+
+
+def test_an_existing_zookeeper_stays(load: Load, host: LocalHost, tmp_path: Path) -> None:
+    (tmp_path / "hdp/bin").mkdir(parents=True)
+    (tmp_path / "hdp/bin/zkServer.sh").touch()
+    step = installation(load(zookeeper={"home": str(tmp_path / "hdp")}))[-1]
+    assert host.plan(step) is None
+    assert uploads(step.plan("installed=\njava=yes\nstaged=\n")) == ["zookeeper.tar"]
+
+
+def test_images_of_undeclared_apps_are_loaded_but_never_replace_one(load: Load) -> None:
+    hosts = [
+        {"name": f"node{n}", "address": f"192.0.2.{n}", "roles": ROLES + ["registry"] * (n == 1)} for n in (1, 2, 3)
+    ]
+    site = load(hosts=hosts)
+    _, shop = docker.image_steps(site, site.hosts[1])
+    assert shop.tag == "shop:latest"
+    assert len(uploads(shop.plan("image=\nstaged=no\n"))) == 1
+    assert shop.plan(f"image=sha256:{'f' * 64} []\nstaged=no\n") is None
+
+
+@pytest.mark.parametrize(
+    ("content", "message"),
+    [
+        (None, "No such file"),
+        ("[", "damaged"),
+        ('{"format": 2}', "format 2 is not known"),
+        (json.dumps({"zookeeper": {"file": "zookeeper/../../x", "sha256": "0" * 64}}), "damaged"),
+    ],
+)
+def test_an_unusable_list_is_a_problem_of_the_parameter(
+    load: Load, tmp_path: Path, content: str | None, message: str
+) -> None:
+    (listed := tmp_path / "software/contents.json").unlink()
+    if content is not None:
+        listed.write_text(content)
+    with pytest.raises(ParameterError, match=f"software: .*contents.json: {message}"):
+        load()
+
+
+def test_a_missing_dependency_is_found_before_any_host_is_asked(load: Load, tmp_path: Path) -> None:
+    (gone := tmp_path / "software/packages/subversion.rpm").unlink()
+    assert [problem.message for problem in load().missing_files()] == [f"{gone} is missing"]
