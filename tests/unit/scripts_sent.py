@@ -618,8 +618,8 @@ def kinds() -> set[type[Step]]:
 
 
 HOSTS_RUN = (
-    r"(?!(?:asyncio|preflight|subprocess|running|action|api|step|registry|web)\.)"
-    r"(?!(?:_RollingSlaves|DeployedApp|ScaledApp|MovedTasks|AppImage)\().*\.run(_checked)?"
+    r"(?!(?:asyncio|invocation|preflight|subprocess|running|action|api|step|registry|web)\.)"
+    r"(?!(?:Invocation\.of|_RollingSlaves|DeployedApp|ScaledApp|MovedTasks|AppImage)\().*\.run(_checked)?"
 )
 """Calls of `Hosts.run`; other things in the package have a `run` as well."""
 

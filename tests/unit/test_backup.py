@@ -39,7 +39,7 @@ from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.gate_request import GateRequest
 from runbook.remote.hosts import Hosts
 from runbook.site import Site
-from runbook.store import Backup, BackupWriter, Identities, Store
+from runbook.store import Backup, BackupWriter, Identities, Recipients, Store
 
 FORMAT_1 = Path(__file__).parents[1] / "payloads" / "backups" / "format-1"
 NOTEBOOKS = Path(__file__).parents[2] / "notebooks"
@@ -383,6 +383,23 @@ def test_the_daily_check_reports_the_last_backup_and_proof(cluster: dict[str, st
     with pytest.raises(ChapterFailed, match=r"database of .* can be restored: compared"):
         prove()
     assert checked()["the last proof of a restore failed"] is Severity.PROBLEM
+
+
+def test_the_daily_check_names_the_hosts_that_could_not_be_rebuilt(
+    cluster: dict[str, str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def found() -> list[tuple[str, str]]:
+        with Hosts.of(Site.load("site.yml")) as hosts:
+            findings = backups.findings(hosts, Thresholds.of({"backups": "backups"}), datetime.now(UTC))
+            return [(item.subject, item.cause) for item in findings if "rebuilt" in item.cause]
+
+    back_up()
+    assert found() == [("", "no host could be rebuilt")]
+    with store().writer("test", Recipients()) as writer:
+        writer.parts["software"] = {"text": writer.add_json("software/contents.json", {}).sha256}
+        writer.finish()
+    monkeypatch.setattr(backups, "rebuildable", lambda backup, hosts: {"node1": ["the package mesos"], "node2": []})
+    assert found() == [("node1", "could not be rebuilt"), ("", "hosts that could be rebuilt")]
 
 
 # commands

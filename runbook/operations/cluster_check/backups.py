@@ -10,11 +10,13 @@ import humanize
 
 from runbook.errors import BackupError
 from runbook.findings import Finding, Severity
+from runbook.operations.backup.software.coverage import rebuildable
+from runbook.operations.backup.software.part import SoftwarePart
 from runbook.operations.cluster_check.thresholds import Thresholds
 from runbook.remote.hosts import Hosts
 from runbook.store import Store
 from runbook.store.proofs import RestoreProof
-from runbook.wording import plural
+from runbook.wording import first, plural
 
 MAKE = "run: runbook backup SITE --to DIR"
 PROVE = "run: runbook backup verify DIR --restore SITE"
@@ -47,6 +49,24 @@ def findings(hosts: Hosts, limits: Thresholds, now: datetime) -> Iterator[Findin
             yield _aged("the last proved restore", now - proof.time, 24 * limits.proof_days, evidence, PROVE)
         else:
             yield Finding("", "the last proof of a restore failed", evidence, "read that record")
+    yield from _rebuilding(store, hosts)
+
+
+def _rebuilding(store: Store, hosts: Hosts) -> Iterator[Finding]:
+    """Compare the software of each host with the last backup that has any."""
+    try:
+        backup = store.find("last", hosts.site.name, [SoftwarePart.name])
+    except BackupError as error:
+        yield Finding("", "no host could be rebuilt", error.message, MAKE)
+        return
+    lacking = rebuildable(backup, hosts)
+    for host, missing in lacking.items():
+        if missing:
+            hint = f"{MAKE}; keep your own copy of what that run names as not covered"
+            evidence = f"{backup.id} lacks {first(missing, 5)}"
+            yield Finding(host, "could not be rebuilt", evidence, hint, Severity.WARNING)
+    if whole := [host for host, missing in lacking.items() if not missing]:
+        yield Finding("", "hosts that could be rebuilt", f"{first(whole, 20)}, from {backup.id}", "", Severity.OK)
 
 
 def _aged(what: str, age: timedelta, hours: float, evidence: str, hint: str) -> Finding:
