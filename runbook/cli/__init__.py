@@ -36,6 +36,7 @@ COMMANDS: Mapping[str, str] = {
     "bundle": "bundle",
     "check": "rollout",
     "console": "pages",
+    "export": "export",
     "images": "images",
     "init": "workspace",
     "new": "new",

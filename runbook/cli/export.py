@@ -1,0 +1,110 @@
+"""`runbook export`."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+
+from runbook.cli.common import DIRECTORY, FILE, echo, print_table
+
+if TYPE_CHECKING:
+    from runbook.export.run import Target
+
+_sources = click.argument("paths", metavar="SOURCE...", nargs=-1, required=True, type=click.Path(path_type=Path))
+_identities = click.option(
+    "--identity", "identities", type=FILE, multiple=True, help="Private key that decrypts the backup."
+)
+_to = click.option("--to", type=DIRECTORY, required=True, help="A new or empty directory, or an earlier export.")
+_strict = click.option("--strict", is_flag=True, help="Exit with status 3 unless every field is mapped exactly.")
+
+
+@click.group()
+def export() -> None:
+    """Export the apps to Kubernetes or Compose. Nothing on the cluster is changed.
+
+    SOURCE is a parameter file (its running Marathon is read), a backup or a directory of backups (the last one is
+    read), or files and directories with apps, groups and pods of Marathon 1.1 to 1.11.
+    """
+
+
+@export.command()
+@_sources
+@_to
+@_strict
+@_identities
+def kubernetes(paths: tuple[Path, ...], to: Path, strict: bool, identities: tuple[Path, ...]) -> None:
+    """Write a file for each app, a kustomization, and a report on every field.
+
+    The first run also writes decisions.yml into the directory. Edit it, and repeat the command.
+    """
+    _export("kubernetes", paths, to, strict, identities)
+
+
+@export.command()
+@_sources
+@_to
+@_strict
+@_identities
+def compose(paths: tuple[Path, ...], to: Path, strict: bool, identities: tuple[Path, ...]) -> None:
+    """Write a file for each app, compose.yaml, and a report on every field.
+
+    The first run also writes decisions.yml into the directory. Edit it, and repeat the command.
+    """
+    _export("compose", paths, to, strict, identities)
+
+
+def _export(target: Target, paths: tuple[Path, ...], to: Path, strict: bool, identities: tuple[Path, ...]) -> None:
+    from runbook.export import run, sources
+
+    report = run.export(target, sources.read(paths, identities=identities), to)
+    echo("\n".join(report.text()))
+    echo(f"every field: {to / 'report.html'}; decide what is marked with ! in {to / 'decisions.yml'}, and repeat")
+    if strict and not report.is_exact:
+        echo("--strict: the export is not exact", err=True)
+        raise click.exceptions.Exit(3)
+
+
+@export.command()
+@_sources
+@click.option(
+    "--new",
+    metavar="APP=HOST:PORT",
+    multiple=True,
+    required=True,
+    help="Where the first port of an app answers now. APP:1=… names its second port; HOST may begin with https://.",
+)
+@click.option("--old", metavar="APP=HOST:PORT", multiple=True, help="Likewise.  [default: a running task of the site]")
+@click.option("--path", "urls", metavar="PATH", multiple=True, help="Request this path from both sides as well.")
+@click.option("--status-only", is_flag=True, help="Do not compare the bodies of the answers to --path.")
+@_identities
+def compare(
+    paths: tuple[Path, ...],
+    new: tuple[str, ...],
+    old: tuple[str, ...],
+    urls: tuple[str, ...],
+    status_only: bool,
+    identities: tuple[Path, ...],
+) -> None:
+    """Probe old and new side by side, with the health checks of each app and with given paths.
+
+    Exit status 3 means that a probe differs, or fails on both sides. Certificates are not verified.
+    """
+    from rich.table import Table
+    from rich.text import Text
+
+    from runbook.export import compare as probes
+    from runbook.export import sources
+
+    content = sources.read(paths, identities=identities)
+    pairs = probes.compare(content, new, old, urls, bodies=not status_only)
+    table = Table("app", "probe", "old", "new", "outcome", box=None, pad_edge=False)
+    for pair in pairs:
+        table.add_row(*map(Text, (pair.app, pair.probe, pair.old, pair.new, pair.outcome)))
+    print_table(table)
+    same, left_out = (sum(pair.outcome == outcome for pair in pairs) for outcome in ("same", "not evaluated"))
+    apps = f"{len({pair.app for pair in pairs})} of {len(content.workloads)} apps compared"
+    echo(f"{apps}: {same} of {len(pairs)} probes the same, {left_out} not evaluated")
+    if same + left_out < len(pairs):
+        raise click.exceptions.Exit(3)

@@ -1,0 +1,167 @@
+"""Probe the old and the new deployment of apps side by side. Only GET requests and TCP connections are made."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import Literal
+
+from runbook.concurrency import run_concurrently
+from runbook.errors import COMMAND_LINE, ParameterError, Problem, RunbookError
+from runbook.export.decisions import Decisions
+from runbook.export.model import Deployable
+from runbook.export.plan import read_workload
+from runbook.export.sources import SourceContent, SourceItem
+from runbook.remote.routes import open_connection
+from runbook.services.common.http import Endpoint, Timeouts
+from runbook.site.errors import did_you_mean
+
+_ASSIGNMENT = re.compile(r"([^:=]+)(?::([0-9]{1,3}))?=(?:(https?)://)?([\w.-]+|\[[0-9a-fA-F:]+\]):([0-9]{1,5})/?")
+_TIMEOUT = 20  # seconds, as for Marathon's checks
+
+
+@dataclass(frozen=True)
+class PortAddress:
+    """Where a port of an app is reached. Without a `scheme`, that of the check applies."""
+
+    host: str
+    port: int
+    scheme: str = ""
+
+
+@dataclass(frozen=True)
+class ProbeAnswer:
+    """What one side answered. `status` is None without an answer, and 0 for a TCP connection."""
+
+    status: int | None
+    text: str
+    body: bytes = b""
+
+    @property
+    def is_healthy(self) -> bool:
+        """Whether Marathon would count it as healthy."""
+        return self.status is not None and (self.status == 0 or 200 <= self.status < 400)
+
+
+@dataclass(frozen=True)
+class ProbePair:
+    """One probe of both sides."""
+
+    app: str
+    probe: str
+    old: str
+    new: str
+    outcome: Literal["same", "differs", "both fail", "not evaluated"]
+
+
+def compare(
+    content: SourceContent, new: Sequence[str], old: Sequence[str], paths: Sequence[str], *, bodies: bool = True
+) -> list[ProbePair]:
+    """Run the health checks of apps on both sides, and request `paths` from each port that `new` names.
+
+    `new` and `old` have items `APP[:PORT INDEX]=HOST:PORT`. Without one in `old`, a running task is asked if the source
+    is a site. A health check must succeed on both sides; a path must give the same status, and with `bodies` the same
+    body. Raises ParameterError before any probe.
+    """
+    items = {item.id: item for item in content.workloads}
+    news, olds = _addresses("--new", new, items), _addresses("--old", old, items)
+    workloads = {id: read_workload(items[id], Decisions(), content, ()) for id, _ in news}
+    for path in paths:
+        if not re.fullmatch(r"/[!-~]*", path):
+            raise _wrong("--path", "not the path of a URL", "begin it with /, and encode blanks")
+    for id, index in olds.keys() - news.keys():
+        raise _wrong("--old", f"port {index} of {id} has no --new", "name both sides")
+    for id, index in news:
+        if index >= max(1, len(workloads[id].ports)):
+            raise _wrong("--new", f"{id} has no port {index}", "count its ports from 0")
+        if (id, index) not in olds:
+            olds[id, index] = _of_task(items[id], index, content.is_live)
+
+    def probe(id: str) -> list[ProbePair]:
+        sides = {index: (olds[app, index], address) for (app, index), address in news.items() if app == id}
+        return list(_probes(workloads[id], sides, paths, bodies))
+
+    return [pair for pairs in run_concurrently(probe, sorted(workloads)) for pair in pairs]
+
+
+def _wrong(option: str, message: str, hint: str) -> ParameterError:
+    return ParameterError([Problem(COMMAND_LINE, 0, option, message, hint)])
+
+
+def _addresses(option: str, texts: Sequence[str], items: dict[str, SourceItem]) -> dict[tuple[str, int], PortAddress]:
+    addresses = {}
+    for text in texts:
+        if not (match := _ASSIGNMENT.fullmatch(text)) or not 0 < int(match[5]) < 65_536:
+            raise _wrong(option, "expected APP=HOST:PORT", "write /web=192.0.2.1:80, or /web:1=… for its second port")
+        if (id := f"/{match[1].strip('/')}") not in items:
+            raise _wrong(option, f"the source has no app {id}", did_you_mean(id, items) or "copy it from the report")
+        if (key := (id, int(match[2] or 0))) in addresses:
+            raise _wrong(option, f"port {key[1]} of {id} is named twice", "name it once")
+        addresses[key] = PortAddress(match[4], int(match[5]), match[3] or "")
+    return addresses
+
+
+def _of_task(item: SourceItem, index: int, is_live: bool) -> PortAddress:
+    """Return the address of a running task. Those in a saved answer may belong to another program by now."""
+    for task in item.root.value.get("tasks", ()) if is_live else ():
+        if task.get("startedAt") and task.get("state", "TASK_RUNNING") == "TASK_RUNNING" and task["ports"][index:]:
+            return PortAddress(task["host"], task["ports"][index])
+    raise _wrong("--old", f"no running task of {item.id} is known", f"name one: --old {item.id}:{index}=HOST:PORT")
+
+
+def _probes(
+    workload: Deployable, sides: dict[int, tuple[PortAddress, PortAddress]], paths: Sequence[str], bodies: bool
+) -> Iterator[ProbePair]:
+    id, numbers, checked = workload.id.value, [port.number for port in workload.ports], set()
+
+    def both(index: int, kind: str, path: str, timeout: int = _TIMEOUT) -> list[ProbeAnswer]:
+        label = workload.labels.get(f"HAPROXY_{index}_VHOST")
+        host = label.value.split(",")[0].strip() if label else ""
+        return [_ask(address, kind, path, host, timeout) for address in sides[index]]
+
+    for check in (check for container in workload.containers for check in container.health):
+        name = f"health check: {check.kind}" + (f" {check.path}" if check.kind.startswith("http") else "")
+        index = numbers.index(check.port) if check.port in numbers else -1
+        if check.kind == "command":
+            yield ProbePair(id, name, "", "it runs only inside the container", "not evaluated")
+        elif index not in sides:
+            yield ProbePair(id, name, "", f"no --new for port {index if index >= 0 else check.port}", "not evaluated")
+        else:
+            checked.add(index)
+            yield _of_health(id, name, *both(index, check.kind, check.path, check.timeout))
+    for index in sorted(sides):
+        if index not in checked:
+            yield _of_health(id, f"port {index}: tcp", *both(index, "tcp", ""))
+        for path in paths:
+            old, new = both(index, "http", path)
+            outcome: Literal["same", "differs", "both fail"] = "same"
+            if all(answer.status is None or answer.status >= 500 for answer in (old, new)):
+                outcome = "both fail"
+            elif old.status != new.status or (bodies and old.body != new.body):
+                outcome = "differs"
+            other = ", another body" if old.status == new.status and old.body != new.body else ""
+            yield ProbePair(id, f"port {index}: GET {path}", old.text, new.text + other, outcome)
+
+
+def _of_health(id: str, name: str, old: ProbeAnswer, new: ProbeAnswer) -> ProbePair:
+    if old.is_healthy != new.is_healthy:
+        return ProbePair(id, name, old.text, new.text, "differs")
+    return ProbePair(id, name, old.text, new.text, "same" if old.is_healthy else "both fail")
+
+
+def _ask(address: PortAddress, kind: str, path: str, host: str, timeout: int) -> ProbeAnswer:
+    """Probe one side. Like Marathon, follow no redirect and verify no certificate."""
+    try:
+        if kind == "tcp":
+            open_connection(address.host.strip("[]"), address.port, timeout).close()
+            return ProbeAnswer(0, "connected")
+        url = f"{address.scheme or kind}://{address.host}:{address.port}"
+        headers = {"Host": host} if re.fullmatch(r"[\w.-]+", host, re.ASCII) else {}
+        with Endpoint(url, timeouts=Timeouts(timeout, timeout, timeout), verify=False) as endpoint:
+            answer = endpoint.get(path, headers=headers, expect=range(100, 1000))
+        return ProbeAnswer(answer.status, f"{answer.status}, {len(answer.body):,} bytes", answer.body)
+    except OSError as error:
+        return ProbeAnswer(None, error.strerror or str(error))
+    except RunbookError as error:
+        return ProbeAnswer(None, error.message)

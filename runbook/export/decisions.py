@@ -1,0 +1,189 @@
+"""What the operator decides, and the commented file for it. The first export writes the file; none changes it."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Mapping, Sequence
+from pathlib import Path
+from typing import Annotated, Any, Literal
+
+from pydantic import AfterValidator, Field, ValidationError
+
+from runbook.errors import ParameterError
+from runbook.export.ledger import dotted, leaves
+from runbook.export.yaml_text import scalar
+from runbook.site import yaml_source
+from runbook.site.errors import did_you_mean, record_errors
+from runbook.site.schema import Parameters
+from runbook.site.source import Location, ParameterFile, read_text
+from runbook.site.values import refusal
+
+FILE = "decisions.yml"
+LONGEST_NAME = 48
+"""A StatefulSet's name has at most 52 characters, and a label's value 63; suffixes need the rest."""
+
+_PART = r"[a-z0-9]+(?:(?:[._]|__|-+)[a-z0-9]+)*"
+_REPOSITORY = rf"(?:[A-Za-z0-9][A-Za-z0-9.-]*(?::[0-9]+)?/)?{_PART}(?:/{_PART})*"
+IMAGE = re.compile(rf"{_REPOSITORY}(?::\w[\w.-]{{0,127}})?(?:@sha256:[0-9a-f]{{64}})?", re.ASCII)
+"""A reference to an image (source: the package `reference` of distribution)."""
+
+_OF_KUBERNETES = ("namespace", "namespaces", "storage_class", "ingress_class", "pull_secret", "nodes", "service_type")
+
+
+def _like(pattern: str, noun: str, example: str) -> AfterValidator:
+    def validate(text: str) -> str:
+        if not re.fullmatch(pattern, text, re.ASCII):
+            raise refusal(f"not {noun}", f"write it like {example}")
+        return text
+
+    return AfterValidator(validate)
+
+
+_Image = Annotated[str, _like(IMAGE.pattern, "a reference to an image", "registry.example.org/base:1.0")]
+_Prefix = Annotated[str, _like(r"[\w.-]+(:\d+)?(/[a-z0-9._-]+)*", "a registry", "registry.example.org/team")]
+_Label = Annotated[str, _like(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?", "a DNS label", "shop-2")]
+_Domain = Annotated[str, _like(r"(?=.{1,63}$)[a-z0-9]+([.-]+[a-z0-9]+)*", "a DNS name", "worker-1.example.org")]
+_Name = Annotated[str, _like(rf"(?=.{{1,{LONGEST_NAME}}}$)[a-z][a-z0-9]*(-[a-z0-9]+)*", "a short DNS label", "shop-2")]
+
+
+class AppDecisions(Parameters):
+    """The decisions for one app. `_TEMPLATE` describes them."""
+
+    name: _Name | None = None
+    image: _Image | None = None
+    host_network: bool | None = None
+    service_type: Literal["ClusterIP", "NodePort", "LoadBalancer"] | None = None
+    skip: bool = False
+    plain: tuple[str, ...] = ()
+    secret: tuple[str, ...] = ()
+    accept: tuple[str, ...] = ()
+
+
+_UNDECIDED = AppDecisions()
+
+
+class Decisions(Parameters):
+    """The decisions for an export. `_TEMPLATE` describes them."""
+
+    base_image: _Image | None = None
+    fetch_image: _Image = "alpine:3.21"
+    registries: dict[_Prefix, _Prefix] = Field(default_factory=dict)
+    namespace: _Label | None = None
+    namespaces: dict[str, _Label] = Field(default_factory=dict)
+    storage_class: _Domain | None = None
+    ingress_class: _Domain | None = None
+    pull_secret: _Domain | None = None
+    nodes: dict[str, _Domain] = Field(default_factory=dict)
+    apps: dict[str, AppDecisions | None] = Field(default_factory=dict)
+
+    def of(self, id: str) -> AppDecisions:
+        """Return the decisions for an app."""
+        return self.apps.get(id) or _UNDECIDED
+
+    def namespace_of(self, id: str) -> str | None:
+        """Return the namespace of the app itself or of its innermost group that has one, else the general one."""
+        while id and id not in self.namespaces:
+            id = id.rpartition("/")[0]
+        return self.namespaces.get(id, self.namespace)
+
+
+def load(path: Path, target: str, apps: Mapping[str, Any]) -> Decisions:
+    """Read a file of decisions. `apps` has the definition of each app by its id.
+
+    Raises ParameterError, also for a decision that would have no effect: on an unknown app or field, or for the other
+    target.
+    """
+    file = yaml_source.parse(read_text(path), path, may_be_empty=True)
+    given = {key: value for key, value in file.data.items() if value is not None or key not in Decisions.model_fields}
+    try:
+        decisions = Decisions.model_validate(given, context=file)
+    except ValidationError as error:
+        record_errors(error, file, Decisions)
+    else:
+        _refuse_idle(decisions, file, target, apps)
+    if file.problems:
+        raise ParameterError(file.problems)
+    return decisions
+
+
+def _refuse_idle(decisions: Decisions, file: ParameterFile, target: str, apps: Mapping[str, Any]) -> None:
+    def unknown(place: Location, noun: str, name: str, known: Collection[str]) -> None:
+        file.refuse(
+            place, f"the source has no such {noun}", did_you_mean(name, sorted(known)) or "copy it from the report"
+        )
+
+    for id in decisions.namespaces:
+        if not any(f"{app}/".startswith(f"{id}/") for app in apps) or not id:
+            unknown(("namespaces", id), "app or group", id, apps)
+    for id in decisions.apps:
+        if id not in apps:
+            unknown(("apps", id), "app", id, apps)
+            continue
+        fields = {dotted(leaf[:end]) for leaf in leaves(apps[id]) for end in range(1, len(leaf) + 1)}
+        for key in ("plain", "secret"):
+            for position, name in enumerate(getattr(decisions.of(id), key)):
+                if name not in fields:
+                    unknown(("apps", id, key, position), "field", name, fields)
+    places: list[Location] = [(key,) for key in _OF_KUBERNETES if getattr(decisions, key, None)]
+    places += [("apps", id, "service_type") for id in decisions.apps if decisions.of(id).service_type]
+    for place in places if target == "compose" else ():
+        file.refuse(place, "has no effect on Compose", "remove it")
+
+
+def template(target: str, without_image: Sequence[str], registries: Sequence[str], hosts: Sequence[str]) -> str:
+    """Return the file with every decision as a comment, and what the export found for each."""
+    nodes = _examples(hosts or ["192.0.2.1"], "worker-1")
+    return _TEMPLATE.format(
+        without_image="".join(f"#   {id}\n" for id in without_image),
+        registries=_examples(registries or ["old.example.org:5000"], "registry.example.org/team"),
+        kubernetes=_KUBERNETES.format(hosts=nodes) if target == "kubernetes" else "",
+        service_type=_SERVICE_TYPE if target == "kubernetes" else "",
+    )
+
+
+def _examples(keys: Sequence[str], value: str) -> str:
+    return "".join(f"#  {scalar(key)}: {value}\n" for key in keys)
+
+
+_TEMPLATE = """\
+# Decisions for `runbook export`. Remove the # before a key, set its value, and repeat the export.
+# The export never changes this file. Write no secret into it.
+
+# The image for apps that ran directly on a slave. It needs /bin/sh and every program that they call.
+{without_image}#base_image: registry.example.org/base:1.0
+
+# The image that fetches URIs into the sandbox. It needs sh, wget, tar, gzip and unzip.
+#fetch_image: alpine:3.21
+
+# Where images move: the beginning of the old reference, and what replaces it. Copy the images yourself.
+#registries:
+{registries}
+{kubernetes}# Single apps, by their ids. Fields are named as in the report.
+#apps:
+#  /shop/web:
+#    name: web                        # instead of the name that is derived from the id
+#    image: registry.example.org/web:2
+#    host_network: false              # true: use the network of the host
+{service_type}#    skip: false                      # true: leave the app out
+#    plain: [env.TOKEN_LIFETIME]      # fields that only look like secrets
+#    secret: [env.LICENCE]            # fields that are secrets, and do not look so
+#    accept: [acceptedResourceRoles]  # remarks that you have dealt with; the app is ready when none is left
+"""
+_KUBERNETES = """\
+# The namespace of all apps, and those of single groups or apps. Without one, kubectl chooses.
+#namespace: apps
+#namespaces:
+#  /shop: shop
+
+# The classes of volume claims and of ingresses. Without one, the default of the cluster applies.
+#storage_class: standard
+#ingress_class: nginx
+
+# The Secret with the login to the registry.
+#pull_secret: registry
+
+# The node that succeeds each slave to which an app is bound by a constraint or by its data.
+#nodes:
+{hosts}
+"""
+_SERVICE_TYPE = "#    service_type: ClusterIP          # or NodePort, LoadBalancer\n"

@@ -1,0 +1,107 @@
+"""The directory of an export. Only files that an earlier export wrote, and that are unchanged since, are replaced."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import shutil
+import tempfile
+from collections.abc import Collection, Mapping
+from contextlib import ExitStack
+from pathlib import Path
+
+import msgspec
+
+from runbook.errors import ParameterError, Problem, RunbookError
+from runbook.export import decisions
+from runbook.paths import read_regular
+from runbook.wording import first
+
+LIST = ".export.json"
+_LARGEST = 1 << 30
+_STAGING = ".export-"
+_ANOTHER = "choose a new or empty directory"
+
+
+class WrittenFiles(msgspec.Struct):
+    """The content of `LIST`: the SHA-256 of each file that an export wrote."""
+
+    target: str
+    apps: list[str]
+    files: dict[str, str]
+
+
+def write(directory: Path, target: str, apps: Collection[str], files: Mapping[str, str], template: str) -> None:
+    """Write all `files` of an export of `apps`, or none; and `template` as the file of decisions, if there is none.
+
+    Raises ParameterError if the directory is occupied, and RunbookError if it cannot be written.
+    """
+    contents = {name: text.encode() for name, text in files.items()}
+    written = WrittenFiles(target, sorted(apps), {name: _digest(contents[name]) for name in sorted(contents)})
+    try:
+        earlier = _replaceable(directory, written)
+        if not os.path.lexists(directory / decisions.FILE):
+            contents[decisions.FILE] = template.encode()
+        contents[LIST] = msgspec.json.format(msgspec.json.encode(written), indent=1) + b"\n"
+        _exchange(directory, earlier, contents)
+    except OSError as error:
+        message = f"{directory}: cannot be written: {error.strerror}; it is left as it was"
+        raise RunbookError(message, "choose another directory, or make room") from error
+
+
+def _digest(content: bytes) -> str:
+    return hashlib.sha256(content).hexdigest()
+
+
+def _occupied(directory: Path, message: str, hint: str = _ANOTHER) -> ParameterError:
+    return ParameterError([Problem(directory, 0, "", message, hint)])
+
+
+def _replaceable(directory: Path, new: WrittenFiles) -> list[str]:
+    """Return the files of the earlier export. Raises ParameterError if anything else is in the way."""
+    if not (directory / LIST).exists():
+        names = os.listdir(directory) if directory.exists() else []
+        if others := sorted(name for name in names if name != decisions.FILE and not name.startswith(_STAGING)):
+            raise _occupied(directory, f"the directory is not empty, and has no earlier export: {first(others, 3)}")
+        return []
+    try:
+        old = msgspec.json.decode(read_regular(directory / LIST, _LARGEST), type=WrittenFiles)
+    except msgspec.MsgspecError as error:
+        raise _occupied(directory, f"{LIST} is damaged: {error}") from error
+    if old.target != new.target or set(old.apps).isdisjoint(new.apps):
+        raise _occupied(directory, f"the directory has another export: {first(old.apps, 3)} for {old.target}")
+    inside = [name for name in old.files if not name.startswith("/") and ".." not in name.split("/")]
+    present = [name for name in sorted({*inside, *new.files}) if os.path.lexists(directory / name)]
+    digests = {name: _digest(read_regular(directory / name, _LARGEST)) for name in present}
+    if edited := [name for name in present if digests[name] not in (old.files.get(name), new.files.get(name))]:
+        hint = f"move your changes into {decisions.FILE} or an overlay, and remove these files; or {_ANOTHER}"
+        raise _occupied(directory, f"edited since the last export: {first(edited, 5)}", hint)
+    return [*present, LIST]
+
+
+def _exchange(directory: Path, earlier: Collection[str], contents: Mapping[str, bytes]) -> None:
+    """Write the new files aside, then exchange them for the earlier ones by renaming. Any error undoes it all."""
+    with ExitStack() as undo:
+
+        def make(path: Path) -> None:
+            if not path.is_dir():
+                make(path.parent)
+                path.mkdir()
+                undo.callback(path.rmdir)
+
+        def move(source: Path, destination: Path) -> None:
+            make(destination.parent)
+            source.rename(destination)
+            undo.callback(destination.rename, source)
+
+        make(directory)
+        staging = Path(tempfile.mkdtemp(prefix=_STAGING, dir=directory))
+        undo.callback(shutil.rmtree, staging)
+        for number, content in enumerate(contents.values()):
+            (staging / f"new-{number}").write_bytes(content)
+        for number, name in enumerate(earlier):
+            move(directory / name, staging / f"old-{number}")
+        for number, name in enumerate(contents):
+            move(staging / f"new-{number}", directory / name)
+        undo.pop_all()
+    shutil.rmtree(staging)

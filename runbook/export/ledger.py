@@ -1,0 +1,214 @@
+"""What became of each value of a definition.
+
+A leaf is accounted for only if a reader has read it and a remark covers it. So a field that no reader knows is reported
+as unknown wherever it stands, and so is one that a reader took and a writer forgot.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from enum import IntEnum
+from typing import Any, NamedTuple
+
+from runbook.site.errors import did_you_mean, type_mismatch
+from runbook.site.source import Location
+
+FORGOTTEN = "read, but not written"
+_LARGEST = 2**31 - 1  # Kubernetes has integers of 32 bits
+
+
+class Treatment(IntEnum):
+    """What the export did with a value, from best to worst."""
+
+    MAPPED = 0
+    APPROXIMATED = 1
+    REFUSED = 2
+    UNKNOWN = 3
+
+
+class Need(IntEnum):
+    """What a remark asks of the operator. From `DECISION` on, the app is not written."""
+
+    NOTHING = 0
+    REVIEW = 1
+    DECISION = 2
+    REPAIR = 3
+
+
+class Remark(NamedTuple):
+    """The treatment of the value at `location`, and of all that were read below it."""
+
+    location: Location
+    treatment: Treatment
+    reason: str
+    hint: str = ""
+    need: Need = Need.NOTHING
+
+
+def dotted(location: Location) -> str:
+    """Return the name of a field: `container.volumes[0].mode`."""
+    return "".join(f"[{part}]" if isinstance(part, int) else f".{part}" for part in location).removeprefix(".")
+
+
+def leaves(value: Any, location: Location = ()) -> Iterator[Location]:
+    """Yield the locations of all scalars, empty lists and empty objects."""
+    if value and isinstance(value, dict | list):
+        for key, item in value.items() if isinstance(value, dict) else enumerate(value):
+            yield from leaves(item, (*location, key))
+    else:
+        yield location
+
+
+@dataclass
+class Ledger:
+    """The account of one definition."""
+
+    data: Any
+    read: set[Location] = field(default_factory=set)
+    asked: set[Location] = field(default_factory=set)
+    remarks: dict[Location, list[Remark]] = field(default_factory=dict)
+
+    @property
+    def root(self) -> Cursor:
+        """The whole definition."""
+        return Cursor(self, (), self.data)
+
+    @property
+    def need(self) -> Need:
+        """The most that any remark so far asks for."""
+        return max((remark.need for remarks in self.remarks.values() for remark in remarks), default=Need.NOTHING)
+
+    def add(self, remark: Remark) -> None:
+        """Enter a remark, once."""
+        if remark not in (remarks := self.remarks.setdefault(remark.location, [])):
+            remarks.append(remark)
+
+    def balance(self) -> dict[Location, Remark]:
+        """Return, for every leaf, the worst remark that covers it; of equal ones, the nearest."""
+        return {leaf: self._remark_on(leaf) for leaf in leaves(self.data)}
+
+    def _remark_on(self, leaf: Location) -> Remark:
+        if leaf not in self.read:
+            return self._unknown(leaf)
+        covering = [remark for end in range(len(leaf), -1, -1) for remark in self.remarks.get(leaf[:end], ())]
+        if not covering:
+            return Remark(leaf, Treatment.UNKNOWN, FORGOTTEN, "carry it over by hand", Need.REVIEW)
+        return max(covering, key=lambda remark: remark.treatment)
+
+    def _unknown(self, leaf: Location) -> Remark:
+        """Return the remark on the outermost field above `leaf` that no reader asked for."""
+        place = next((leaf[:end] for end in range(1, len(leaf)) if leaf[:end] not in self.asked), leaf)
+        known = [str(other[-1]) for other in self.asked if other[:-1] == place[:-1] and other != place]
+        hint = (place and did_you_mean(str(place[-1]), sorted(known))) or "check whether the app relies on it"
+        return Remark(place, Treatment.UNKNOWN, "not a known field at this place; not exported", hint, Need.REVIEW)
+
+
+@dataclass(slots=True)
+class Cursor:
+    """A place in a definition, which may be empty. Reading a value of the wrong type blocks the app."""
+
+    ledger: Ledger
+    location: Location
+    value: Any
+
+    def __bool__(self) -> bool:
+        return self.value is not None and self.value != [] and self.value != {}
+
+    def __getitem__(self, key: str) -> Cursor:
+        fields = self._typed(dict, "an object") or {}
+        return self._child(key, fields.get(key), key in fields)
+
+    @property
+    def name(self) -> str:
+        """The name of the field in the report."""
+        return dotted(self.location)
+
+    def each(self) -> list[Cursor]:
+        """Return the items of a list, except empty ones."""
+        items = (self._child(index, item, True) for index, item in enumerate(self._typed(list, "a list") or ()))
+        return [item for item in items if item]
+
+    def pairs(self) -> list[tuple[str, Cursor]]:
+        """Return the entries of an object with free keys, sorted, except empty ones."""
+        fields = self._typed(dict, "an object") or {}
+        return [(key, item) for key in sorted(fields) if (item := self._child(key, fields[key], True))]
+
+    def text(self, default: str = "") -> str:
+        """Read a string."""
+        text: str | None = self._scalar(str, "a string")
+        if text and not text.isprintable() and any(char == "\0" or "\ud800" <= char <= "\udfff" for char in text):
+            self.invalid("has a NUL or half of a surrogate pair")
+            return default
+        return default if text is None else text
+
+    def word(self) -> str:
+        """Read a string, or a number or boolean as JSON writes it."""
+        return str(self.whole().value).lower() if isinstance(self.value, int | float) else self.text()
+
+    def flag(self, default: bool = False) -> bool:
+        """Read a boolean."""
+        value: bool | None = self._scalar(bool, "true or false")
+        return default if value is None else value
+
+    def number(self, default: float = 0, most: float = _LARGEST) -> float:
+        """Read a number from 0 to `most`."""
+        value: float | None = self._scalar((int, float), "a number")
+        if value is not None and (isinstance(value, bool) or not 0 <= value <= most):
+            self.invalid(f"expected a number from 0 to {most}")
+            return default
+        return default if value is None else value
+
+    def integer(self, default: int = 0, most: int = _LARGEST) -> int:
+        """Read a whole number from 0 to `most`."""
+        if (value := self.number(default, most)) != int(value):
+            self.invalid("expected a whole number")
+        return int(value)
+
+    def choice(self, default: str, *others: str) -> str:
+        """Read one of some words."""
+        if (word := self.text(default)) != default and word not in others:
+            self.invalid(f"expected one of {', '.join((default, *others))}")
+            return default
+        return word
+
+    def whole(self) -> Cursor:
+        """Read everything below this place, for a remark that holds whatever it contains."""
+        self.ledger.read.update(leaves(self.value, self.location))
+        return self
+
+    def mapped(self, how: str) -> None:
+        """Note that the target does the same, or that the value has no effect to keep."""
+        if self.value is not None:
+            self.ledger.add(Remark(self.location, Treatment.MAPPED, how))
+
+    def approximated(self, reason: str, hint: str, need: Need = Need.NOTHING) -> None:
+        """Note that the target does something similar."""
+        self.ledger.add(Remark(self.location, Treatment.APPROXIMATED, reason, hint, need))
+
+    def refused(self, reason: str, hint: str, need: Need = Need.REVIEW) -> None:
+        """Note that the value is not exported."""
+        self.ledger.add(Remark(self.location, Treatment.REFUSED, reason, hint, need))
+
+    def invalid(self, reason: str) -> None:
+        """Block the app for a value that Marathon would not accept either."""
+        self.whole().refused(reason, "correct the definition", Need.REPAIR)
+
+    def _child(self, key: str | int, value: Any, present: bool) -> Cursor:
+        child = Cursor(self.ledger, (*self.location, key), value)
+        self.ledger.asked.add(child.location)
+        if present and not child:
+            self.ledger.read.add(child.location)
+            self.ledger.add(Remark(child.location, Treatment.MAPPED, "not set"))
+        return child
+
+    def _typed(self, kind: type | tuple[type, ...], noun: str) -> Any:
+        if isinstance(self.value, kind):
+            return self.value
+        if self:
+            self.invalid(type_mismatch(noun, self.value))
+        return None
+
+    def _scalar(self, kind: type | tuple[type, ...], noun: str) -> Any:
+        self.ledger.read.add(self.location)
+        return self._typed(kind, noun)

@@ -1,0 +1,176 @@
+"""A workload, in terms of neither Marathon nor a target. Marathon's defaults are filled in.
+
+Each part has the place `at` from which it was read. A writer notes there what became of it.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from enum import Enum
+from typing import Generic, Literal, TypeVar
+
+from runbook.export.ledger import Cursor
+
+T = TypeVar("T")
+
+SANDBOX = "/mnt/mesos/sandbox"
+"""Where Mesos mounts the sandbox in a container (the default of the slave's flag `sandbox_directory`)."""
+
+
+@dataclass(frozen=True)
+class Setting(Generic[T]):
+    """A single value and its place."""
+
+    value: T
+    at: Cursor
+
+    def into(self, target: str) -> T:
+        """Return the value, and note that it is mapped to `target`."""
+        self.at.mapped(target)
+        return self.value
+
+
+@dataclass(frozen=True)
+class SecretKey:
+    """A value that the operator must provide. `key` is a variable's name, and is unique in its workload."""
+
+    key: str
+    content: str
+
+
+Pieces = tuple[str | SecretKey, ...]
+"""A text from which the secrets were cut."""
+
+
+class OfInstance(Enum):
+    """Values that are known only when an instance runs."""
+
+    ADDRESS = "address"
+    NAME = "name"
+
+
+@dataclass(frozen=True)
+class EnvVariable:
+    """A variable of the environment. Those that Marathon and Mesos add have no place."""
+
+    value: str | SecretKey | OfInstance
+    at: Cursor | None = None
+
+
+@dataclass(frozen=True)
+class Listener:
+    """A port. The process listens on `number`; `on_host` and `service` are 0 unless the definition fixes them."""
+
+    number: int
+    protocols: tuple[str, ...]
+    name: str
+    on_host: int
+    service: int
+    labels: dict[str, Setting[str]]
+    at: Cursor
+
+
+@dataclass(frozen=True)
+class HealthProbe:
+    """A health or readiness check; times in seconds. With 0 `failures`, an unhealthy instance is never ended."""
+
+    kind: Literal["http", "https", "tcp", "command"]
+    port: int
+    path: str
+    command: Pieces
+    interval: int
+    timeout: int
+    at: Cursor
+    grace: int = 0
+    failures: int = 0
+    delay: int = 0
+
+
+@dataclass(frozen=True)
+class MountedVolume:
+    """Storage at `path`. `source` is a path on the host or in the sandbox, a volume's name, or the key of a secret."""
+
+    kind: Literal["host", "sandbox", "scratch", "persistent", "external", "secret"]
+    source: str
+    path: str
+    read_only: bool
+    at: Cursor
+    mebibytes: int = 0
+
+
+@dataclass(frozen=True)
+class FetchedFile:
+    """A file that is fetched into the sandbox before the start."""
+
+    uri: str | SecretKey
+    file: str
+    extract: bool
+    executable: bool
+    at: Cursor
+
+
+@dataclass(frozen=True)
+class PlacementRule:
+    """One of Marathon's constraints."""
+
+    attribute: str
+    operator: str
+    value: str
+    at: Cursor
+
+
+@dataclass
+class Executable:
+    """One container. `entrypoint` replaces that of the image; `arguments` replace its command.
+
+    `in_sandbox`: whether it starts there. `by_docker`: whether Docker ran it, and not Mesos' own containerizer.
+    `options`: those of `docker run`.
+    """
+
+    name: str
+    image: Setting[str]
+    cpus: Setting[float]
+    mem: Setting[float]
+    disk: Setting[float]
+    gpus: Setting[int]
+    user: Setting[str]
+    tty: Setting[bool]
+    always_pull: Setting[bool]
+    limits: dict[str, Setting[float | None]]
+    privileged: Setting[bool] | None = None
+    by_docker: bool = False
+    in_sandbox: bool = False
+    entrypoint: Setting[list[Pieces]] | None = None
+    arguments: Setting[list[Pieces]] | None = None
+    environment: dict[str, EnvVariable] = field(default_factory=dict)
+    ports: list[Listener] = field(default_factory=list)
+    health: list[HealthProbe] = field(default_factory=list)
+    readiness: list[HealthProbe] = field(default_factory=list)
+    mounts: list[MountedVolume] = field(default_factory=list)
+    downloads: list[FetchedFile] = field(default_factory=list)
+    options: list[Setting[tuple[str, str]]] = field(default_factory=list)
+
+
+@dataclass
+class Deployable:
+    """An app or a pod.
+
+    `upgrade`: the shares of instances that must stay healthy, and that may be added. `hosts`: where its tasks ran.
+    """
+
+    id: Setting[str]
+    instances: Setting[int]
+    on_host_network: Setting[bool]
+    upgrade: Setting[tuple[float, float]]
+    stop_seconds: Setting[int]
+    containers: list[Executable]
+    labels: dict[str, Setting[str]]
+    constraints: list[PlacementRule]
+    dependencies: list[Setting[str]]
+    secrets: list[SecretKey]
+    hosts: list[str]
+
+    @property
+    def ports(self) -> list[Listener]:
+        """The ports of all containers."""
+        return [port for container in self.containers for port in container.ports]

@@ -1,0 +1,314 @@
+"""What the readers of apps and of pods share.
+
+Sources: Marathon's RAML types of 1.4 to 1.11, `AppDefinition.scala` of 1.1.1, `TaskBuilder.scala`,
+`EnvironmentHelper.scala` and `Constraints.scala`; Mesos' `src/launcher/fetcher.cpp`.
+"""
+
+from __future__ import annotations
+
+import itertools
+import posixpath
+import re
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Any, Literal
+
+from runbook.export import literals
+from runbook.export.decisions import AppDecisions
+from runbook.export.ledger import Cursor, Need
+from runbook.export.model import (
+    SANDBOX,
+    EnvVariable,
+    Executable,
+    FetchedFile,
+    HealthProbe,
+    Listener,
+    OfInstance,
+    Pieces,
+    PlacementRule,
+    SecretKey,
+    Setting,
+)
+
+FIRST_PORT = 8080
+"""Ports that Mesos chose at random get fixed numbers from this one on."""
+LOGIN_HINT = "decide `pull_secret` for Kubernetes; for Compose, run `docker login`"
+
+_OLD_NAME = re.compile(r"(?<![\w.-])(?:[\w-]+\.)+(?:mesos|thisdcos\.directory)(?![\w-]|\.\w)|/opt/mesosphere\b")
+_HOST = re.compile(r"[\w-]+(?:\.[\w-]+)*")
+_OF_MESOS = re.compile(r"\$\{?((?:MESOS|LIBPROCESS)_(?!SANDBOX\b|TASK_ID\b)\w+)")
+_URI = re.compile(r"(?:https?|ftp)://[^\s/<>{}]+(/[^\s?#]*)?(?:[?#]\S*)?")
+_OPERATORS = ("UNIQUE", "CLUSTER", "GROUP_BY", "LIKE", "UNLIKE", "MAX_PER", "IS")
+_OTHER_PROTOCOLS = ("udp", "udp,tcp", "tcp,udp")
+_DAY = 86_400
+
+
+@dataclass
+class DefinitionReader:
+    """Reads the parts of one definition, and collects its secrets.
+
+    `all_secrets`: the secret values of all apps. `old_hosts`: the names and addresses of the old cluster.
+    """
+
+    root: Cursor
+    decided: AppDecisions
+    all_secrets: Collection[str]
+    old_hosts: Collection[str]
+    secrets: dict[str, SecretKey] = field(default_factory=dict)
+
+    def __post_init__(self) -> None:
+        self._own = {value for value in literals.named_secrets(self.root.value) if len(value) >= 6}
+        self._sources = {name: item["source"].text() for name, item in self.root["secrets"].pairs()}
+        self.root["secrets"].mapped("the list of secrets to create, as far as the app uses them")
+
+    # texts
+
+    def pieces(self, at: Cursor, before: str = "") -> Pieces:
+        """Read a command or an argument, and cut out its secrets."""
+        text, done = at.text(), 0
+        pieces: list[str | SecretKey] = []
+        for number, (start, end) in enumerate(self._secrets_in(at, text, before=before), 1):
+            what = "the value of" if (start, end) == (0, len(text)) else f"characters {start + 1} to {end} of"
+            pieces += [text[done:start], self._literal(at, f"SECRET_{at.name}_{number}".upper(), f"{what} {at.name}")]
+            done = end
+        return (*pieces, text[done:])
+
+    def shell(self, at: Cursor) -> Setting[list[Pieces]]:
+        """Read a command for the shell."""
+        return Setting([("/bin/sh",), ("-c",), self.pieces(at)], at)
+
+    def argv(self, at: Cursor) -> Setting[list[Pieces]]:
+        """Read a list of arguments."""
+        items = at.each()
+        befores = ["", *(item.text() for item in items)]
+        return Setting([self.pieces(item, before) for item, before in zip(items, befores, strict=False)], at)
+
+    def is_public(self, at: Cursor, text: str, name: str = "") -> bool:
+        """Whether a text may be written. One with a secret is refused: its place cannot refer to a secret."""
+        if found := self._secrets_in(at, text, name):
+            at.refused("contains a secret, which cannot be referenced here", f"set it by hand; {_plain(at)}")
+        return not found
+
+    def stored_secret(self, at: Cursor, key: str) -> SecretKey:
+        """Read the name of an entry of `secrets`."""
+        name = at.text()
+        return self._key(key, f"the secret {self._sources.get(name) or name} of Marathon's secret store")
+
+    def _secrets_in(self, at: Cursor, text: str, name: str = "", before: str = "") -> list[literals.Span]:
+        self._report_old_names(at, text)
+        if self.decided.plain and at.name in self.decided.plain:
+            return []
+        if (self.decided.secret and at.name in self.decided.secret) or literals.is_secret_pair(name, text):
+            return [(0, len(text))]
+        return literals.spans(text, self._own, self.all_secrets, before)
+
+    def _literal(self, at: Cursor, key: str, content: str) -> SecretKey:
+        at.approximated("a literal secret, replaced by a reference", f"create the secret; {_plain(at)}")
+        return self._key(key, content)
+
+    def _key(self, name: str, content: str) -> SecretKey:
+        name = re.sub(r"[^A-Za-z0-9]+", "_", name).strip("_")[:200] or "SECRET"
+        names = itertools.chain([name], (f"{name}_{number}" for number in itertools.count(2)))
+        key = next(key for key in names if key.upper() not in self.secrets)
+        return self.secrets.setdefault(key.upper(), SecretKey(key, content))
+
+    def _report_old_names(self, at: Cursor, text: str) -> None:
+        names = {*_OLD_NAME.findall(text), *(word for word in _HOST.findall(text) if word in self.old_hosts)}
+        names |= {f"${name}" for name in _OF_MESOS.findall(text)}
+        if "zk://" in text and "/mesos" in text:
+            names.add("the ZooKeeper of Mesos")
+        if names:
+            reason = f"refers to the old cluster: {', '.join(sorted(names - self._own))}"
+            at.approximated(reason, "replace it by its successor before the old cluster is switched off", Need.REVIEW)
+
+    # parts
+
+    def variables(self, at: Cursor) -> dict[str, EnvVariable]:
+        """Read an environment."""
+        variables = {}
+        for name, item in at.pairs():
+            if isinstance(item.value, dict):
+                variables[name] = EnvVariable(self.stored_secret(item["secret"], name), item)
+            else:
+                variables[name] = self.variable(name, item.word(), item)
+        return variables
+
+    def variable(self, name: str, text: str, at: Cursor) -> EnvVariable:
+        """Return a variable. If its value contains a secret, all of the value becomes one."""
+        if self._secrets_in(at, text, name):
+            return EnvVariable(self._literal(at, name, f"the value of {at.name}"), at)
+        return EnvVariable(text, at)
+
+    def labels(self, at: Cursor) -> dict[str, Setting[str]]:
+        """Read labels, except those with secrets."""
+        labels = {name: Setting(item.word(), item) for name, item in at.pairs()}
+        if (framework := labels.get("DCOS_PACKAGE_FRAMEWORK_NAME")) is not None:
+            framework.at.approximated("the app is a Mesos framework", "replace it: it needs Mesos", Need.REVIEW)
+        return {name: label for name, label in labels.items() if self.is_public(label.at, label.value, name)}
+
+    def listener(self, at: Cursor, number: int, on_host: int, service: int) -> Listener:
+        """Read the protocol, name and labels of a port."""
+        protocol = at["protocol"]
+        words = protocol.each() if isinstance(protocol.value, list) else [protocol]
+        named = {name for word in words for name in word.choice("tcp", *_OTHER_PROTOCOLS).split(",")}
+        at["networkNames"].whole().mapped("the one network of the target")
+        labels = self.labels(at["labels"])
+        return Listener(number, tuple(sorted(named or {"tcp"})), at["name"].text(), on_host, service, labels, at)
+
+    def probe(
+        self, at: Cursor, kind: Literal["http", "https", "tcp", "command"], port: int, path: Cursor, command: Pieces
+    ) -> list[HealthProbe]:
+        """Read the times of a health check. Return nothing if the check is refused."""
+        interval, timeout = at["intervalSeconds"].integer(60, _DAY), at["timeoutSeconds"].integer(20, _DAY)
+        grace, delay = at["gracePeriodSeconds"].integer(300, 365 * _DAY), at["delaySeconds"].integer(0, _DAY)
+        failures, url = at["maxConsecutiveFailures"].integer(3, 10_000), "/" + path.text().removeprefix("/")
+        if kind != "command" and not port:
+            at.refused("the check names no port of the app", "correct the port of the check")
+        elif kind == "command" and not any(command):
+            at.refused("the check has no command", "correct the check")
+        elif not self.is_public(path, url):
+            at.refused("the path of the check contains a secret", "write the check by hand")
+        else:
+            return [HealthProbe(kind, port, url, command, interval or 1, timeout or 1, at, grace, failures, delay)]
+        return []
+
+    def download(self, at: Cursor, destination: str = "destPath") -> list[FetchedFile]:
+        """Read an item of `fetch`, `artifacts` or `uris`. Return nothing if it is refused."""
+        where, file, extract, executable = at, "", True, False
+        if isinstance(at.value, dict):
+            where, file = at["uri"], at[destination].text() or at["outputFile"].text()
+            extract, executable = at["extract"].flag(True), at["executable"].flag()
+            if at["cache"].flag():
+                at["cache"].approximated("the file is fetched at every start", "put large files into the image")
+        uri = where.text()
+        match = _URI.fullmatch(uri)
+        file = posixpath.normpath(file or posixpath.basename(match[1] or "" if match else "") or "index.html")
+        if re.search(r"(?:docker\.tar\.gz|\.dockercfg)$", uri):
+            at.refused("the login to a registry", LOGIN_HINT)
+        elif not match:
+            at.refused("not a valid URL of HTTP or FTP", "serve the file over HTTP, or put it into the image")
+        elif file.startswith(("/", "..")):
+            at.refused("the destination is outside the sandbox", "name a relative path")
+        else:
+            secret = self._secrets_in(where, uri)
+            source = self._literal(where, f"SECRET_{at.name}".upper(), f"the value of {where.name}") if secret else uri
+            return [FetchedFile(source, file, extract and not executable, executable, at)]
+        return []
+
+    def constraints(self, at: Cursor) -> list[PlacementRule]:
+        """Read constraints: lists in apps, objects in pods."""
+        rules = []
+        for item in at.each():
+            is_object = isinstance(item.value, dict)
+            parts = [item["fieldName"], item["operator"], item["value"]] if is_object else item.each()
+            attribute, operator, value, *_ = *(part.word() for part in parts), "", "", ""
+            if attribute and operator.upper() in _OPERATORS and len(parts) <= 3:
+                name = "hostname" if attribute == "@hostname" else attribute
+                rules.append(PlacementRule(name, operator.upper(), value, item))
+            else:
+                item.invalid(f"expected a field, one of {', '.join(_OPERATORS)}, and at most one value")
+        return rules
+
+    def on_host_network(self, at: Cursor) -> Setting[bool]:
+        """Read `networks`."""
+        modes = []
+        for network in at.each():
+            modes.append(network["mode"].choice("container", "container/bridge", "host"))
+            if network["name"].text() or network["labels"].whole():
+                network.approximated("all apps share one network", "restrict the traffic if this network did")
+        return Setting(not modes or "host" in modes, at)
+
+
+def _plain(at: Cursor) -> str:
+    return f"if it is no secret, list {at.name} under the app's `plain`"
+
+
+def limits(at: Cursor) -> dict[str, Setting[float | None]]:
+    """Read `resourceLimits` (Marathon 1.10). None means unlimited."""
+    given = {name: at[name] for name in ("cpus", "mem") if at[name]}
+    return {
+        name: Setting(None if item.whole().value == "unlimited" else item.number() or None, item)
+        for name, item in given.items()
+    }
+
+
+def numbered(ports: Sequence[Listener], taken: Collection[int] = ()) -> list[Listener]:
+    """Give a number to each port that has none."""
+    used = {*taken, *(port.number for port in ports)}
+    free = (number for number in itertools.count(FIRST_PORT) if number not in used)
+    return [port if port.number else replace(port, number=next(free)) for port in ports]
+
+
+def in_sandbox(path: str) -> str:
+    """Return the absolute path of a volume: a relative one is in the sandbox."""
+    return posixpath.normpath(posixpath.join(SANDBOX, path))
+
+
+def state(at: Cursor, *names: str) -> None:
+    """Account for the fields that Marathon adds to its answers."""
+    for name in names:
+        if at[name]:
+            at[name].whole().mapped("state of the old cluster, no part of the definition")
+
+
+def without_equivalent(at: Cursor, reason: str, hint: str, *defaults: Any, need: Need = Need.REVIEW) -> None:
+    """Account for a field that no target has. It loses nothing if it has one of Marathon's `defaults`."""
+    if at and at.whole().value in defaults:
+        at.mapped("Marathon's default; that of the target applies")
+    elif at:
+        at.refused(reason, hint, need)
+
+
+def scheduling(at: Cursor, roles: Cursor, backoff: dict[str, Cursor]) -> None:
+    """Account for the settings of Marathon's scheduler. `backoff` has the fields `seconds`, `factor` and `most`."""
+    for name, defaults in {"seconds": (1,), "factor": (1.15,), "most": (300, 3600)}.items():
+        reason, hint = "the delay between restarts cannot be set", "expect the delays of the target"
+        without_equivalent(backoff[name], reason, hint, *defaults, need=Need.NOTHING)
+    without_equivalent(roles, "there are no roles of resources", "use labels and taints of nodes", ["*"])
+    reason, hint = "the target chooses which instance ends first", "check that the app does not rely on the order"
+    without_equivalent(at["killSelection"], reason, hint, "YOUNGEST_FIRST", need=Need.NOTHING)
+    usual = [{"inactiveAfterSeconds": wait, "expungeAfterSeconds": 2 * wait} for wait in (0, 300)]
+    reason, hint = "the target decides when a node is lost", "on Kubernetes, set tolerationSeconds if it matters"
+    without_equivalent(at["unreachableStrategy"], reason, hint, *usual, need=Need.NOTHING)
+
+
+def role(at: Cursor) -> None:
+    """Account for the Mesos role of an app or a pod."""
+    without_equivalent(at, "there are no roles", "use a namespace with a quota", "*", "slave_public")
+
+
+def disk_choice(persistent: Cursor) -> None:
+    """Account for the fields with which a persistent volume chooses its disk."""
+    for name in ("type", "maxSize", "profileName", "constraints"):
+        without_equivalent(persistent[name], "the disk cannot be chosen so", "use a storage class or driver", "root")
+
+
+def upgrade(at: Cursor, default: float = 1) -> Setting[tuple[float, float]]:
+    """Read an upgrade strategy."""
+    shares = at["minimumHealthCapacity"].number(default, 1), at["maximumOverCapacity"].number(default, 1)
+    return Setting(shares, at)
+
+
+def variable_name(text: str) -> str:
+    """Return a name as Marathon puts it into the names of variables."""
+    return re.sub(r"[^A-Z0-9_]+", "_", text.upper())
+
+
+def provided(
+    container: Executable, id: str, version: str, labels: dict[str, Setting[str]], prefix: str = "MARATHON_APP"
+) -> dict[str, EnvVariable]:
+    """Return the variables that Marathon and Mesos give to every task, except those of its ports."""
+    resources = {"CPUS": container.cpus, "MEM": container.mem, "DISK": container.disk}
+    values: dict[str, str | OfInstance] = {
+        "HOST": OfInstance.ADDRESS,
+        "MESOS_TASK_ID": OfInstance.NAME,
+        "MESOS_SANDBOX": SANDBOX,
+        f"{prefix}_ID": id,
+        f"{prefix}_VERSION": version or "1970-01-01T00:00:00.000Z",
+        **({f"{prefix}_DOCKER_IMAGE": container.image.value} if container.image.value else {}),
+        **{f"{prefix}_RESOURCE_{name}": str(float(amount.value)) for name, amount in resources.items()},
+        f"{prefix}_RESOURCE_GPUS": str(container.gpus.value),
+    }
+    short = {variable_name(name): label.value for name, label in labels.items() if len(label.value) < 512}
+    values |= {f"{prefix}_LABELS": " ".join(short), **{f"{prefix}_LABEL_{key}": text for key, text in short.items()}}
+    return {name: EnvVariable(value) for name, value in values.items()}

@@ -1,0 +1,67 @@
+"""Write YAML in block style. ruamel.yaml needs half a minute for a thousand apps.
+
+A string is plain only if YAML 1.1, which Kubernetes reads, and 1.2 both take it for a string.
+"""
+
+from __future__ import annotations
+
+import functools
+import re
+from collections.abc import Iterator
+from typing import Any
+
+_PLAIN = re.compile(r"(?:[A-Za-z_/]|--?[A-Za-z])[\w./@=+-]*(?:[ :,][\w./@=+-]+)*|[0-9]+(?:Mi|m|s)", re.ASCII)
+_RESERVED = frozenset(("y", "n", "yes", "no", "on", "off", "true", "false", "null"))
+_LONGEST_KEY = 1000  # YAML reads a key only within 1024 characters, unless `?` announces it
+
+
+def documents(*values: dict[str, Any], comment: str = "") -> str:
+    """Return a YAML stream. Entries whose value is None are left out."""
+    texts = ("".join(f"{line}\n" for line in _lines(value, "")) for value in values)
+    return (f"# {comment}\n" if comment else "") + "---\n".join(texts)
+
+
+@functools.lru_cache(maxsize=4096)
+def scalar(text: str) -> str:
+    """Return a string on one line, in quotes if it needs them."""
+    if _PLAIN.fullmatch(text) and text.lower() not in _RESERVED:
+        return text
+    if text.isprintable():
+        return f'"{text}"' if '"' not in text and "\\" not in text else "'" + text.replace("'", "''") + "'"
+    return '"' + "".join(map(_escaped, text)) + '"'
+
+
+def _escaped(char: str) -> str:
+    if char in '"\\':
+        return f"\\{char}"
+    return char if char.isprintable() else char.encode("unicode_escape").decode()
+
+
+def _lines(value: dict[str, Any] | list[Any], indent: str) -> Iterator[str]:
+    inner = f"{indent}  "
+    if isinstance(value, list):
+        for item in value:
+            if item and isinstance(item, dict | list):
+                lines = _lines(item, inner)
+                yield f"{indent}- {next(lines, inner + '{}').removeprefix(inner)}"
+                yield from lines
+            else:
+                yield f"{indent}- {_atom(item, inner)}"
+        return
+    for name, item in value.items():
+        key = scalar(name) if len(scalar(name)) < _LONGEST_KEY else f"? {scalar(name)}\n{indent}"
+        if item and isinstance(item, dict | list):
+            lines = _lines(item, inner)
+            yield f"{indent}{key}:\n{first}" if (first := next(lines, "")) else f"{indent}{key}: {{}}"
+            yield from lines
+        elif item is not None:
+            yield f"{indent}{key}: {_atom(item, inner)}"
+
+
+def _atom(value: Any, indent: str) -> str:
+    if not isinstance(value, str):
+        return str(value).lower()  # a boolean, an integer, [] or {}
+    lines = value.removesuffix("\n").split("\n")
+    if len(lines) > 1 and all(line.isprintable() and line.strip() for line in lines) and value[0] != " ":
+        return ("|" if value.endswith("\n") else "|-") + "".join(f"\n{indent}{line}" for line in lines)
+    return scalar(value)
