@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from runbook.operations.drain import DrainSlaves as DrainSlaves
     from runbook.operations.drain import ReturnSlaves as ReturnSlaves
     from runbook.operations.drills import FailoverDrill as FailoverDrill
+    from runbook.operations.export_apps import ExportApps as ExportApps
     from runbook.operations.members import ChangeMembers as ChangeMembers
     from runbook.operations.move_registry import MoveRegistry as MoveRegistry
     from runbook.services.docker.chapter import DockerHosts as DockerHosts
@@ -47,6 +48,7 @@ MODULES: Mapping[str, str] = {
     "ClusterBoard": "runbook.board",
     "ClusterCheck": "runbook.operations.cluster_check",
     "CollectDiagnostics": "runbook.operations.collect",
+    "ExportApps": "runbook.operations.export_apps",
     "DrainSlaves": "runbook.operations.drain",
     "ReturnSlaves": "runbook.operations.drain",
     "ChangeMembers": "runbook.operations.members",

@@ -20,8 +20,14 @@ Json = dict[str, Any]
 
 _SMALLEST_MEMORY = 6  # MiB; Docker refuses less
 _TEXTS = {
-    "hostname": "hostname", "h": "hostname", "user": "user", "u": "user", "workdir": "working_dir",
-    "w": "working_dir", "stop-signal": "stop_signal", "cpuset-cpus": "cpuset",
+    "hostname": "hostname",
+    "h": "hostname",
+    "user": "user",
+    "u": "user",
+    "workdir": "working_dir",
+    "w": "working_dir",
+    "stop-signal": "stop_signal",
+    "cpuset-cpus": "cpuset",
 }
 _LISTS = {"cap-add": "cap_add", "cap-drop": "cap_drop", "dns": "dns", "dns-search": "dns_search", "tmpfs": "tmpfs"}
 

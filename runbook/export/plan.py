@@ -53,6 +53,7 @@ class PlannedApp:
     images: list[str]
     after: dict[PlannedApp, Cursor] = field(default_factory=dict)
     moves: list[DataMove] = field(default_factory=list)
+    is_written: bool = field(init=False)
 
     def __post_init__(self) -> None:
         self.is_written = self.item.root.ledger.need < Need.DECISION
@@ -72,14 +73,15 @@ class PlannedApp:
     def on_host_network(self) -> bool:
         """Whether it gets the network of the host. Notes what becomes of the old network mode."""
         network, decided = self.workload.on_host_network, self.decided.host_network
-        if decided is None and network.value and self.workload.containers[:1] and self.workload.containers[0].by_docker:
+        may_listen_anywhere = any(one.by_docker and not one.entrypoint for one in self.workload.containers)
+        if decided is None and network.value and may_listen_anywhere:
             reason = "the app used the network of its host, and gets its own: only its declared ports are reachable"
             network.at.approximated(reason, "decide `host_network`", Need.REVIEW)
         elif bool(decided) == network.value:
             network.at.mapped("the network of the host" if decided else "a network address for each instance")
         else:
             reason = "the app gets the network of its host" if decided else "the app gets a network address of its own"
-            network.at.approximated(reason, "decide `host_network` to change this")
+            network.at.approximated(reason, "declare every port on which it listens, or decide `host_network`")
         return bool(decided)
 
     def move(self, mount: MountedVolume, destination: str) -> None:

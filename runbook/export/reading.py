@@ -14,7 +14,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any, Literal
 
 from runbook.export import literals
-from runbook.export.decisions import AppDecisions
+from runbook.export.decisions import IMAGE, AppDecisions
 from runbook.export.ledger import Cursor, Need
 from runbook.export.model import (
     SANDBOX,
@@ -305,7 +305,7 @@ def provided(
         "MESOS_SANDBOX": SANDBOX,
         f"{prefix}_ID": id,
         f"{prefix}_VERSION": version or "1970-01-01T00:00:00.000Z",
-        **({f"{prefix}_DOCKER_IMAGE": container.image.value} if container.image.value else {}),
+        **({f"{prefix}_DOCKER_IMAGE": container.image.value} if IMAGE.fullmatch(container.image.value) else {}),
         **{f"{prefix}_RESOURCE_{name}": str(float(amount.value)) for name, amount in resources.items()},
         f"{prefix}_RESOURCE_GPUS": str(container.gpus.value),
     }

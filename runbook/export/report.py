@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator
 from pathlib import Path
-from typing import Literal
+from typing import Literal, get_args
 
 import jinja2
 import msgspec
@@ -84,10 +84,10 @@ class ExportReport(msgspec.Struct, frozen=True):
 
     @property
     def summary(self) -> str:
-        """`3 apps: 2 ready, 1 blocked; 2 written`."""
+        """`2 of 3 apps written; ready: 2, blocked: 1`."""
         counts = Counter(app.status for app in self.apps)
-        parts = ", ".join(f"{counts[status]:,} {status}" for status in sorted(counts, reverse=True))
-        return f"{plural(len(self.apps), 'app')}: {parts}; {sum(bool(app.file) for app in self.apps):,} written"
+        parts = ", ".join(f"{status}: {counts[status]:,}" for status in get_args(Readiness) if counts[status])
+        return f"{sum(bool(app.file) for app in self.apps):,} of {plural(len(self.apps), 'app')} written; {parts}"
 
     @property
     def table(self) -> list[list[str]]:

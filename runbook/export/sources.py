@@ -240,9 +240,9 @@ def _add_cluster(
 
 
 def _ask_mesos(site: Site, content: SourceContent) -> None:
-    from runbook.services.mesos.client import Masters, MesosMaster
+    from runbook.services.mesos.checks import masters_of
 
-    with Masters(MesosMaster.of(site, host) for host in site.having("mesos_master")) as masters:
+    with masters_of(site) as masters:
         for slave in masters.state().get("slaves", ()):
             attributes = {name: str(value).removesuffix(".0") for name, value in slave.get("attributes", {}).items()}
             content.slaves.append({**attributes, "hostname": slave["hostname"]})

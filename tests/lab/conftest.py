@@ -31,6 +31,7 @@ ORDER = (
     *("test_tutorial", "test_benchmarks_nodes"),
     "test_backup_nodes",
     "test_backup_parts_nodes",
+    "test_export_nodes",
     "test_zookeeper_archive",
     "test_software_nodes",
     *("test_operations", "test_drain", "test_drills", "test_move_registry", "test_members", "test_by_hand"),

@@ -5,16 +5,14 @@ RUNBOOK_CONTRACT_MYSQL names another installation: a directory with `bin/mysqld`
 
 from __future__ import annotations
 
-import fcntl
 import getpass
 import os
-import shutil
 import socket
 import subprocess
 from dataclasses import dataclass, field
 from pathlib import Path
 
-import pytest
+import conda_forge
 
 from rehearsal.waiting import until
 
@@ -26,25 +24,7 @@ def installation() -> Path:
     """Return the directory of the programs. Install them into the user's cache once, or skip the test."""
     if given := os.environ.get("RUNBOOK_CONTRACT_MYSQL"):
         return Path(given, "bin")
-    prefix = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "runbook-tests", f"mysql-{SERIES}")
-    if (prefix / "complete").exists():
-        return prefix / "bin"
-    manager = shutil.which("micromamba") or shutil.which("conda")
-    if manager is None:
-        pytest.skip("a real MySQL is installed with micromamba or conda, and neither is on the PATH")
-    prefix.parent.mkdir(parents=True, exist_ok=True)
-    with (prefix.parent / "lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        if not (prefix / "complete").exists():
-            shutil.rmtree(prefix, ignore_errors=True)
-            command = [manager, "create", "-y", "-q", "-p", str(prefix), "--override-channels", "-c", "conda-forge"]
-            packages = [f"mysql-server={SERIES}", f"mysql-client={SERIES}"]
-            try:
-                subprocess.run([*command, *packages], capture_output=True, text=True, check=True, timeout=600)
-            except (subprocess.CalledProcessError, subprocess.TimeoutExpired) as error:
-                pytest.skip(f"MySQL {SERIES} could not be installed from conda-forge: {str(error.stderr)[-300:]}")
-            (prefix / "complete").touch()
-    return prefix / "bin"
+    return conda_forge.programs(f"mysql-{SERIES}", f"mysql-server={SERIES}", f"mysql-client={SERIES}")
 
 
 @dataclass
