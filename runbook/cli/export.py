@@ -58,9 +58,11 @@ def compose(paths: tuple[Path, ...], to: Path, strict: bool, identities: tuple[P
 def _export(target: Target, paths: tuple[Path, ...], to: Path, strict: bool, identities: tuple[Path, ...]) -> None:
     from runbook.export import run, sources
 
-    report = run.export(target, sources.read(paths, identities=identities), to)
+    report = run.export(target, sources.read(paths, identities=identities, without=to), to)
     echo("\n".join(report.text()))
-    echo(f"every field: {to / 'report.html'}; decide what is marked with ! in {to / 'decisions.yml'}, and repeat")
+    echo(f"report on every field: {to / 'report.html'}")
+    if any(item.status == "needs a decision" for item in report.items):
+        echo(f"next: decide what is marked with ! in {to / 'decisions.yml'}, and repeat the command")
     if strict and not report.is_exact:
         echo("--strict: the export is not exact", err=True)
         raise click.exceptions.Exit(3)

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import re
+import warnings
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Literal
+
+from urllib3.exceptions import InsecureRequestWarning
 
 from runbook.concurrency import run_concurrently
 from runbook.errors import COMMAND_LINE, ParameterError, Problem, RunbookError
@@ -82,7 +85,8 @@ def compare(
         sides = {index: (olds[app, index], address) for (app, index), address in news.items() if app == id}
         return list(_probes(workloads[id], sides, paths, bodies))
 
-    return [pair for pairs in run_concurrently(probe, sorted(workloads)) for pair in pairs]
+    with warnings.catch_warnings(action="ignore", category=InsecureRequestWarning):
+        return [pair for pairs in run_concurrently(probe, sorted(workloads)) for pair in pairs]
 
 
 def _wrong(option: str, message: str, hint: str) -> ParameterError:

@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Sequence
 from pathlib import Path
-from typing import Annotated, Any, Literal
+from typing import Annotated, Literal
 
 from pydantic import AfterValidator, Field, ValidationError
 
 from runbook.errors import ParameterError
-from runbook.export.ledger import dotted, leaves
 from runbook.export.yaml_text import scalar
 from runbook.site import yaml_source
 from runbook.site.errors import did_you_mean, record_errors
@@ -87,11 +86,10 @@ class Decisions(Parameters):
         return self.namespaces.get(id, self.namespace)
 
 
-def load(path: Path, target: str, apps: Mapping[str, Any]) -> Decisions:
-    """Read a file of decisions. `apps` has the definition of each app by its id.
+def load(path: Path, target: str, apps: Collection[str]) -> Decisions:
+    """Read a file of decisions. `apps` has the ids of all apps.
 
-    Raises ParameterError, also for a decision that would have no effect: on an unknown app or field, or for the other
-    target.
+    Raises ParameterError, also for a decision that would have no effect: on an unknown app, or for the other target.
     """
     file = yaml_source.parse(read_text(path), path, may_be_empty=True)
     given = {key: value for key, value in file.data.items() if value is not None or key not in Decisions.model_fields}
@@ -106,24 +104,18 @@ def load(path: Path, target: str, apps: Mapping[str, Any]) -> Decisions:
     return decisions
 
 
-def _refuse_idle(decisions: Decisions, file: ParameterFile, target: str, apps: Mapping[str, Any]) -> None:
-    def unknown(place: Location, noun: str, name: str, known: Collection[str]) -> None:
+def _refuse_idle(decisions: Decisions, file: ParameterFile, target: str, apps: Collection[str]) -> None:
+    def unknown(place: Location, noun: str, name: str) -> None:
         file.refuse(
-            place, f"the source has no such {noun}", did_you_mean(name, sorted(known)) or "copy it from the report"
+            place, f"the source has no such {noun}", did_you_mean(name, sorted(apps)) or "copy it from the report"
         )
 
     for id in decisions.namespaces:
         if not any(f"{app}/".startswith(f"{id}/") for app in apps) or not id:
-            unknown(("namespaces", id), "app or group", id, apps)
+            unknown(("namespaces", id), "app or group", id)
     for id in decisions.apps:
         if id not in apps:
-            unknown(("apps", id), "app", id, apps)
-            continue
-        fields = {dotted(leaf[:end]) for leaf in leaves(apps[id]) for end in range(1, len(leaf) + 1)}
-        for key in ("plain", "secret"):
-            for position, name in enumerate(getattr(decisions.of(id), key)):
-                if name not in fields:
-                    unknown(("apps", id, key, position), "field", name, fields)
+            unknown(("apps", id), "app", id)
     places: list[Location] = [(key,) for key in _OF_KUBERNETES if getattr(decisions, key, None)]
     places += [("apps", id, "service_type") for id in decisions.apps if decisions.of(id).service_type]
     for place in places if target == "compose" else ():

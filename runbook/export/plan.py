@@ -9,6 +9,7 @@ import re
 import shlex
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field
+from pathlib import Path
 
 from runbook.errors import ParameterError, Problem
 from runbook.export import literals
@@ -20,6 +21,7 @@ from runbook.export.pods import read_pod
 from runbook.export.reading import DefinitionReader
 from runbook.export.sources import SourceContent, SourceItem
 from runbook.site.app_files import resolved
+from runbook.site.errors import did_you_mean
 
 VIP = re.compile(r"(?i:vip)(?:_?[0-9]+)?")
 """The name of a port's label that gives it a virtual address in DC/OS."""
@@ -127,9 +129,16 @@ def plan(content: SourceContent, decisions: Decisions) -> ExportPlan:
 def read_workload(
     item: SourceItem, decisions: Decisions, content: SourceContent, secrets: Collection[str]
 ) -> Deployable:
-    """Read an app or a pod. `secrets`: the secret values of all apps."""
+    """Read an app or a pod. `secrets`: the secret values of all apps.
+
+    Raises ParameterError if `plain` or `secret` names a field on which it has no effect.
+    """
     reader = DefinitionReader(item.root, decisions.of(item.id), secrets, content.old_hosts)
-    return (read_pod if item.kind == "pod" else read_app)(reader, item.id, item.hosts)
+    workload = (read_pod if item.kind == "pod" else read_app)(reader, item.id, item.hosts)
+    for name in sorted({*reader.decided.plain, *reader.decided.secret} - reader.examined):
+        hint = did_you_mean(name, sorted(reader.examined)) or "name a variable, label, command, argument or URI"
+        raise ParameterError([Problem(Path(FILE), 0, f"apps.{item.id}", f"{name} is no text that may be secret", hint)])
+    return workload
 
 
 def dns_label(text: str) -> str:

@@ -55,6 +55,8 @@ class DefinitionReader:
     all_secrets: Collection[str]
     old_hosts: Collection[str]
     secrets: dict[str, SecretKey] = field(default_factory=dict)
+    examined: set[str] = field(default_factory=set)
+    """The fields that were searched for secrets, if the decisions name any."""
 
     def __post_init__(self) -> None:
         self._own = {value for value in literals.named_secrets(self.root.value) if len(value) >= 6}
@@ -96,9 +98,11 @@ class DefinitionReader:
 
     def _secrets_in(self, at: Cursor, text: str, name: str = "", before: str = "") -> list[literals.Span]:
         self._report_old_names(at, text)
-        if self.decided.plain and at.name in self.decided.plain:
-            return []
-        if (self.decided.secret and at.name in self.decided.secret) or literals.is_secret_pair(name, text):
+        if self.decided.plain or self.decided.secret:
+            self.examined.add(at.name)
+            if at.name in (*self.decided.plain, *self.decided.secret):
+                return [(0, len(text))] if at.name in self.decided.secret else []
+        if literals.is_secret_pair(name, text):
             return [(0, len(text))]
         return literals.spans(text, self._own, self.all_secrets, before)
 

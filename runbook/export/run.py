@@ -27,11 +27,11 @@ def export(target: Target, content: SourceContent, to: Path) -> ExportReport:
     A content can be exported once: its ledgers are filled. Raises ParameterError for invalid decisions, colliding
     names and an occupied directory, and RunbookError if the directory cannot be written. Nothing is written then.
     """
-    path, definitions = to / decisions.FILE, {item.id: item.root.ledger.data for item in content.workloads}
-    planned = plan(content, decisions.load(path, target, definitions) if os.path.lexists(path) else Decisions())
+    path, ids = to / decisions.FILE, {item.id for item in content.workloads}
+    planned = plan(content, decisions.load(path, target, ids) if os.path.lexists(path) else Decisions())
     files, result = convert(target, planned)
     _refuse_idle_acceptance(planned, result, path)
-    directory.write(to, target, definitions, {**files, **result.files()}, _template(target, planned))
+    directory.write(to, target, ids, {**files, **result.files()}, _template(target, planned))
     return result
 
 

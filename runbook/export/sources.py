@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any, Literal
 
 from runbook.errors import COMMAND_LINE, ParameterError, Problem, RunbookError
+from runbook.export.directory import LIST
 from runbook.export.ledger import Cursor, Ledger, Need, dotted
 from runbook.export.reading import state, without_equivalent
 from runbook.site import Site, json_source, yaml_source
@@ -122,11 +123,12 @@ def _id(root: Cursor, group: str | None, *, is_group: bool = False) -> str | Non
     return None
 
 
-def read(paths: Sequence[Path], *, identities: Sequence[Path] = ()) -> SourceContent:
+def read(paths: Sequence[Path], *, identities: Sequence[Path] = (), without: Path | None = None) -> SourceContent:
     """Return the content of a parameter file's Marathon, of a backup or directory of backups, or of files with apps.
 
-    `identities`: private keys for an encrypted backup. Raises ParameterError if a file is invalid, an id occurs twice
-    or there is no app; BackupError; ServiceError if Marathon does not answer.
+    `identities`: private keys for an encrypted backup. `without`: an earlier export, whose files are no source. Raises
+    ParameterError if a file is invalid, an id occurs twice or there is no app; BackupError; and
+    ServiceError if Marathon does not answer.
     """
     first = paths[0]
     is_backup = any((directory / "store.json").is_file() for directory in (first, first.absolute().parent.parent))
@@ -136,7 +138,7 @@ def read(paths: Sequence[Path], *, identities: Sequence[Path] = ()) -> SourceCon
         raise ParameterError([Problem(COMMAND_LINE, 0, "--identity", "the source is no backup", "leave it out")])
     if len(paths) == 1 and _is_site(first):
         return of_site(Site.load(first))
-    return checked(_of_files(paths), first)
+    return checked(_of_files(paths, without), first)
 
 
 def _is_site(path: Path) -> bool:
@@ -164,13 +166,15 @@ def checked(content: SourceContent, source: Path) -> SourceContent:
     return content
 
 
-def _of_files(paths: Sequence[Path]) -> SourceContent:
+def _of_files(paths: Sequence[Path], without: Path | None) -> SourceContent:
     content, given = SourceContent(), ParameterFile(COMMAND_LINE)
     problems: list[Problem] = []
     for path in paths:
         if not paths_of([path.absolute()], ParameterFile(COMMAND_LINE)):
             problems.append(Problem(path, 0, "", "no such file, or a directory without JSON or YAML files", _EXAMPLE))
     for found in paths_of([path.absolute() for path in paths], given):
+        if without and found.resolve().is_relative_to(without.resolve()) and (without / LIST).exists():
+            continue
         path = found.relative_to(Path.cwd()) if found.is_relative_to(Path.cwd()) else found
         try:
             if path.suffix.lower() in (".yml", ".yaml"):

@@ -1,0 +1,100 @@
+"""A real kube-apiserver and a real Docker Compose accept what the export writes.
+
+RUNBOOK_CONTRACT_APPS names a directory with further definitions, which are exported and checked as well.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import conda_forge
+import pytest
+import real_kubernetes
+import yaml
+from export_samples import PASSWORD, PLAIN, SAMPLES, docker
+from real_kubernetes import dry_run
+
+from runbook.export import run, sources
+from runbook.export.report import ExportReport
+from runbook.services.common.http import Endpoint
+
+pytestmark = [
+    pytest.mark.timeout(1800),  # the first test installs the programs
+    pytest.mark.filterwarnings("ignore::urllib3.exceptions.InsecureRequestWarning"),  # the server signs for itself
+]
+
+BASE = "base_image: debian:12\n"
+DECIDED = """\
+namespaces: {/shop: kube-public}
+registries: {"old.example.org:5000": new.example.org/team}
+storage_class: fast
+ingress_class: nginx
+pull_secret: login
+nodes: {192.0.2.7: worker-1}
+apps: {/1st.plain: {host_network: true}, /shop/web: {service_type: LoadBalancer}}
+"""
+
+
+@pytest.fixture(scope="module")
+def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Endpoint]:
+    with real_kubernetes.api_server(tmp_path_factory.mktemp("kubernetes")) as running:
+        yield running
+
+
+def exported(target: run.Target, directory: Path, decisions: str, apps: list[object] | None = None) -> ExportReport:
+    """Export to `directory`/out: these apps, or the samples and those of the variable."""
+    (directory / "out").mkdir()
+    (directory / "out" / "decisions.yml").write_text(decisions)
+    (directory / "apps.json").write_text(json.dumps(apps or SAMPLES))
+    further = [Path(given)] if not apps and (given := os.environ.get("RUNBOOK_CONTRACT_APPS")) else []
+    report = run.export(target, sources.read([directory / "apps.json", *further]), directory / "out")
+    assert all(app.file or any(remark.open for remark in app.remarks) for app in report.apps)
+    assert all(app.file for app in report.apps if "apps.json:" in app.origin and str(directory) in app.origin)
+    print(report.summary)
+    return report
+
+
+def output(program: Path, *words: str, directory: Path, **variables: str) -> str:
+    environment = {"HOME": str(directory), **variables}
+    result = subprocess.run(
+        [program, *words], cwd=directory, env=environment, capture_output=True, text=True, timeout=600
+    )
+    assert result.returncode == 0, result.stderr
+    return result.stdout
+
+
+def kustomized(directory: Path) -> list[dict]:
+    return list(
+        yaml.safe_load_all(output(real_kubernetes.programs() / "kubectl", "kustomize", "out", directory=directory))
+    )
+
+
+@pytest.mark.parametrize("decisions", [BASE, BASE + DECIDED], ids=["undecided", "decided"])
+def test_kubernetes_accepts_every_object(server: Endpoint, tmp_path: Path, decisions: str) -> None:
+    report, objects = exported("kubernetes", tmp_path, decisions), kustomized(tmp_path)
+    answers = {(item["kind"], item["metadata"]["name"]): dry_run(server, item) for item in objects}
+    assert {key: answer.text for key, answer in answers.items() if answer.status != 201} == {}
+    kinds = [item["kind"] for item in objects]
+    assert set(kinds) == {"Deployment", "StatefulSet", "Service", "Ingress"}
+    assert kinds.count("Deployment") + kinds.count("StatefulSet") == sum(bool(app.file) for app in report.apps)
+
+
+def test_kubernetes_refuses_a_wrong_object(server: Endpoint, tmp_path: Path) -> None:
+    exported("kubernetes", tmp_path, BASE, [docker("/web")])
+    deployment = kustomized(tmp_path)[0]
+    assert dry_run(server, {**deployment, "surplus": 1}).status == 400
+    deployment["spec"]["strategy"]["rollingUpdate"]["maxSurge"] = 0
+    assert dry_run(server, deployment).status == 422
+
+
+@pytest.mark.parametrize("decisions", [BASE, BASE + "apps: {/queue: {host_network: true}}"], ids=["bridge", "host"])
+def test_compose_accepts_the_project(tmp_path: Path, decisions: str) -> None:
+    report, secret = exported("compose", tmp_path, decisions), {"APP_1ST_PLAIN__SECRET_CMD_1": PASSWORD}
+    text = output(conda_forge.compose(), "config", "--format", "json", directory=tmp_path / "out", **secret)
+    services = json.loads(text)["services"]
+    assert services.keys() >= {Path(app.file).stem for app in report.apps if app.file}
+    assert services["app-1st-plain"]["entrypoint"][2].replace("$$", "$") == PLAIN["cmd"]  # `config` escapes again
