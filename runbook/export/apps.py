@@ -11,14 +11,14 @@ from typing import Literal
 from runbook.export import reading
 from runbook.export.ledger import Cursor, Need
 from runbook.export.model import (
+    AppPort,
     Deployable,
     EnvVariable,
     Executable,
     FetchedFile,
     HealthProbe,
-    Listener,
     MountedVolume,
-    Setting,
+    Sourced,
 )
 from runbook.export.reading import DefinitionReader, without_equivalent
 
@@ -60,15 +60,15 @@ def read_app(reader: DefinitionReader, id: str, hosts: list[str]) -> Deployable:
     _rest(app)
     is_resident = any(mount.kind in ("persistent", "external") for mount in container.mounts)
     return Deployable(
-        id=Setting(id, app["id"].whole()),
-        instances=Setting(app["instances"].integer(1, 1_000_000), app["instances"]),
+        id=Sourced(id, app["id"].whole()),
+        instances=Sourced(app["instances"].integer(1, 1_000_000), app["instances"]),
         on_host_network=network,
         upgrade=reading.upgrade(app["upgradeStrategy"], 0 if is_resident else 1),
-        stop_seconds=Setting(app["taskKillGracePeriodSeconds"].integer(), app["taskKillGracePeriodSeconds"]),
+        stop_seconds=Sourced(app["taskKillGracePeriodSeconds"].integer(), app["taskKillGracePeriodSeconds"]),
         containers=[container],
         labels=labels,
         constraints=reader.constraints(app["constraints"]),
-        dependencies=[Setting(item.text(), item) for item in app["dependencies"].each()],
+        dependencies=[Sourced(item.text(), item) for item in app["dependencies"].each()],
         secrets=list(reader.secrets.values()),
         hosts=hosts,
     )
@@ -82,16 +82,16 @@ def _container(reader: DefinitionReader) -> Executable:
     container["type"].mapped("a container")
     return Executable(
         name="",
-        image=Setting(image, docker["image"]),
-        cpus=Setting(app["cpus"].number(1, 100_000), app["cpus"]),
-        mem=Setting(app["mem"].number(128), app["mem"]),
-        disk=Setting(app["disk"].number(), app["disk"]),
-        gpus=Setting(app["gpus"].integer(), app["gpus"]),
-        user=Setting(app["user"].text(), app["user"]),
-        tty=Setting(app["tty"].flag(), app["tty"]),
-        always_pull=Setting(docker["forcePullImage"].flag(), docker["forcePullImage"]),
+        image=Sourced(image, docker["image"]),
+        cpus=Sourced(app["cpus"].number(1, 100_000), app["cpus"]),
+        mem=Sourced(app["mem"].number(128), app["mem"]),
+        disk=Sourced(app["disk"].number(), app["disk"]),
+        gpus=Sourced(app["gpus"].integer(), app["gpus"]),
+        user=Sourced(app["user"].text(), app["user"]),
+        tty=Sourced(app["tty"].flag(), app["tty"]),
+        always_pull=Sourced(docker["forcePullImage"].flag(), docker["forcePullImage"]),
         limits=reading.limits(app["resourceLimits"]),
-        privileged=Setting(docker["privileged"].flag(), docker["privileged"]),
+        privileged=Sourced(docker["privileged"].flag(), docker["privileged"]),
         by_docker=by_docker,
     )
 
@@ -111,7 +111,7 @@ def _command(reader: DefinitionReader, container: Executable) -> None:
         cmd.refused("the app has no cmd, no args and no image", "correct the definition", Need.REPAIR)
 
 
-def _network(reader: DefinitionReader) -> Setting[bool]:
+def _network(reader: DefinitionReader) -> Sourced[bool]:
     app = reader.root
     mode, network = app["container"]["docker"]["network"], reader.on_host_network(app["networks"])
     if app["ipAddress"]:
@@ -122,11 +122,11 @@ def _network(reader: DefinitionReader) -> Setting[bool]:
         app["networks"].mapped("the same as container.docker.network")
         if (word := mode.choice("HOST", "BRIDGE", "USER", "NONE")) == "NONE":
             mode.refused("the container gets a network", "deny its traffic in the target")
-        return Setting(word == "HOST", mode)
+        return Sourced(word == "HOST", mode)
     return replace(network, value=False) if app["ipAddress"] else network
 
 
-def _ports(reader: DefinitionReader, on_host_network: bool) -> list[Listener]:
+def _ports(reader: DefinitionReader, on_host_network: bool) -> list[AppPort]:
     """Read the one list of ports that has an effect. Marathon's answers repeat its service ports in the others."""
     app = reader.root
     mappings = [app["container"]["portMappings"], app["container"]["docker"]["portMappings"]]
@@ -138,17 +138,17 @@ def _ports(reader: DefinitionReader, on_host_network: bool) -> list[Listener]:
     ports = []
     for at in chosen.each() if chosen else ():
         if chosen is discovery:
-            ports.append(reader.listener(at, at["number"].integer(0, _PORT), 0, 0))
+            ports.append(reader.port(at, at["number"].integer(0, _PORT), 0, 0))
         elif on_host_network:
             port = (at if chosen is numbers else at["port"]).integer(0, _PORT)
             number, on_host = port if is_fixed or port > 1023 else 0, port if is_fixed else 0
-            plain = Listener(number, ("tcp",), "", on_host, port, {}, at)
-            ports.append(plain if chosen is numbers else reader.listener(at, number, on_host, port))
+            plain = AppPort(number, ("tcp",), "", on_host, port, {}, at)
+            ports.append(plain if chosen is numbers else reader.port(at, number, on_host, port))
         else:
             inner, on_host, service = (at[f"{name}Port"].integer(0, _PORT) for name in ("container", "host", "service"))
-            ports.append(reader.listener(at, inner or on_host, on_host, service))
+            ports.append(reader.port(at, inner or on_host, on_host, service))
     if on_host_network and definitions.value is None and numbers.value is None:
-        ports.append(Listener(0, ("tcp",), "", 0, 0, {}, definitions))  # Marathon's default is one port
+        ports.append(AppPort(0, ("tcp",), "", 0, 0, {}, definitions))  # Marathon's default is one port
     for at in (*mappings, discovery, definitions, numbers):
         if at and at is not chosen and _repeats(at, ports):
             at.whole().mapped("repeats the service ports")
@@ -157,7 +157,7 @@ def _ports(reader: DefinitionReader, on_host_network: bool) -> list[Listener]:
     return reading.numbered(ports)
 
 
-def _repeats(at: Cursor, ports: list[Listener]) -> bool:
+def _repeats(at: Cursor, ports: list[AppPort]) -> bool:
     """Whether a list has nothing but numbers of service ports, as Marathon derives them."""
     items = at.value if isinstance(at.value, list) else [None]
     names = {"", "default", *(port.name for port in ports)}
@@ -173,7 +173,7 @@ def _repeats(at: Cursor, ports: list[Listener]) -> bool:
     )
 
 
-def _port_variables(ports: list[Listener]) -> dict[str, EnvVariable]:
+def _port_variables(ports: list[AppPort]) -> dict[str, EnvVariable]:
     """Marathon gives the ports on the host. Here $HOST is the instance itself, so they are those of the process."""
     values = {"PORT": ports[0].number, "PORTS": ",".join(str(port.number) for port in ports)} if ports else {}
     for index, port in enumerate(ports):
@@ -272,9 +272,9 @@ def _options(reader: DefinitionReader, container: Executable) -> None:
             host, inner = posixpath.normpath(source), posixpath.normpath(path)
             container.mounts.append(MountedVolume("host", host, inner, mode == "ro", at))
         elif key == "entrypoint" and value and container.entrypoint is None:
-            container.entrypoint = Setting([(value,)], at)
+            container.entrypoint = Sourced([(value,)], at)
         else:
-            container.options.append(Setting((key, value), at))
+            container.options.append(Sourced((key, value), at))
 
 
 def _rest(app: Cursor) -> None:

@@ -11,7 +11,7 @@ from typing import Any
 
 from runbook.export.decisions import Decisions
 from runbook.export.ledger import Need
-from runbook.export.model import Listener, Setting
+from runbook.export.model import AppPort, Sourced
 from runbook.export.plan import VIP, PlannedApp, dns_label, unused
 
 Json = dict[str, Any]
@@ -39,7 +39,7 @@ def metadata(app: PlannedApp) -> Json:
 def objects(app: PlannedApp, decisions: Decisions, taken: set[str]) -> list[Json]:
     """Return the Services and the Ingress of an app. `taken` has the names of all Services in its namespace."""
     labels = {name: label for name, label in app.workload.labels.items() if name.startswith(_OF_BALANCER)}
-    services: dict[str, dict[tuple[int, str], Listener]] = {}
+    services: dict[str, dict[tuple[int, str], AppPort]] = {}
     rules: list[Json] = []
     for index, port in enumerate(app.workload.ports):
         number = port.service or port.number
@@ -74,12 +74,12 @@ def _port(text: str) -> int:
     return int(text) if re.fullmatch("[0-9]{1,5}", text) and int(text) < 65_536 else 0
 
 
-def _offer(ports: dict[tuple[int, str], Listener], number: int, port: Listener) -> bool:
+def _offer(ports: dict[tuple[int, str], AppPort], number: int, port: AppPort) -> bool:
     """Add a port to those of a Service. Return False if its number leads to another port already."""
     return all(ports.setdefault((number, protocol), port).number == port.number for protocol in port.protocols)
 
 
-def _routes(labels: dict[str, Setting[str]], index: int) -> Iterator[tuple[str | None, str]]:
+def _routes(labels: dict[str, Sourced[str]], index: int) -> Iterator[tuple[str | None, str]]:
     """Yield the hosts and paths that lead to a port, and remove the labels that were used."""
     host_label, path_label = f"HAPROXY_{index}_VHOST", f"HAPROXY_{index}_PATH"
     hosts, path = _hosts(labels.get(host_label)), labels[path_label].value if path_label in labels else "/"
@@ -95,16 +95,16 @@ def _routes(labels: dict[str, Setting[str]], index: int) -> Iterator[tuple[str |
         yield from ((host, "/") for host in hosts)
 
 
-def _hosts(label: Setting[str] | None, prefix: str = "") -> list[str]:
+def _hosts(label: Sourced[str] | None, prefix: str = "") -> list[str]:
     names = [name.strip().lower() for name in label.value.removeprefix(prefix).split(",")] if label else []
     return names if all(map(_HOST.fullmatch, names)) else []
 
 
 def _add_virtual_address(
     app: PlannedApp,
-    label: Setting[str],
-    port: Listener,
-    services: dict[str, dict[tuple[int, str], Listener]],
+    label: Sourced[str],
+    port: AppPort,
+    services: dict[str, dict[tuple[int, str], AppPort]],
     taken: set[str],
 ) -> None:
     address, _, number = label.value.rpartition(":")
@@ -119,7 +119,7 @@ def _add_virtual_address(
         label.at.approximated(f"the address becomes {name}:{number}", "change it in the clients")
 
 
-def _account_for_rest(app: PlannedApp, labels: dict[str, Setting[str]], has_ingress: bool) -> None:
+def _account_for_rest(app: PlannedApp, labels: dict[str, Sourced[str]], has_ingress: bool) -> None:
     for name, label in labels.items():
         if name != "HAPROXY_GROUP":
             label.at.refused("a setting of the load balancer; only an annotation remains", "configure the ingress")
@@ -130,7 +130,7 @@ def _account_for_rest(app: PlannedApp, labels: dict[str, Setting[str]], has_ingr
             label.at.approximated(reason, "decide the app's `service_type`", Need.REVIEW)
 
 
-def _service(app: PlannedApp, name: str, ports: dict[tuple[int, str], Listener]) -> Json:
+def _service(app: PlannedApp, name: str, ports: dict[tuple[int, str], AppPort]) -> Json:
     names: set[str] = set()
     entries = [
         {

@@ -18,7 +18,7 @@ SANDBOX = "/mnt/mesos/sandbox"
 
 
 @dataclass(frozen=True)
-class Setting(Generic[T]):
+class Sourced(Generic[T]):
     """A single value and its place."""
 
     value: T
@@ -58,7 +58,7 @@ class EnvVariable:
 
 
 @dataclass(frozen=True)
-class Listener:
+class AppPort:
     """A port. The process listens on `number`; `on_host` and `service` are 0 unless the definition fixes them."""
 
     number: int
@@ -66,7 +66,7 @@ class Listener:
     name: str
     on_host: int
     service: int
-    labels: dict[str, Setting[str]]
+    labels: dict[str, Sourced[str]]
     at: Cursor
 
 
@@ -128,27 +128,27 @@ class Executable:
     """
 
     name: str
-    image: Setting[str]
-    cpus: Setting[float]
-    mem: Setting[float]
-    disk: Setting[float]
-    gpus: Setting[int]
-    user: Setting[str]
-    tty: Setting[bool]
-    always_pull: Setting[bool]
-    limits: dict[str, Setting[float | None]]
-    privileged: Setting[bool] | None = None
+    image: Sourced[str]
+    cpus: Sourced[float]
+    mem: Sourced[float]
+    disk: Sourced[float]
+    gpus: Sourced[int]
+    user: Sourced[str]
+    tty: Sourced[bool]
+    always_pull: Sourced[bool]
+    limits: dict[str, Sourced[float | None]]
+    privileged: Sourced[bool] | None = None
     by_docker: bool = False
     in_sandbox: bool = False
-    entrypoint: Setting[list[Pieces]] | None = None
-    arguments: Setting[list[Pieces]] | None = None
+    entrypoint: Sourced[list[Pieces]] | None = None
+    arguments: Sourced[list[Pieces]] | None = None
     environment: dict[str, EnvVariable] = field(default_factory=dict)
-    ports: list[Listener] = field(default_factory=list)
+    ports: list[AppPort] = field(default_factory=list)
     health: list[HealthProbe] = field(default_factory=list)
     readiness: list[HealthProbe] = field(default_factory=list)
     mounts: list[MountedVolume] = field(default_factory=list)
     downloads: list[FetchedFile] = field(default_factory=list)
-    options: list[Setting[tuple[str, str]]] = field(default_factory=list)
+    options: list[Sourced[tuple[str, str]]] = field(default_factory=list)
 
 
 @dataclass
@@ -158,19 +158,19 @@ class Deployable:
     `upgrade`: the shares of instances that must stay healthy, and that may be added. `hosts`: where its tasks ran.
     """
 
-    id: Setting[str]
-    instances: Setting[int]
-    on_host_network: Setting[bool]
-    upgrade: Setting[tuple[float, float]]
-    stop_seconds: Setting[int]
+    id: Sourced[str]
+    instances: Sourced[int]
+    on_host_network: Sourced[bool]
+    upgrade: Sourced[tuple[float, float]]
+    stop_seconds: Sourced[int]
     containers: list[Executable]
-    labels: dict[str, Setting[str]]
+    labels: dict[str, Sourced[str]]
     constraints: list[PlacementRule]
-    dependencies: list[Setting[str]]
+    dependencies: list[Sourced[str]]
     secrets: list[SecretKey]
     hosts: list[str]
 
     @property
-    def ports(self) -> list[Listener]:
+    def ports(self) -> list[AppPort]:
         """The ports of all containers."""
         return [port for container in self.containers for port in container.ports]

@@ -16,7 +16,7 @@ from runbook.export import literals
 from runbook.export.apps import read_app
 from runbook.export.decisions import FILE, IMAGE, LONGEST_NAME, AppDecisions, Decisions
 from runbook.export.ledger import Cursor, Need
-from runbook.export.model import SANDBOX, Deployable, Executable, FetchedFile, MountedVolume, SecretKey, Setting
+from runbook.export.model import SANDBOX, Deployable, Executable, FetchedFile, MountedVolume, SecretKey, Sourced
 from runbook.export.pods import read_pod
 from runbook.export.reading import DefinitionReader
 from runbook.export.sources import SourceContent, SourceItem
@@ -233,7 +233,7 @@ def _link(apps: Sequence[PlannedApp], content: SourceContent) -> None:
     declared = [(app.item.id, app.workload.dependencies) for app in apps]
     for item in content.items:
         if item.kind == "group":
-            declared.append((item.id, [Setting(at.text(), at) for at in item.root["dependencies"].each()]))
+            declared.append((item.id, [Sourced(at.text(), at) for at in item.root["dependencies"].each()]))
     for id, dependencies in declared:
         for dependency in dependencies:
             keys = (resolved(dependency.value, base.lstrip("/")) for base in (posixpath.dirname(id), id))

@@ -8,7 +8,7 @@ from dataclasses import replace
 
 from runbook.export import reading
 from runbook.export.ledger import Cursor, Need
-from runbook.export.model import Deployable, EnvVariable, Executable, HealthProbe, MountedVolume, Pieces, Setting
+from runbook.export.model import Deployable, EnvVariable, Executable, HealthProbe, MountedVolume, Pieces, Sourced
 from runbook.export.reading import DefinitionReader, without_equivalent
 
 
@@ -40,11 +40,11 @@ def read_pod(reader: DefinitionReader, id: str, hosts: list[str]) -> Deployable:
     longest = max(periods, key=Cursor.number, default=pod["containers"])
     pod["scaling"]["kind"].choice("fixed")
     return Deployable(
-        id=Setting(id, pod["id"].whole()),
-        instances=Setting(pod["scaling"]["instances"].integer(1, 1_000_000), pod["scaling"]),
+        id=Sourced(id, pod["id"].whole()),
+        instances=Sourced(pod["scaling"]["instances"].integer(1, 1_000_000), pod["scaling"]),
         on_host_network=network,
         upgrade=reading.upgrade(scheduling["upgrade"]),
-        stop_seconds=Setting(math.ceil(longest.number()), longest),
+        stop_seconds=Sourced(math.ceil(longest.number()), longest),
         containers=containers,
         labels=labels,
         constraints=reader.constraints(scheduling["placement"]["constraints"]),
@@ -67,14 +67,14 @@ def _container(reader: DefinitionReader, at: Cursor, on_host_network: bool, take
     without_equivalent(at["linuxInfo"], "seccomp and IPC settings of Mesos", "set them in the target")
     container = Executable(
         name=at["name"].text(),
-        image=Setting(image["id"].text(), image["id"]),
-        cpus=Setting(resources["cpus"].number(1, 100_000), resources["cpus"]),
-        mem=Setting(resources["mem"].number(128), resources["mem"]),
-        disk=Setting(resources["disk"].number(), resources["disk"]),
-        gpus=Setting(resources["gpus"].integer(), resources["gpus"]),
-        user=Setting(user.text(), user),
-        tty=Setting(at["tty"].flag(), at["tty"]),
-        always_pull=Setting(image["forcePull"].flag(), image["forcePull"]),
+        image=Sourced(image["id"].text(), image["id"]),
+        cpus=Sourced(resources["cpus"].number(1, 100_000), resources["cpus"]),
+        mem=Sourced(resources["mem"].number(128), resources["mem"]),
+        disk=Sourced(resources["disk"].number(), resources["disk"]),
+        gpus=Sourced(resources["gpus"].integer(), resources["gpus"]),
+        user=Sourced(user.text(), user),
+        tty=Sourced(at["tty"].flag(), at["tty"]),
+        always_pull=Sourced(image["forcePull"].flag(), image["forcePull"]),
         limits=reading.limits(at["resourceLimits"]),
         downloads=[download for item in at["artifacts"].each() for download in reader.download(item)],
     )
@@ -91,7 +91,7 @@ def _container(reader: DefinitionReader, at: Cursor, on_host_network: bool, take
     ports = []
     for item in at["endpoints"].each():
         inner, on_host = item["containerPort"].integer(0, 65_535), item["hostPort"].integer(0, 65_535)
-        ports.append(reader.listener(item, on_host if on_host_network else inner or on_host, on_host, 0))
+        ports.append(reader.port(item, on_host if on_host_network else inner or on_host, on_host, 0))
     container.ports = reading.numbered(ports, taken)
     container.health = _health(reader, at["healthCheck"], container) if at["healthCheck"] else []
     return container

@@ -18,16 +18,16 @@ from runbook.export.decisions import IMAGE, AppDecisions
 from runbook.export.ledger import Cursor, Need
 from runbook.export.model import (
     SANDBOX,
+    AppPort,
     EnvVariable,
     Executable,
     FetchedFile,
     HealthProbe,
-    Listener,
     OfInstance,
     Pieces,
     PlacementRule,
     SecretKey,
-    Setting,
+    Sourced,
 )
 
 FIRST_PORT = 8080
@@ -75,15 +75,15 @@ class DefinitionReader:
             done = end
         return (*pieces, text[done:])
 
-    def shell(self, at: Cursor) -> Setting[list[Pieces]]:
+    def shell(self, at: Cursor) -> Sourced[list[Pieces]]:
         """Read a command for the shell."""
-        return Setting([("/bin/sh",), ("-c",), self.pieces(at)], at)
+        return Sourced([("/bin/sh",), ("-c",), self.pieces(at)], at)
 
-    def argv(self, at: Cursor) -> Setting[list[Pieces]]:
+    def argv(self, at: Cursor) -> Sourced[list[Pieces]]:
         """Read a list of arguments."""
         items = at.each()
         befores = ["", *(item.text() for item in items)]
-        return Setting([self.pieces(item, before) for item, before in zip(items, befores, strict=False)], at)
+        return Sourced([self.pieces(item, before) for item, before in zip(items, befores, strict=False)], at)
 
     def is_public(self, at: Cursor, text: str, name: str = "") -> bool:
         """Whether a text may be written. One with a secret is refused: its place cannot refer to a secret."""
@@ -143,21 +143,21 @@ class DefinitionReader:
             return EnvVariable(self._literal(at, name, f"the value of {at.name}"), at)
         return EnvVariable(text, at)
 
-    def labels(self, at: Cursor) -> dict[str, Setting[str]]:
+    def labels(self, at: Cursor) -> dict[str, Sourced[str]]:
         """Read labels, except those with secrets."""
-        labels = {name: Setting(item.word(), item) for name, item in at.pairs()}
+        labels = {name: Sourced(item.word(), item) for name, item in at.pairs()}
         if (framework := labels.get("DCOS_PACKAGE_FRAMEWORK_NAME")) is not None:
             framework.at.approximated("the app is a Mesos framework", "replace it: it needs Mesos", Need.REVIEW)
         return {name: label for name, label in labels.items() if self.is_public(label.at, label.value, name)}
 
-    def listener(self, at: Cursor, number: int, on_host: int, service: int) -> Listener:
+    def port(self, at: Cursor, number: int, on_host: int, service: int) -> AppPort:
         """Read the protocol, name and labels of a port."""
         protocol = at["protocol"]
         words = protocol.each() if isinstance(protocol.value, list) else [protocol]
         named = {name for word in words for name in word.choice("tcp", *_OTHER_PROTOCOLS).split(",")}
         at["networkNames"].whole().mapped("the one network of the target")
         labels = self.labels(at["labels"])
-        return Listener(number, tuple(sorted(named or {"tcp"})), at["name"].text(), on_host, service, labels, at)
+        return AppPort(number, tuple(sorted(named or {"tcp"})), at["name"].text(), on_host, service, labels, at)
 
     def probe(
         self, at: Cursor, kind: Literal["http", "https", "tcp", "command"], port: int, path: Cursor, command: Pieces
@@ -213,30 +213,30 @@ class DefinitionReader:
                 item.invalid(f"expected a field, one of {', '.join(_OPERATORS)}, and at most one value")
         return rules
 
-    def on_host_network(self, at: Cursor) -> Setting[bool]:
+    def on_host_network(self, at: Cursor) -> Sourced[bool]:
         """Read `networks`."""
         modes = []
         for network in at.each():
             modes.append(network["mode"].choice("container", "container/bridge", "host"))
             if network["name"].text() or network["labels"].whole():
                 network.approximated("all apps share one network", "restrict the traffic if this network did")
-        return Setting(not modes or "host" in modes, at)
+        return Sourced(not modes or "host" in modes, at)
 
 
 def _plain(at: Cursor) -> str:
     return f"if it is no secret, list {at.name} under the app's `plain`"
 
 
-def limits(at: Cursor) -> dict[str, Setting[float | None]]:
+def limits(at: Cursor) -> dict[str, Sourced[float | None]]:
     """Read `resourceLimits` (Marathon 1.10). None means unlimited."""
     given = {name: at[name] for name in ("cpus", "mem") if at[name]}
     return {
-        name: Setting(None if item.whole().value == "unlimited" else item.number() or None, item)
+        name: Sourced(None if item.whole().value == "unlimited" else item.number() or None, item)
         for name, item in given.items()
     }
 
 
-def numbered(ports: Sequence[Listener], taken: Collection[int] = ()) -> list[Listener]:
+def numbered(ports: Sequence[AppPort], taken: Collection[int] = ()) -> list[AppPort]:
     """Give a number to each port that has none."""
     used = {*taken, *(port.number for port in ports)}
     free = (number for number in itertools.count(FIRST_PORT) if number not in used)
@@ -287,10 +287,10 @@ def disk_choice(persistent: Cursor) -> None:
         without_equivalent(persistent[name], "the disk cannot be chosen so", "use a storage class or driver", "root")
 
 
-def upgrade(at: Cursor, default: float = 1) -> Setting[tuple[float, float]]:
+def upgrade(at: Cursor, default: float = 1) -> Sourced[tuple[float, float]]:
     """Read an upgrade strategy."""
     shares = at["minimumHealthCapacity"].number(default, 1), at["maximumOverCapacity"].number(default, 1)
-    return Setting(shares, at)
+    return Sourced(shares, at)
 
 
 def variable_name(text: str) -> str:
@@ -299,7 +299,7 @@ def variable_name(text: str) -> str:
 
 
 def provided(
-    container: Executable, id: str, version: str, labels: dict[str, Setting[str]], prefix: str = "MARATHON_APP"
+    container: Executable, id: str, version: str, labels: dict[str, Sourced[str]], prefix: str = "MARATHON_APP"
 ) -> dict[str, EnvVariable]:
     """Return the variables that Marathon and Mesos give to every task, except those of its ports."""
     resources = {"CPUS": container.cpus, "MEM": container.mem, "DISK": container.disk}
