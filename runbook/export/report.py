@@ -128,7 +128,8 @@ class ExportReport(msgspec.Struct, frozen=True):
 def of(plan: ExportPlan, target: str, secret_name: Callable[[PlannedApp, str], str]) -> ExportReport:
     """Close the ledgers of a plan whose writer has run."""
     planned = {app.item.id: app for app in plan.apps}
-    apps, groups = [], []
+    apps: list[ItemReport] = []
+    groups: list[ItemReport] = []
     for item in sorted(plan.content.items, key=lambda item: (item.id, item.origin)):
         app = planned.get(item.id) if item.kind in ("app", "pod") else None
         secrets = [SecretReport(secret_name(app, one.key), one.content) for one in app.workload.secrets] if app else []
