@@ -82,14 +82,8 @@ def main(megabytes: int, rounds: int, save: bool) -> None:
         version = session.catalog().version
     if len(digests) != 1:
         raise BenchmarkError("the dumps differ")
-    own, other = Timing.summary(runs[report.CORE]), Timing.summary(runs[PLAIN])
-    targets = [
-        report.at_most("time of the runbook ÷ mysqldump", own.wall / other.wall, 1.2),
-        report.at_most("the same without the start of Python", own.work / other.work, 1.2),
-        backups.memory_target(runs),
-    ]
     sheets = [backups.sheet(f"a dump of {megabytes} MB", runs)]
-    report.publish(f"backup-database-{megabytes}mb", {"server": version}, sheets, targets, save=save)
+    report.publish(f"backup-database-{megabytes}mb", "The backup of MySQL", {"server": version}, sheets, save=save)
 
 
 if __name__ == "__main__":

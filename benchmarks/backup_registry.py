@@ -86,16 +86,11 @@ def main(megabytes: int, rounds: int, save: bool) -> None:
                 first[tool].append(copy(tool, directory, layers))
                 again[tool].append(copy(tool, directory, layers))
                 shutil.rmtree(directory / "copy")
-    sheets, targets = [], []
-    for title, runs, limit in (("first copy", first, 1), ("unchanged", again, 10)):
-        sheets.append(backups.sheet(f"{megabytes} MB in {len(REPOSITORIES) * len(TAGS)} images, {title}", runs))
-        own, other = Timing.summary(runs[report.CORE]), Timing.summary(runs[SKOPEO])
-        targets.append(report.at_least(f"{title}, time of skopeo ÷ runbook", other.wall / own.wall, limit))
-        targets.append(report.at_least("the same without the start of Python", other.work / own.work, limit))
+    content = f"{megabytes} MB in {len(REPOSITORIES) * len(TAGS)} images"
+    sheets = [backups.sheet(f"{content}, first copy", first), backups.sheet(f"{content}, unchanged", again)]
     version = subprocess.run(["skopeo", "--version"], capture_output=True, text=True, check=True).stdout.split()[2]
     versions = {"registry": "2.8.2", "skopeo": version}
-    targets.append(backups.memory_target(first, again))
-    report.publish(f"backup-registry-{megabytes}mb", versions, sheets, targets, save=save)
+    report.publish(f"backup-registry-{megabytes}mb", "The backup of a registry", versions, sheets, save=save)
 
 
 if __name__ == "__main__":

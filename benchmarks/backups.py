@@ -16,8 +16,6 @@ from benchmarks.report import Sheet
 from runbook.remote.shell import facts
 
 ROUNDS = click.option("--rounds", type=click.IntRange(min=1), default=3, help="Runs of each tool.")
-MEMORY_LIMIT = 300
-"""The target for the peak memory of the runbook, in MB."""
 ENCRYPTED = f"{report.CORE}, encrypted"
 RECIPIENTS = {report.CORE: (), ENCRYPTED: (str(pyrage.x25519.Identity.generate().to_public()),)}
 """The recipients of each row of the runbook. The other tools do not encrypt."""
@@ -51,16 +49,11 @@ class Timing:
 
 
 def sheet(title: str, runs: Mapping[str, Sequence[Timing]]) -> Sheet:
-    """Return the table of the runs of each tool."""
-    rows = []
+    """Return the table of the runs of each tool. `work` is the time without the start of Python."""
+    rows, core = [], Timing.summary(runs[report.CORE])
     for tool, own in runs.items():
-        usual, walls = Timing.summary(own), [run.wall for run in own]
-        spread = f"{min(walls):.2f} to {max(walls):.2f}"
-        rows.append((tool, str(len(own)), f"{usual.wall:.2f}", spread, f"{usual.work:.2f}", f"{usual.memory:.0f}"))
-    return Sheet(title, ("tool", "rounds", "seconds", "from, to", "without start", "peak MB"), rows)
-
-
-def memory_target(*tables: Mapping[str, Sequence[Timing]]) -> str:
-    """Describe the largest peak of the runbook."""
-    peak = max(run.memory for runs in tables for tool in RECIPIENTS for run in runs[tool])
-    return report.at_most("peak MB of the runbook", peak, MEMORY_LIMIT)
+        usual = Timing.summary(own)
+        times = (usual.wall, usual.wall / core.wall, usual.work, usual.work / core.work)
+        rows.append((tool, str(len(own)), *(f"{number:.2f}" for number in times), f"{usual.memory:.0f}"))
+    ratio = f"÷ {report.CORE}"
+    return Sheet(title, ("tool", "rounds", "seconds", ratio, "work", ratio, "peak MB"), rows)

@@ -93,7 +93,7 @@ class Rollouts:
 
 
 def run_notebook(
-    chapter: int | str, directory: Path, site_file: Path, mode: str, *, yes: bool = False, **parameters: object
+    chapter: int | str, directory: Path, /, site_file: Path, mode: str, *, yes: bool = False, **parameters: object
 ) -> Journal:
     """Run a notebook in this process, which is faster than in a kernel. Return the journal of its record.
 

@@ -61,4 +61,5 @@ def test_damage_is_undone(operate: Operate, site: Site, lab: Lab, ask: Ask, tmp_
             session.rows("DROP DATABASE IF EXISTS shop")
             follow(marathon, marathon.delete("wiki"))
             ask(node, f"rm -r {SETTING} {DATA}*")
-        registry.delete("saved/image", digest)
+            if registry.find_digest("saved/image", digest):
+                registry.delete("saved/image", digest)
