@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import hashlib
-import io
 import os
 import tarfile
 import tempfile
@@ -135,9 +134,9 @@ def _in_archive(parts: Sequence[Path]) -> Files:
 
     with (
         closing(archive.chunks_of(*parts)) as chunks,
-        io.BufferedReader(ChunkReader(chunks)) as stream,
+        ChunkReader(chunks) as stream,
         suppress(tarfile.TarError),  # the files after the damage count as missing
-        tarfile.open(fileobj=stream, mode="r|", bufsize=archive.CHUNK) as tar,
+        tarfile.open(fileobj=stream, mode="r|", bufsize=1 << 16) as tar,
     ):
         for member in tar:
             yield member.name if member.isreg() else f"{member.name} (not a regular file)", content(member)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import io
 import tarfile
 from collections.abc import Generator, Iterable, Iterator
 from contextlib import closing
@@ -49,9 +48,9 @@ class Harvest:
 
 def files_in(chunks: Generator[bytes, None, None], place: str) -> Iterator[tuple[str, int, IO[bytes]]]:
     """Yield name, size and content of the regular files in a tar stream. Raises BackupError, and what `chunks` do."""
-    with closing(chunks), io.BufferedReader(ChunkReader(chunks)) as stream:
+    with closing(chunks), ChunkReader(chunks) as stream:
         try:
-            with tarfile.open(fileobj=stream, mode="r|") as archive:
+            with tarfile.open(fileobj=stream, mode="r|", bufsize=1 << 16) as archive:
                 for member in archive:
                     if member.isreg() and (content := archive.extractfile(member)):
                         yield member.name, member.size, content
