@@ -34,8 +34,8 @@ ORDER = (
     "test_export_nodes",
     "test_zookeeper_archive",
     "test_software_nodes",
-    *("test_operations", "test_drain", "test_drills", "test_move_registry", "test_members", "test_by_hand"),
-    "test_rebuild",
+    *("test_operations", "test_drain", "test_drills", "test_move_registry", "test_members"),
+    *("test_rebuild", "test_by_hand"),
 )
 """Modules that recreate nodes come before and after those that share the cluster."""
 

@@ -36,7 +36,7 @@ from runbook.services.registry import Registry
 from runbook.site import Site
 from runbook.site.software import Software
 
-pytestmark = [pytest.mark.operations, pytest.mark.timeout(3600)]
+pytestmark = pytest.mark.operations
 
 ROWS = [(1, "plain"), (2, "it's \\ quoted")]
 APP = "/drill/shop"
@@ -100,6 +100,7 @@ def contents(site: Site) -> dict[str, object]:
         return {"rows": query(site, ("SELECT * FROM drill ORDER BY id",)), "tags": tags_of(registry), "apps": apps}
 
 
+@pytest.mark.timeout(3600)
 def test_the_cluster_comes_back_from_one_directory(
     operate: Operate, site: Site, lab: Lab, ask: Ask, tmp_path: Path
 ) -> None:
@@ -144,6 +145,7 @@ def test_the_cluster_comes_back_from_one_directory(
             marks.append(("rollout", time.monotonic()))
             restore = installed, "restore", file, "--from", backups, "--identity", key
             inside(*restore, "--mode", "apply", "--yes")
+            inside(installed, "rollout", file, "--mode", "apply", "--yes")  # activates the restored settings
             marks.append(("restore", time.monotonic()))
             inside(*restore, "--mode", "verify")
             inside(installed, "rollout", file, "--mode", "verify")
