@@ -28,6 +28,8 @@ from runbook.wording import duration, size
 
 SILENCE = 300.0
 """Default number of seconds for which a script may transfer nothing and not `beat`."""
+_START = 60.0
+"""Seconds that connecting and sending the script may take, however short the silence is."""
 CHUNK = 1 << 20
 _KEPT = 1 << 15
 """Bytes that are kept of the beginning of a text, and of its end."""
@@ -196,7 +198,7 @@ class _Stream:
     def start(self, script: str, prologue: str = "") -> paramiko.Channel:
         """Start the script. In braces the shell reads all of it first, and never reads a command after it."""
         text = compose([Piece("0", script)], self._marker, BEATING + prologue)
-        self._channel = self._session.start(f"{{\n{text}}}\n", time.monotonic() + self._silence)
+        self._channel = self._session.start(f"{{\n{text}}}\n", time.monotonic() + max(self._silence, _START))
         self._is_started = True
         self._channel.settimeout(0.2)
         self._poll = select.poll()

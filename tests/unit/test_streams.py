@@ -56,8 +56,8 @@ def test_a_cut_connection_is_an_error(server: SshServer, session: SshSession) ->
 
 
 def test_silence_is_an_error(session: SshSession) -> None:
-    with pytest.raises(HostTimeout):
-        list(read_stream(session, "sleep 20", "read", silence=1))
+    with pytest.raises(HostTimeout, match="no progress"):
+        list(read_stream(session, "while echo waiting >&2; do sleep 1; done", "read", silence=1))
 
 
 def test_input_that_ends_early_is_not_put_in_place(server: SshServer, session: SshSession) -> None:
