@@ -53,10 +53,10 @@ def test_damage_is_undone(operate: Operate, site: Site, lab: Lab, ask: Ask, tmp_
             session.rows("DROP TABLE shop.item")
             registry.delete("saved/image", digest)
             ask(node, f"echo damaged | tee {SETTING} {DATA}/page; chown 0:0 {SETTING}")
-            gates = operate("restore", **store).having("gate")
+            gates = operate("restore", only=PARTS, **store).having("gate")
             assert [gate["name"] for gate in gates] == ["restore-configuration", "restore-database", "restore-data"]
             assert (session.rows("SELECT * FROM shop.item"), tags_of(registry), ask(node, files)) == before
-            assert operate("restore", mode="verify", **store).outcome == "ok"
+            assert operate("restore", mode="verify", only=PARTS, **store).outcome == "ok"
         finally:
             session.rows("DROP DATABASE IF EXISTS shop")
             follow(marathon, marathon.delete("wiki"))
