@@ -135,7 +135,7 @@ def _probes(
             checked.add(index)
             yield _of_health(id, name, *both(index, check.kind, check.path, check.timeout))
     for index in sorted(sides):
-        if index not in checked:
+        if index not in checked and not paths:
             yield _of_health(id, f"port {index}: tcp", *both(index, "tcp", ""))
         for path in paths:
             old, new = both(index, "http", path)

@@ -73,11 +73,12 @@ def compose(lab: Lab, site: Site, tmp_path: Path) -> Iterator[Compose]:
 
 
 def test_exported_apps_answer_as_before(
-    web: None, compose: Compose, operate: Operate, site: Site, tmp_path: Path
+    web: None, lab: Lab, compose: Compose, operate: Operate, site: Site, tmp_path: Path
 ) -> None:
     directory = tmp_path / "export"
     directory.mkdir()
-    (directory / "decisions.yml").write_text(f"base_image: {site.image('userland').tag}\n")
+    like_a_slave = lab.engine.client.containers.get(lab.nodes[0].container).image.tags[0]  # hello needs their `nc`
+    (directory / "decisions.yml").write_text(f"base_image: {like_a_slave}\n")
     assert operate("export_apps", mode="plan", target="compose", to=str(directory)).outcome == "ok"
     assert not [path for path in directory.rglob("*") if path.is_file() and TOKEN in path.read_text()]
     apps = {app["id"]: app for app in json.loads((directory / "report.json").read_text())["apps"]}
