@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -58,7 +59,11 @@ def compose(paths: tuple[Path, ...], to: Path, strict: bool, identities: tuple[P
 def _export(target: Target, paths: tuple[Path, ...], to: Path, strict: bool, identities: tuple[Path, ...]) -> None:
     from runbook.export import run, sources
 
-    report = run.export(target, sources.read(paths, identities=identities, without=to), to)
+    gc.disable()  # the ledgers are a million small objects, none of which is garbage
+    try:
+        report = run.export(target, sources.read(paths, identities=identities, without=to), to)
+    finally:
+        gc.enable()
     echo("\n".join(report.text()))
     echo(f"report on every field: {to / 'report.html'}")
     if any(item.status == "needs a decision" for item in report.items):

@@ -6,6 +6,7 @@ as unknown wherever it stands, and so is one that a reader took and a writer for
 
 from __future__ import annotations
 
+import functools
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from enum import IntEnum
@@ -46,6 +47,7 @@ class Remark(NamedTuple):
     need: Need = Need.NOTHING
 
 
+@functools.lru_cache(maxsize=4096)
 def dotted(location: Location) -> str:
     """Return the name of a field: `container.volumes[0].mode`."""
     return "".join(f"[{part}]" if isinstance(part, int) else f".{part}" for part in location).removeprefix(".")
@@ -92,6 +94,8 @@ class Ledger:
         if leaf not in self.read:
             return self._unknown(leaf)
         covering = [remark for end in range(len(leaf), -1, -1) for remark in self.remarks.get(leaf[:end], ())]
+        if len(covering) == 1:
+            return covering[0]
         if not covering:
             return Remark(leaf, Treatment.UNKNOWN, FORGOTTEN, "carry it over by hand", Need.REVIEW)
         return max(covering, key=lambda remark: remark.treatment)

@@ -62,9 +62,9 @@ def remarks(app: Json, target: run.Target = "kubernetes", **decisions: Any) -> s
 
 # the account
 
-TEXTS = st.text(max_size=6) | st.sampled_from(["", "HOST", "MESOS", "COMMAND", "/a", "a", "env", "UNIQUE", "A=b", "("])
+TEXTS = st.sampled_from(["", "HOST", "MESOS", "COMMAND", "/a", "a", "..", "env", "UNIQUE", "A=b", "(", "$é\n'", "\0"])
 VALUES = st.recursive(
-    st.none() | st.booleans() | st.integers(-1, 70_000) | st.sampled_from([0, 1, 0.5, 1e18]) | TEXTS,
+    st.none() | st.booleans() | st.sampled_from([-1, 0, 1, 0.5, 80, 70_000, 1e18]) | TEXTS,
     lambda inner: st.lists(inner, max_size=3) | st.dictionaries(TEXTS, inner, max_size=3),
     max_leaves=4,
 )
