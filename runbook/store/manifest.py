@@ -67,6 +67,15 @@ class BackupManifest(msgspec.Struct, frozen=True):
         """The bytes of all contents, each counted once."""
         return sum({entry.sha256: entry.size for entry in self.entries.values()}.values())
 
+    @property
+    def data_apps(self) -> set[str]:
+        """The apps whose data directories it has."""
+        return set(self.parts.get("data", {}).get("apps", ()))
+
+    def covers(self, other: BackupManifest) -> bool:
+        """Return whether it is of the same site as `other`, and has all its parts and the data of all its apps."""
+        return self.site == other.site and self.parts.keys() >= other.parts.keys() and self.data_apps >= other.data_apps
+
     def serialize(self) -> bytes:
         """Return the content of manifest.json."""
         return msgspec.json.format(msgspec.json.encode(self, order="deterministic"), indent=1) + b"\n"

@@ -52,6 +52,12 @@ class Backup:
         """Its name: the time at which it began, and its site."""
         return self.manifest.id
 
+    @property
+    def is_refuted(self) -> bool:
+        """Whether its last proof failed (`proofs.RestoreProof`)."""
+        proof = self.annotation("proof")
+        return isinstance(proof, dict) and proof.get("holds") is False
+
     def names(self, prefix: str = "") -> list[str]:
         """Return the names of the entries that begin with `prefix`, sorted."""
         return sorted(name for name in self.manifest.entries if name.startswith(prefix))
@@ -304,14 +310,16 @@ class Store:
         return complete[-1]
 
     def protected(self) -> set[str]:
-        """Return the names of the backups that are never removed: each that `last` finds for some choice of parts."""
-        complete = [backup.manifest for backup in self.backups()[0] if backup.manifest.is_regular]
+        """Return the names of the backups that are never removed: the regular ones that no later one replaces.
+
+        A backup replaces one of its site if it has all its parts and the data of all its apps, and no proof has failed.
+        """
+        regular = [backup for backup in self.backups()[0] if backup.manifest.is_regular]
+        refuted = {backup.id for backup in regular if backup.is_refuted}
         return {
             item.id
-            for position, item in enumerate(complete, 1)
-            if not any(
-                later.site == item.site and later.parts.keys() >= item.parts.keys() for later in complete[position:]
-            )
+            for position, item in enumerate(regular, 1)
+            if not any(later.id not in refuted and later.manifest.covers(item.manifest) for later in regular[position:])
         }
 
     def remove(self, names: Sequence[str]) -> int:

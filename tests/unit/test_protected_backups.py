@@ -1,0 +1,35 @@
+"""Pruning keeps the only good copy."""
+
+from datetime import UTC, datetime
+from pathlib import Path
+
+import pytest
+
+from runbook.errors import BackupError
+from runbook.store import Backup, Recipients, Store
+from runbook.store.proofs import RestoreProof
+
+
+def saved(store: Store, *apps: str) -> Backup:
+    with store.writer("site", Recipients()) as writer:
+        writer.started = datetime(2016, 5, 1 + len(store.ids()), tzinfo=UTC)
+        writer.add_json("data/content", apps)
+        writer.parts["data"] = {"apps": list(apps)}
+        return writer.finish()
+
+
+def test_the_data_of_one_app_does_not_replace_that_of_another(tmp_path: Path) -> None:
+    store = Store.create(tmp_path / "backups")
+    wiki, _ = saved(store, "/wiki"), saved(store, "/shop")
+    with pytest.raises(BackupError, match="last complete backup"):
+        store.remove([wiki.id])
+    both = saved(store, "/shop", "/wiki")
+    assert store.protected() == {both.id}
+
+
+@pytest.mark.parametrize("holds", [True, False])
+def test_a_backup_whose_proof_failed_replaces_none(tmp_path: Path, holds: bool) -> None:
+    store = Store.create(tmp_path / "backups")
+    older, newer = saved(store, "/wiki"), saved(store, "/wiki")
+    RestoreProof(datetime.now(UTC), "record", ("data",), holds).keep(newer)
+    assert store.protected() == ({newer.id} if holds else {older.id, newer.id})
