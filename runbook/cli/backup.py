@@ -211,7 +211,8 @@ def backup_verify(ctx: click.Context, /, site: Path | None, **options: Any) -> N
 def backup_prune(directory: Path, keep: datetime, damaged: bool, yes: bool) -> None:
     """Remove old backups from DIR, after listing them and asking.
 
-    The last complete backup of each site is kept, and so is an older one with parts that the last one lacks.
+    The last complete backup of each site is kept, and so is an older one with parts or data of apps that the later
+    ones lack. A backup whose proof failed replaces none.
     """
     store = _open(directory)
     (readable, unreadable), protected = store.backups(), store.protected()

@@ -1,11 +1,13 @@
-"""Pruning keeps the only good copy."""
+"""A backup stands for another only if it has the same data, and is not known to be bad."""
 
 from datetime import UTC, datetime
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from runbook.errors import BackupError
+from runbook.operations.backup.saving import BackUp
 from runbook.store import Backup, Recipients, Store
 from runbook.store.proofs import RestoreProof
 
@@ -33,3 +35,12 @@ def test_a_backup_whose_proof_failed_replaces_none(tmp_path: Path, holds: bool) 
     older, newer = saved(store, "/wiki"), saved(store, "/wiki")
     RestoreProof(datetime.now(UTC), "record", ("data",), holds).keep(newer)
     assert store.protected() == ({newer.id} if holds else {older.id, newer.id})
+
+
+@pytest.mark.parametrize(("app", "holds"), [("/wiki", True), ("/shop", False)])
+def test_verify_requires_the_data_of_the_named_apps(tmp_path: Path, app: str, holds: bool) -> None:
+    store = Store.create(tmp_path / "backups")
+    saved(store, "/wiki")
+    operation = Mock(_root=store.root, _chosen=["data"], _recipients=Recipients(), arguments=Mock(data=(app,)))
+    operation.site.name = "site"
+    assert BackUp._is_intact(operation).holds is holds

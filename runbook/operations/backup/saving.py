@@ -168,6 +168,9 @@ class BackUp(Operation):
         backup = Store.open(self._root).find("last", self.site.name, self._chosen)
         if backup.manifest.recipients != self._recipients.keys:
             return CheckOutcome(False, f"{backup.id} is not encrypted as asked", hint="make a new backup", final=True)
+        if lacking := sorted(set(self.arguments.data) - backup.manifest.data_apps):
+            text = f"{backup.id} has no data of {', '.join(lacking)}"
+            return CheckOutcome(False, text, hint="make a new backup", final=True)
         faults = backup.faults()
         text = f"{backup.id}: {plural(len(backup.names()), 'file')}, {len(faults) or 'none'} damaged"
         table = pd.DataFrame(faults.items(), columns=["file", "fault"]) if faults else None
