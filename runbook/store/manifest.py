@@ -72,8 +72,15 @@ class BackupManifest(msgspec.Struct, frozen=True):
         """The apps whose data directories it has."""
         return set(self.parts.get("data", {}).get("apps", ()))
 
+    @property
+    def missed_images(self) -> set[str]:
+        """What `uncovered` has about images, such as one of which the registry had lost a blob."""
+        return {text for text in self.uncovered if text.startswith(("image ", "images "))}
+
     def covers(self, other: BackupManifest) -> bool:
-        """Return whether it is of the same site as `other`, and has all its parts and the data of all its apps."""
+        """Return whether it is of the same site as `other`, has its parts and data, and misses no further image."""
+        if "registry" in other.parts and self.missed_images - other.missed_images:
+            return False
         return self.site == other.site and self.parts.keys() >= other.parts.keys() and self.data_apps >= other.data_apps
 
     def serialize(self) -> bytes:

@@ -312,7 +312,7 @@ class Store:
     def protected(self) -> set[str]:
         """Return the names of the backups that are never removed: the regular ones that no later one replaces.
 
-        A backup replaces one of its site if it has all its parts and the data of all its apps, and no proof has failed.
+        A backup replaces those that its manifest `covers`, unless its last proof failed.
         """
         regular = [backup for backup in self.backups()[0] if backup.manifest.is_regular]
         refuted = {backup.id for backup in regular if backup.is_refuted}

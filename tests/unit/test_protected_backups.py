@@ -44,3 +44,15 @@ def test_verify_requires_the_data_of_the_named_apps(tmp_path: Path, app: str, ho
     operation = Mock(_root=store.root, _chosen=["data"], _recipients=Recipients(), arguments=Mock(data=(app,)))
     operation.site.name = "site"
     assert BackUp._is_intact(operation).holds is holds
+
+
+def test_a_backup_of_a_damaged_registry_does_not_replace_that_of_the_whole_one(tmp_path: Path) -> None:
+    store, lost, names = Store.create(tmp_path / "backups"), ["image web:1: the registry lacks a blob of it"], []
+    for day, uncovered in enumerate([[], lost, lost], 1):
+        with store.writer("site", Recipients()) as writer:
+            writer.started = datetime(2016, 5, day, tzinfo=UTC)
+            writer.add_json("registry/images.json", {})
+            writer.parts["registry"] = {}
+            writer.uncovered += uncovered
+            names.append(writer.finish().id)
+    assert store.protected() == {names[0], names[2]}
