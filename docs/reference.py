@@ -223,8 +223,9 @@ def steps() -> list[type[Step]]:
     for package in (runbook.steps, runbook.services):
         for module in pkgutil.walk_packages(package.__path__, f"{package.__name__}."):
             import_module(module.name)
+    packages = ("runbook.steps.", "runbook.services.")  # whatever else has been imported
     found = {
-        kind for kind in _subclasses(Step) if not inspect.isabstract(kind) and kind.__module__.startswith("runbook.")
+        kind for kind in _subclasses(Step) if not inspect.isabstract(kind) and kind.__module__.startswith(packages)
     }
     return sorted(
         found, key=lambda kind: (kind.__module__.startswith("runbook.services"), kind.__module__, kind.__name__)

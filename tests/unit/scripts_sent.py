@@ -11,7 +11,6 @@ from __future__ import annotations
 import ast
 import importlib
 import inspect
-import pkgutil
 import re
 import string
 from collections.abc import Callable, Iterator, Mapping
@@ -543,15 +542,16 @@ def modules() -> Mapping[str, ast.Module]:
 
 def kinds() -> set[type[Step]]:
     """Return every class of steps that is not abstract."""
-    for module in pkgutil.walk_packages(runbook.__path__, "runbook."):
-        importlib.import_module(module.name)
+    ours = {f"runbook.{name}" for name in modules()} - {"runbook.__init__"}  # `runbook.own` may have a user's steps
+    for name in sorted(ours):
+        importlib.import_module(name)
 
     def below(kind: type[Step]) -> Iterator[type[Step]]:
         for subclass in kind.__subclasses__():
             yield subclass
             yield from below(subclass)
 
-    return {kind for kind in below(Step) if not inspect.isabstract(kind) and kind.__module__.startswith("runbook.")}
+    return {kind for kind in below(Step) if not inspect.isabstract(kind) and kind.__module__ in ours}
 
 
 HOSTS_RUN = (
