@@ -243,6 +243,8 @@ class History:
         match entry["event"]:
             case "record_opened":
                 self.opened = {name: entry[name] for name in OPENED}
+                if "version" in entry:  # since 0.2.0
+                    self.opened["version"] = entry["version"]
                 self.format = entry.get("format", 1)
                 self.inputs = {name: entry.get(name) for name in (*INPUTS, *FURTHER_INPUTS)}
                 self._begin_attempt(1, entry)

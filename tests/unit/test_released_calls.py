@@ -13,6 +13,7 @@ from runbook import __version__
 from runbook.errors import NoLeader
 from runbook.records import query, record
 from runbook.records.difference import compare
+from runbook.records.record_json import derive
 from runbook.remote.modes import Mode
 from runbook.services import marathon as marathon_package
 from runbook.services import mesos as mesos_package
@@ -153,3 +154,4 @@ def test_a_record_has_the_version(tmp_path: Path) -> None:
     directory = record.begin(tmp_path, site, Mode.PLAN)
     record.release(directory)
     assert query.select("SELECT version FROM records", [directory]).rows == [(__version__,)]
+    assert json.loads(derive(record.history_of(directory), b"{}\n", {}, None))["version"] == __version__
