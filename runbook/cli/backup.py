@@ -201,6 +201,17 @@ def backup_verify(ctx: click.Context, /, site: Path | None, **options: Any) -> N
     ctx.exit(1 if errors else 0)
 
 
+def _why_kept(item: Backup, backups: Sequence[Backup]) -> str:
+    """Return why a backup is protected. `backups`: all, the oldest first."""
+    after = backups[backups.index(item) + 1 :]
+    later = [other for other in after if other.manifest.is_regular and other.manifest.site == item.manifest.site]
+    if not later:
+        return f"it is the last complete backup of {item.manifest.site}"
+    if refuted := [other for other in later if other.manifest.covers(item.manifest)]:
+        return f"the proof of {refuted[-1].id}, which would replace it, failed"
+    return "no later complete backup has all its parts, data of apps, and images"
+
+
 @backup.command("prune")
 @store_argument
 @click.option(
@@ -224,8 +235,11 @@ def backup_prune(directory: Path, keep: datetime, damaged: bool, yes: bool) -> N
     echo(f"cut-off: begun before {keep.isoformat(' ', 'seconds')}; {count} to remove", err=True)
     for name in names:
         echo(name)
-    for name in sorted(protected.intersection(expired)):
-        echo(f"{name} is kept: it is the last complete backup with its parts", err=True)
+    for item in readable:
+        if item.id in names and (restored := item.manifest.before_restore):
+            echo(f"{item.id} may be the only copy of what the restore of {restored} overwrote", err=True)
+        elif item.id in expired and item.id in protected:
+            echo(f"{item.id} is kept: {_why_kept(item, readable)}", err=True)
     if not names:
         echo("nothing to remove")
     elif yes or click.confirm(f"Remove {plural(len(names), 'backup')}?", err=True):

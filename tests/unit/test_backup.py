@@ -67,7 +67,7 @@ class InMemory(RestorablePart):
         if current == backup.json(f"{self.name}/text"):
             return RestorePlan()
         request = GateRequest("change-app", f"replace {self.name}", pd.DataFrame({"lost": [current]}))
-        return RestorePlan((Difference("memory", self.name, "replace", overwrites=bool(current)),), (request,))
+        return RestorePlan((Difference("memory", self.name, "replace", current, bool(current)),), (request,))
 
     def preconditions(self, backup: Backup, plan: RestorePlan) -> list[Precondition]:
         return [Precondition("it is ready", lambda: CheckOutcome(not self._hook("busy"), "asked"), 0)]
@@ -229,6 +229,26 @@ def test_a_restore_saves_first_and_can_be_run_again_and_undone(cluster: dict[str
     assert store().protected() == {whole.id}
 
 
+def test_a_restore_of_the_last_backup_names_the_one_to_continue_with(
+    cluster: dict[str, str], emitted: list[events.Event]
+) -> None:
+    last = back_up()
+    assert last is not None
+    cluster |= LATER
+    InMemory.hooks["database.restore"] = fail
+    with pytest.raises(HostUnreachable):
+        restore()
+    assert any(f"continue with --backup {last.id}" in text for text in of_kind(emitted, "note", "text"))
+
+
+def test_what_changes_after_it_was_saved_is_saved_again(cluster: dict[str, str]) -> None:
+    back_up()
+    cluster |= LATER
+    InMemory.hooks["database.restore"] = lambda: cluster.update(apps="written meanwhile")
+    restore()
+    assert [item.json("apps/text") for item in store().backups()[0][1:]] == ["later apps", "written meanwhile"]
+
+
 def test_last_is_the_newest_backup_that_has_the_parts(cluster: dict[str, str]) -> None:
     back_up()
     cluster["apps"] = "newer apps"
@@ -360,8 +380,8 @@ def test_addresses_are_replaced_whole_and_once() -> None:
 # proofs, and the daily check
 
 
-def prove() -> None:
-    chapter = ProveBackup.open("site.yml", "verify", directory="backups", identities="key")
+def prove(mode: str = "verify") -> None:
+    chapter = ProveBackup.open("site.yml", mode, directory="backups", identities="key")
     chapter.prove()
     chapter.finish()
 
@@ -383,6 +403,32 @@ def test_the_daily_check_reports_the_last_backup_and_proof(cluster: dict[str, st
     with pytest.raises(ChapterFailed, match=r"database of .* can be restored: compared"):
         prove()
     assert checked()["the last proof of a restore failed"] is Severity.PROBLEM
+
+
+def test_a_backup_whose_proof_failed_is_restored_only_by_name(cluster: dict[str, str]) -> None:
+    last = back_up()
+    assert last is not None
+    InMemory.hooks["database.differs"] = lambda: True
+    with pytest.raises(ChapterFailed):
+        prove()
+    cluster |= LATER
+    with pytest.raises(ParameterError, match=f"{last.id}, and its proof failed"):
+        restore()
+    assert cluster == LATER
+    restore(backup=last.id)
+    assert cluster["database"] == "saved rows"
+
+
+def test_damage_replaces_an_earlier_proof(cluster: dict[str, str]) -> None:
+    back_up()
+    prove()
+    damage("apps/text")
+    with pytest.raises(ChapterFailed, match="is damaged"):
+        prove("plan")
+    assert not store().find().is_refuted
+    with pytest.raises(ChapterFailed, match="is damaged"):
+        prove()
+    assert store().find().is_refuted
 
 
 def test_the_daily_check_names_the_hosts_that_could_not_be_rebuilt(
@@ -431,6 +477,22 @@ def test_prune_names_its_cut_off_first_and_keeps_the_last_backup(cluster: dict[s
     assert command("backup", "prune", "backups", "--keep", "9999-01-01", "--yes").exit_code == 0
     assert store().ids() == [last.id]
     assert last.id in command("backup", "list", "backups").output
+
+
+def test_prune_explains_what_it_keeps_and_what_has_no_other_copy(cluster: dict[str, str]) -> None:
+    whole, older, last = back_up(), back_up(only="apps"), back_up(only="apps")
+    assert whole
+    assert older
+    assert last
+    cluster |= LATER
+    restore()
+    for refuted in (older, last):
+        refuted.annotate("proof", {"holds": False})
+    output = command("backup", "prune", "backups", "--keep", "9999-01-01", typed="n\n").output
+    assert f"{whole.id} is kept: no later complete backup has all its parts" in output
+    assert f"{older.id} is kept: the proof of {last.id}, which would replace it, failed" in output
+    assert f"{last.id} is kept: it is the last complete backup of test" in output
+    assert f"may be the only copy of what the restore of {whole.id} overwrote" in output
 
 
 def test_the_parameters_are_extracted_with_their_app_files(cluster: dict[str, str]) -> None:

@@ -88,10 +88,11 @@ def test_restore_is_refused_while_the_app_runs(
     assert (directory / "later").exists()
 
 
+@pytest.mark.parametrize("mount", ["sub", ".", ".."])
 def test_restore_is_refused_while_a_container_has_the_directory(
-    part: DataPart, backup: Backup, directory: Path, server: SshServer
+    part: DataPart, backup: Backup, directory: Path, server: SshServer, mount: str
 ) -> None:
-    server.program("docker", f'if [ "$1" = ps ]; then echo 1; else echo "{directory}/sub"; fi')
+    server.program("docker", f'if [ "$1" = ps ]; then echo 1; else echo "{directory}/{mount}"; fi')
     with pytest.raises(CheckFailed, match="a running container has"):
         restored(part, backup)
 
@@ -121,6 +122,22 @@ def test_link_to_a_directory_of_the_cluster_is_refused(
     part.site = part.site.model_copy(update={"mysql": mysql})
     with pytest.raises(BackupError, match="belongs to the host or the cluster"):
         part.plan(backup)
+
+
+def test_link_that_a_restored_directory_brings_is_not_followed(
+    part: DataPart, app: dict[str, Any], directory: Path, tmp_path: Path
+) -> None:
+    outside = directory.parent / "outside"
+    (outside / "inner").mkdir(parents=True)
+    (directory / "way").symlink_to(outside)
+    app["container"]["volumes"].append({"containerPath": "/in", "hostPath": f"{directory}/way/inner", "mode": "RW"})
+    backup = saved(part, tmp_path / "store")
+    (directory / "way").unlink()
+    (outside / "inner/later").touch()
+    with pytest.raises(BackupError, match="a link now leads from there"):
+        restored(part, backup)
+    assert sorted(path.name for path in outside.rglob("*")) == ["inner", "later"]
+    assert summaries(restored(part, backup)) == {f"data {outside}/inner": "move aside and restore"}
 
 
 def test_backup_states_its_limits(part: DataPart, app: dict[str, Any], tmp_path: Path) -> None:

@@ -202,9 +202,16 @@ class DataPart(RestorablePart):
         assert isinstance(plan, DataPlan)
         for entry, target in plan.directories:
             session, total = self.hosts.session(target.host), backup.entry(entry).size
+            self._require_in_place(target)  # a directory that was just restored may have brought a link
             write_stream(session, target.unpack_script(), backup.chunks(entry), f"unpack {target.path}", total=total)
             require([self._unused(backup, entry, target)])  # unpacking may have taken hours
             write_stream(session, target.swap_script(datetime.now(UTC)), [], f"replace {target.path}")
+
+    def _require_in_place(self, target: AppDirectory) -> None:
+        """Raise BackupError if a path now leads to another directory than the one that the gate named."""
+        if (resolved := self._examine(target)["resolved"]) != target.path:
+            message = f"{target} is not restored: a link now leads from there to {resolved}"
+            raise BackupError(message, "restore again: the plan then names that directory")
 
     def _apps(self) -> list[App]:
         with Marathon.of(self.site) as marathon:
@@ -263,7 +270,7 @@ class DataPart(RestorablePart):
                 text = f"{', '.join(active)} has a task, or may start one"
                 return CheckOutcome(False, text, hint="scale it to 0, and wait until its tasks have ended", final=True)
             mounts = values(self._output(target, MOUNTS), "mount")
-            if used := [mount for mount in mounts if PurePosixPath(mount).is_relative_to(target.path)]:
+            if used := [mount for mount in mounts if overlap(mount, target.path)]:
                 return CheckOutcome(False, f"a running container has {used[0]}", hint="stop it", final=True)
             return CheckOutcome(True, f"no task of {', '.join(names)}, and no container with the directory")
 

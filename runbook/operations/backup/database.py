@@ -98,7 +98,10 @@ class DatabasePart(RestorablePart):
         if kept := [name for name in present.databases if name not in saved.databases]:
             notes.append(f"databases that are not in the backup are kept: {first(kept, 10)}")
         if other := [name for name in known if name in existing and set(known[name][1:]) - set(existing[name])]:
-            notes.append(f"accounts that exist are not changed; other grants than in {ACCOUNTS}: {first(other, 10)}")
+            notes.append(
+                f"accounts that exist are not changed; other grants than in {ACCOUNTS}: {first(other, 10)}; "
+                "if a restore that failed has created them, drop them and restore again"
+            )
         requests = (_request(saved, replaced),) if overwrites else ()
         return DatabasePlan(differences, requests, tuple(notes), saved.databases if changed else (), accounts)
 

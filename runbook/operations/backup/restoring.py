@@ -75,6 +75,9 @@ class Restore(Operation):
         wanted = named or {name for name, kind in RESTORABLE.items() if not kind.on_request} - set(arguments.without)
         present = {kind.name for kind in applicable(self.site, self._selection)}
         self._backup = backup = arguments.find(self.site, sorted(named or wanted & present))
+        if arguments.backup == "last" and backup.is_refuted:
+            hint = f"name another one from `runbook backup list`, or this one all the same: --backup {backup.id}"
+            refuse("backup", f"the last backup is {backup.id}, and its proof failed", hint)
         if failed := sorted(wanted & backup.manifest.failures.keys()):
             hint = f"use another backup, or restore the rest: --without {','.join(failed)}"
             refuse("backup", f"{backup.id} is partial: saving {', '.join(failed)} failed", hint)
@@ -89,7 +92,7 @@ class Restore(Operation):
             refuse("without", f"the backup has {', '.join(lacking)}, for which {self.site.name} has no place", hint)
         self._checked: list[RestorablePart] | BackupError | None = None
         self._approved: set[str] = set()
-        self._saved: set[tuple[str, str, str]] = set()
+        self._saved: set[tuple[str, str, str, str]] = set()
 
     @section("1", "The backup")
     def contents(self) -> Table:
@@ -132,6 +135,8 @@ class Restore(Operation):
         for plan in plans.values():
             for text in plan.notes:
                 note(text)
+        if self.arguments.backup == "last" and any(plan.differences for plan in plans.values()):
+            note(f"after a failure, continue with --backup {self._backup.id}: `last` may then be a newer backup")
         self._save_overwritten(plans)
         for part in parts:
             self._restore_part(part)
@@ -172,7 +177,8 @@ class Restore(Operation):
     def _save_overwritten(self, plans: Plans) -> bool:
         """Save the parts that would lose something that this run has not saved. Return whether there are any."""
         lost = {
-            part: {(part.name, item.host, item.subject) for item in plan.differences if item.overwrites} - self._saved
+            part: {(part.name, item.host, item.subject, item.diff) for item in plan.differences if item.overwrites}
+            - self._saved
             for part, plan in plans.items()
         }
         savers = {part.name: partial(part.save_overwritten, plan=plans[part]) for part in plans if lost[part]}

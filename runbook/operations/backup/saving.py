@@ -198,7 +198,7 @@ class ProveBackup(Operation):
         A plan only checks the files. Raises BackupError, and StepFailed if a proof fails.
         """
         backup = self._backup
-        backup.require()
+        self._require_intact()
         if self.mode is Mode.PLAN:
             note(f"backup {backup.id} is intact; a plan starts no scratch server")
             return self.changes()
@@ -215,6 +215,20 @@ class ProveBackup(Operation):
         note(f"proved: {', '.join(results)} of {backup.id}")
         rows = [(name, result.outcome.text) for name, result in results.items()]
         return Table(pd.DataFrame(rows, columns=["part", "proof"]), backup.id)
+
+    def _require_intact(self) -> None:
+        """Raise BackupError if a file is damaged. Except in a plan, that replaces the result of an earlier proof."""
+        backup = self._backup
+        try:
+            backup.require()
+        except BackupError:
+            if self.mode is not Mode.PLAN:
+                proof = RestoreProof(datetime.now(UTC), self.directory.name, tuple(backup.manifest.parts), False)
+                try:
+                    proof.keep(backup)
+                except RecordError as error:  # the damage is the error to report
+                    note(f"the failed proof is not noted beside the backup: {error.message}")
+            raise
 
     def _proof(self, kind: type[Part]) -> CheckOutcome | None:
         try:
