@@ -78,12 +78,16 @@ def write_software(directory: Path, *tags: str) -> Path:
     return directory
 
 
-def back_up(root: Path, *tags: str, recipients: Recipients | None = None) -> Backup:
-    """Add a backup with software, parameters and a database to the store at `root`."""
+def back_up(
+    root: Path, *tags: str, recipients: Recipients | None = None, more: Mapping[str, bytes] | None = None
+) -> Backup:
+    """Add a backup with software, parameters, a database and `more` entries to the store at `root`."""
     with Store.create(root).writer("site", recipients or Recipients()) as writer:
         for name, content in software_files(*tags).items():
             writer.add(f"software/{name}", [content])
         writer.add("parameters/site.yml", [b"name: site\n"])
+        for name, content in (more or {}).items():
+            writer.add(name, [content])
         writer.add("database/dump.sql", [b"confidential rows"])
         writer.parts |= {name: {"text": name} for name in ("parameters", "software", "database")}
         return writer.finish()

@@ -193,6 +193,7 @@ def test_zookeepers_directory_is_saved_as_a_release_without_data_and_settings(fl
     home = tmp_path / "it's hdp"
     kept = ["bin/zkServer.sh", "lib/log4j.jar", "zookeeper-3.4.6.2.4.0.0-169.jar"]
     outside = ["../etc/zoo.cfg", "../etc/log4j.properties", "../share/netty.jar"]
+    outside += ["conf.bak/jaas.conf", "zookeeper.keytab"]
     for name in (*kept, *outside, "logs/zookeeper.log", "data/version-2/log.1", "data/acceptedEpoch", "zookeeper.out"):
         (home / name).parent.mkdir(parents=True, exist_ok=True)
         (home / name).write_text(name)

@@ -1,6 +1,6 @@
 """Bundles: what a closed network needs, as one signed archive. docs/how-to/closed-network.md describes the format.
 
 - `contents`: the list of a bundle's files. `archive`: the tar archive, whole or in parts.
-- `sources`: the files that go into it. `making`: write it.
+- `sources`: the files that go into it. `screening`: refuse those with secrets. `making`: write it.
 - `reading`: open, verify and unpack it.
 """

@@ -12,9 +12,11 @@ from pathlib import Path
 
 from runbook import __version__
 from runbook.errors import BackupError
+from runbook.operations.backup.software.harvest import entry_name
 from runbook.operations.bundle import archive, sources
 from runbook.operations.bundle.archive import Member
 from runbook.operations.bundle.contents import FORMAT, LIST, STATEMENT, BundleContents, BundledFile, statement
+from runbook.operations.bundle.screening import require_no_secrets
 from runbook.records import signatures
 from runbook.store import Backup
 from runbook.store.manifest import check_name
@@ -47,14 +49,15 @@ def make(
     since: a bundle whose files are left out. part_size: the largest size of a file, in bytes.
     note: called with what the operator should know.
 
-    Raises BackupError; nothing is written then. An existing bundle is never replaced.
+    Raises BackupError, also if a file may contain a secret; nothing is written then.
+    An existing bundle is never replaced.
     """
     if found := archive.existing(path):
         raise BackupError(f"{found[0]} exists", "choose another name, or remove it")
     members = sources.of_backup(backup)
-    for member in members:
-        if settings := backup.entry(member.name).facts.get("changed_settings"):
-            note(f"{member.name} has settings of its host, and a bundle is not encrypted: {', '.join(settings)}")
+    require_no_secrets(members)
+    if any(member.name.startswith(entry_name("images/")) for member in members):
+        note("a bundle is not encrypted, and its images were not searched for secrets")
     try:
         with tempfile.TemporaryDirectory(dir=path.parent, prefix=f".{path.name}.") as directory:
             scratch = Path(directory)

@@ -15,11 +15,11 @@ from runbook.remote.streams import read_stream
 from runbook.services.zookeeper.install import MARKER
 from runbook.site import Site
 
-# Links are followed: those of Hadoop's distribution lead out of the directory. Of the settings, only those of logging
-# are taken; the others belong to one host, and may contain passwords.
+# Links are followed: those of Hadoop's distribution lead out of the directory. Only scripts, jars and the settings of
+# logging are taken. Other files, such as a copy of the settings, belong to one host and may contain passwords.
 _LISTED = r"""
 set -e; cd {home}
-files=$(find -L . \( {skipped} \) -prune -o -type f -print)
+files=$(find -L . \( {skipped} \) -prune -o -type f \( -path './bin/*' -o -name '*.jar' \) -print)
 listed() {{
   printf '%s\n' "$files" | LC_ALL=C sort
   for file in ./conf/log4j.properties ./conf/logback.xml; do [ ! -f "$file" ] || echo "$file"; done

@@ -29,8 +29,15 @@ from runbook.store.blobs import writing
 
 ASKED = 3
 """The number of hosts that are searched for a package, and among which the least changed installation is chosen."""
-OMITTED = ("/etc/mesos/zk",)
-"""Files that a rebuilt package lacks if they were changed: a rollout writes them, and they may contain a password."""
+OMITTED = (
+    *("/etc/mesos/zk", "/etc/docker/daemon.json"),
+    *(f"/etc/default/{name}" for name in ("mesos", "mesos-master", "mesos-slave", "mesos-agent", "marathon", "docker")),
+    *(f"/etc/sysconfig/{name}" for name in ("docker", "docker-storage", "docker-network")),
+)
+"""Files that a rebuilt package lacks if they were changed: they may contain a password.
+
+The part `configuration` has them, and a rollout writes what the programs need.
+"""
 
 # Only the installed build is taken, with intact digests. yum downloads, and installs nothing.
 _ORIGINALS = r"""

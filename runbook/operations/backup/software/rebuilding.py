@@ -11,17 +11,22 @@ from __future__ import annotations
 
 import gzip
 import hashlib
+import json
 import os
 import stat
 import struct
 from collections.abc import Collection, Iterable, Iterator
 from functools import partial
+from itertools import chain
 from typing import IO
 
 from runbook.operations.backup.software.rpm_header import RpmHeader, Tag
 
 REBUILT = "rebuilt-by-runbook"
 """The build host of a rebuilt package, which `rpm -qi` shows."""
+
+_EDITED = b"edited files:"
+"""The beginning of the packager's name, if `edited_files` follow. A file keeps this through later backups."""
 
 _CONFIG, _GHOST = 1 << 0, 1 << 6
 _DIGESTS = {1: "md5", 2: "sha1", 8: "sha256", 9: "sha384", 10: "sha512"}
@@ -45,8 +50,8 @@ class Rebuild:
         if not len(self._paths) == len(self._modes) == len(self._sizes):
             raise ValueError("it has a file of more than 4 GB, or the format of rpm 3")
         self._written = 0
-        self.changed_settings: list[str] = []
-        """After `package`: the configuration files that it contains with another content than the original."""
+        self.changed_settings = edited_files(self._header)
+        """After `package`: the configuration files and texts that it has with another content than the original."""
 
     @property
     def files(self) -> dict[str, int]:
@@ -91,8 +96,11 @@ class Rebuild:
 
     def _write_file(self, payload: gzip.GzipFile, index: int, size: int, chunks: Iterable[bytes]) -> None:
         status = index + 1, self._modes[index], self._times[index], 0
-        digest = self._write_entry(payload, self._name(index), status, size, chunks)
-        if digest != self._digests[index] and self._flags[index] & _CONFIG:
+        rest = iter(chunks)
+        start = next(rest, b"")
+        digest = self._write_entry(payload, self._name(index), status, size, chain([start], rest))
+        is_editable = self._flags[index] & _CONFIG or b"\0" not in start  # such as a unit or a start script
+        if digest != self._digests[index] and is_editable and self._paths[index] not in self.changed_settings:
             self.changed_settings.append(self._paths[index])
         self._sizes[index], self._digests[index] = size, digest
 
@@ -130,6 +138,8 @@ class Rebuild:
             header.set_numbers(Tag.FILEINODES, range(1, len(self._paths) + 1))
             header.set_strings(Tag.FILEDIGESTS, self._digests)
         header.set_string(Tag.BUILDHOST, REBUILT)
+        if self.changed_settings:
+            header.set_string(Tag.PACKAGER, f"{_EDITED.decode()} {json.dumps(self.changed_settings)}")
         header.set_string(Tag.PAYLOADCOMPRESSOR, "gzip")
         header.set_string(Tag.PAYLOADFLAGS, "6")
         for tag in _OF_PAYLOAD:
@@ -150,6 +160,12 @@ class Rebuild:
         signature.set_numbers(_PAYLOAD_SIZE, [self._written])
         data = signature.serialize()
         return data + bytes(-len(data) % 8)
+
+
+def edited_files(header: RpmHeader) -> list[str]:
+    """Return the files that a rebuilt package has as they were edited on a host. Raises ValueError."""
+    packager = b"".join(header.strings(Tag.PACKAGER))
+    return list(json.loads(packager.removeprefix(_EDITED))) if packager.startswith(_EDITED) else []
 
 
 def build_of(header: bytes) -> str:

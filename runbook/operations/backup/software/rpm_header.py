@@ -24,6 +24,7 @@ class Tag(IntEnum):
     """The tags of a package's header that are read or changed here."""
 
     BUILDHOST = 1007
+    PACKAGER = 1015
     FILESIZES = 1028
     FILEMODES = 1030
     FILERDEVS = 1033

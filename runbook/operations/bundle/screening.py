@@ -1,0 +1,93 @@
+"""Keep secrets out of a bundle, which is not encrypted. The layers of images are not searched."""
+
+from __future__ import annotations
+
+import io
+import json
+import re
+import tarfile
+import zlib
+from collections.abc import Iterable, Iterator
+from itertools import pairwise
+
+import yaml
+
+from runbook.errors import BackupError
+from runbook.export import literals
+from runbook.operations.backup.archives import ChunkReader
+from runbook.operations.backup.software.harvest import entry_name
+from runbook.operations.backup.software.rebuilding import edited_files
+from runbook.operations.backup.software.rpm_header import RpmHeader, header_in
+from runbook.operations.bundle.archive import Member
+from runbook.wording import first
+
+_HARMLESS = re.compile(r"/etc/mesos-(master|slave|agent)/(quorum|work_dir)")
+"""Files that a rollout edits, and that hold a number or a path."""
+_ASSIGNED = re.compile(rb"(?i)(?:superDigest|password|secret)\w*=[\"']?[^\s$\"'`]")
+_HINT = (
+    "put the original RPM file into /root of the host, or move the secret out of the file, and back up again; "
+    "or carry the encrypted backup, which `runbook bundle unpack` reads too"
+)
+
+
+def require_no_secrets(members: Iterable[Member]) -> None:
+    """Raise BackupError if a file of a backup may contain a secret, or cannot be examined. No value is shown."""
+    if found := [f"{member.name}: {text}" for member in members for text in _objections(member)]:
+        raise BackupError("\n".join(["a bundle is not encrypted, and would expose:", *found]), _HINT)
+
+
+def _objections(member: Member) -> list[str]:
+    try:
+        if member.name.startswith(entry_name("packages/")):
+            return list(_of_package(member))
+        if member.name.startswith(entry_name("zookeeper/")):
+            return list(_of_zookeeper(member))
+        if member.name.startswith("parameters/"):
+            return [f"a secret in {place}" for place in _places(_parsed(b"".join(member.chunks())))]
+    except (ValueError, EOFError, yaml.YAMLError, tarfile.TarError, zlib.error):
+        return ["a file that cannot be searched for secrets"]
+    return []
+
+
+def _of_package(member: Member) -> Iterator[str]:
+    start = bytearray()
+    for chunk in member.chunks():
+        start += chunk
+        if len(start) > 1 << 25:  # rpm 4.11 reads no larger header
+            break
+    edited = edited_files(RpmHeader.parse(header_in(io.BytesIO(start))))
+    if paths := [path for path in edited if not _HARMLESS.fullmatch(path)]:
+        yield f"files that were edited on its host: {first(paths, 10)}"
+
+
+def _of_zookeeper(member: Member) -> Iterator[str]:
+    """Administrators write `-Dzookeeper.DigestAuthenticationProvider.superDigest=…` into its scripts."""
+    with ChunkReader(iter(member.chunks())) as stream, tarfile.open(fileobj=stream, mode="r|*") as archive:
+        for item in archive:
+            content = None if item.name.endswith(".jar") or not item.isreg() else archive.extractfile(item)
+            if content and _ASSIGNED.search(content.read()):
+                yield f"a secret in {item.name}"
+
+
+def _parsed(content: bytes) -> object:
+    try:
+        return json.loads(content)
+    except ValueError:
+        return yaml.load(content, yaml.BaseLoader)
+
+
+def _places(data: object, place: str = "", before: str = "") -> Iterator[str]:
+    """Yield the place of each value that an export would take for a secret. `before`: the preceding item of a list."""
+    if isinstance(data, dict):
+        has_variables = place.rpartition(".")[2] in ("env", "labels")
+        for name, value in data.items():
+            inner = f"{place}.{name}".removeprefix(".")
+            if has_variables and isinstance(value, str) and literals.is_secret_pair(name, value):
+                yield inner
+            else:
+                yield from _places(value, inner)
+    elif isinstance(data, list):
+        for index, (previous, item) in enumerate(pairwise(["", *data])):
+            yield from _places(item, f"{place}[{index}]", previous if isinstance(previous, str) else "")
+    elif isinstance(data, str) and literals.spans(data, (), (), before):
+        yield place
