@@ -13,7 +13,7 @@ from urllib3.exceptions import InsecureRequestWarning
 from runbook.concurrency import run_concurrently
 from runbook.errors import COMMAND_LINE, ParameterError, Problem, RunbookError
 from runbook.export.decisions import Decisions
-from runbook.export.model import Deployable
+from runbook.export.model import Deployable, HealthProbe
 from runbook.export.plan import read_workload
 from runbook.export.sources import SourceContent, SourceItem
 from runbook.remote.routes import open_connection
@@ -80,10 +80,17 @@ def compare(
             raise _wrong("--new", f"{id} has no port {index}", "count its ports from 0")
         if (id, index) not in olds:
             olds[id, index] = _of_task(items[id], index, content.is_live)
+        if (olds[id, index].host.lower(), olds[id, index].port) == (news[id, index].host.lower(), news[id, index].port):
+            raise _wrong("--new", f"port {index} of {id} has the same address on both sides", "name the new side")
+    for id, workload in workloads.items():
+        for check in _checks(workload):
+            if (index := _port_index(workload, check)) >= 0 and (id, index) not in news:
+                hint = f"add --new {id}:{index}=HOST:PORT"
+                raise _wrong("--new", f"a health check of {id} needs its port {index}", hint)
 
     def probe(id: str) -> list[ProbePair]:
         sides = {index: (olds[app, index], address) for (app, index), address in news.items() if app == id}
-        return list(_probes(workloads[id], sides, paths, bodies))
+        return [*_unreadable(items[id], workloads[id]), *_probes(workloads[id], sides, paths, bodies)]
 
     with warnings.catch_warnings(action="ignore", category=InsecureRequestWarning):
         return [pair for pairs in run_concurrently(probe, sorted(workloads)) for pair in pairs]
@@ -114,23 +121,41 @@ def _of_task(item: SourceItem, index: int, is_live: bool) -> PortAddress:
     raise _wrong("--old", f"no running task of {item.id} is known", f"name one: --old {item.id}:{index}=HOST:PORT")
 
 
+def _checks(workload: Deployable) -> list[HealthProbe]:
+    return [check for container in workload.containers for check in container.health]
+
+
+def _port_index(workload: Deployable, check: HealthProbe) -> int:
+    """Return which port of the app a check asks; -1 for a command, or for a port that is not declared."""
+    numbers = [port.number for port in workload.ports]
+    return numbers.index(check.port) if check.kind != "command" and check.port in numbers else -1
+
+
+def _unreadable(item: SourceItem, workload: Deployable) -> Iterator[ProbePair]:
+    """Yield the health checks that the definition has, and that its reader refused."""
+    read = {check.at.location for check in _checks(workload)}
+    for at in (*item.root["healthChecks"].each(), *(one["healthCheck"] for one in item.root["containers"].each())):
+        if at and at.location not in read:
+            yield ProbePair(item.id, at.name, "", "the export refuses it", "not evaluated")
+
+
 def _probes(
     workload: Deployable, sides: dict[int, tuple[PortAddress, PortAddress]], paths: Sequence[str], bodies: bool
 ) -> Iterator[ProbePair]:
-    id, numbers, checked = workload.id.value, [port.number for port in workload.ports], set()
+    id, checked = workload.id.value, set()
 
     def both(index: int, kind: str, path: str, timeout: int = _TIMEOUT) -> list[ProbeAnswer]:
         label = workload.labels.get(f"HAPROXY_{index}_VHOST")
         host = label.value.split(",")[0].strip() if label else ""
         return [_ask(address, kind, path, host, timeout) for address in sides[index]]
 
-    for check in (check for container in workload.containers for check in container.health):
+    for check in _checks(workload):
         name = f"health check: {check.kind}" + (f" {check.path}" if check.kind.startswith("http") else "")
-        index = numbers.index(check.port) if check.port in numbers else -1
+        index = _port_index(workload, check)
         if check.kind == "command":
             yield ProbePair(id, name, "", "it runs only inside the container", "not evaluated")
         elif index not in sides:
-            yield ProbePair(id, name, "", f"no --new for port {index if index >= 0 else check.port}", "not evaluated")
+            yield ProbePair(id, name, "", f"the app declares no port {check.port}", "not evaluated")
         else:
             checked.add(index)
             yield _of_health(id, name, *both(index, check.kind, check.path, check.timeout))

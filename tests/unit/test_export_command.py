@@ -221,3 +221,21 @@ def test_compare(cluster: Loopback, status: int, options: str, expected: int, su
     with Loopback(lambda _: [answer(status, "ok")]) as new:
         result = command("compare", "site.yml", "--new", f"web={new.address}", *options.format(new.address).split())
     assert (result.exit_code, summary in result.output) == (expected, True), result.output
+
+
+@pytest.mark.parametrize(
+    ("check", "is_one_server", "expected", "summary"),
+    [
+        ({"portIndex": 0}, True, 2, "the same address on both sides"),
+        ({"portIndex": 1}, False, 2, "add --new /web:1=HOST:PORT"),
+        ({"portIndex": 2}, False, 0, "1 of 2 probes the same, 1 not evaluated"),
+    ],
+)
+def test_compare_passes_over_no_check_and_no_side(
+    old: Loopback, check: dict[str, int], is_one_server: bool, expected: int, summary: str
+) -> None:
+    Path("web.json").write_text(json.dumps({"id": "/web", "cmd": "x", "ports": [0, 0], "healthChecks": [check]}))
+    with Loopback(lambda _: [answer(200, "ok")]) as new:
+        sides = "--old", f"web={old.address}", "--new", f"web={(old if is_one_server else new).address}"
+        result = command("compare", "web.json", *sides)
+    assert (result.exit_code, summary in result.output) == (expected, True), result.output
