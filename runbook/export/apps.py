@@ -214,6 +214,10 @@ def _mounts(reader: DefinitionReader, at: Cursor) -> list[MountedVolume]:
     mounts = [mount for item in at.each() for mount in _mount(reader, item)]
     # A Docker app reaches its persistent volume through a second entry, whose hostPath is the name of the first.
     volumes = {mount.path: mount for mount in mounts if mount.kind in ("persistent", "external")}
+    for mount in mounts:
+        if mount.kind == "sandbox" and any(reading.in_sandbox(mount.source).startswith(f"{path}/") for path in volumes):
+            reason = "a directory inside a persistent volume is not exported as such: its data would be lost"
+            mount.at.refused(reason, "mount the whole volume in the definition", Need.REPAIR)
     return [
         replace(volume, path=mount.path, read_only=mount.read_only, at=mount.at)
         if mount.kind == "sandbox" and (volume := volumes.get(reading.in_sandbox(mount.source)))

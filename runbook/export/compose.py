@@ -236,6 +236,9 @@ class ProjectBuilder:
             elif mount.kind != "secret":
                 target = {"target": _escaped(mount.path), "read_only": mount.read_only or None}
                 entries.append({**self._storage(mount, sandbox), **target})
+            if mount.kind == "sandbox" and mount.source != "." and not container.downloads:
+                reason = "the service does not start until this directory is in the sandbox, which all instances share"
+                mount.at.approximated(reason, f"create it in the volume {sandbox['source']}", Need.REVIEW)
             paths.add(mount.path)
             mount.at.mapped("secrets" if mount.kind == "secret" else "volumes")
         return entries

@@ -123,6 +123,9 @@ def _account_for_rest(app: PlannedApp, labels: dict[str, Sourced[str]], has_ingr
     for name, label in labels.items():
         if name != "HAPROXY_GROUP":
             label.at.refused("a setting of the load balancer; only an annotation remains", "configure the ingress")
+        elif has_ingress and label.value != "external":
+            reason = "only the load balancers of this group served the app; the class of the Ingress may be public"
+            label.at.approximated(reason, "check who can reach it, and set its class in an overlay", Need.REVIEW)
         elif has_ingress or app.decided.service_type:
             label.at.mapped("the Ingress, or the type of the Service")
         else:

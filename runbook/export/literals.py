@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 from typing import Any
 
 from runbook.secrets import MASK, SECRET_WORDS, mask
@@ -11,18 +11,27 @@ from runbook.secrets import MASK, SECRET_WORDS, mask
 Span = tuple[int, int]
 
 _WORDS = "|".join(SECRET_WORDS).replace("_", "[_.-]?")
-_SECRET_NAME = re.compile(rf"{_WORDS}|(?:^|[_.-])(?:key|pw|salt|auth|authorization|auth\.basic.*)$", re.IGNORECASE)
+_ENDINGS = r"key|key_b64|key_base64|pw|salt|auth|authorization|erlang_cookie"
+_SECRET_NAME = re.compile(rf"{_WORDS}|(?:^|[_.-])(?:{_ENDINGS}|auth\.basic.*)$|(?-i:[a-z]Key)$", re.IGNORECASE)
 _NAMES_FILE = re.compile(r"(?:file|path|dir)[\s=]*$", re.IGNORECASE)
 _NO_LITERAL = re.compile(rf"\$\w+|\$\{{\w+\}}|\$\(.*|`.*|(?=[A-Z_]+\Z)\w*_(?i:{_WORDS})\w*", re.DOTALL)
 _MORE = re.compile(
-    r"""(?: (?<!\S)(?:-u|--user(?:name)?)[ =]\S+\ +-[pPw]\ *+(?!\d{1,5}(?!\S))  # a password after a user
-          | \bredis-cli\b[^|;\n]{0,200}?\ -a\ +
+    rf"""(?: (?<!\S)(?:-u|--user(?:name)?)[ =]\S+\ +-[pPw]\ *+(?!\d{{1,5}}(?!\S))  # a password after a user
+          | \bredis-cli\b[^|;\n]{{0,200}}?\ -a\ +
+          | \bsshpass\ +-p\ *
+          | [_.-](?i:{_ENDINGS})=(?!["']?/|(?i:true|false)\b)
+          | --auth\ +(?=[^\s:]+:)
+          | :(?=[^\s:]{{1,200}}@(?:tcp|unix)\()  # a data source of Go's driver for MySQL
+          | \bjdbc:oracle:\w+:\w+/
           | [?&](?i:[\w-]*(?:signature|sig|key))=
           | hooks\.slack\.com/services/
         ) ('[^']*'|"[^"]*"|[^\s&'"]+)""",
     re.VERBOSE,
 )
+_OPTION = re.compile(r"(-[\w.-]+)=(.+)", re.DOTALL)
+_URL_PASSWORD = re.compile(r"://[^\s:/@]*:([^\s/@$][^\s/@]*)@")
 _TOKEN = re.compile(r"""[^\s'"=:@;,&]{8,}""")
+_CONTEXT = 12  # arguments
 _SWITCHES = ("", "true", "false", "yes", "no", "on", "off", "0", "1")
 
 
@@ -34,35 +43,39 @@ def is_secret_pair(name: str, value: str) -> bool:
 
 
 def named_secrets(data: Any) -> Iterator[str]:
-    """Yield the values of all variables in a definition whose names mark them as secrets."""
+    """Yield the values of a definition's variables and labels that are named as secrets, and passwords in URLs."""
     if isinstance(data, list):
         for item in data:
             yield from named_secrets(item)
     elif isinstance(data, dict):
-        for variables in (data.get("env"), data.get("environment")):
-            for name, value in variables.items() if isinstance(variables, dict) else ():
-                if isinstance(value, str) and is_secret_pair(name, value):
-                    yield value
-        yield from named_secrets([data.get("spec"), data.get("containers")])
+        groups = [data.get(key) for key in ("env", "environment", "labels")]
+        pairs = [pair for group in groups if isinstance(group, dict) for pair in group.items()]
+        if data.get("key") in ("env", "e"):  # a parameter of Docker
+            pairs.append(str(data.get("value")).partition("=")[::2])
+        for name, value in pairs:
+            if isinstance(value, str):
+                yield from [value] if is_secret_pair(name, value) else _URL_PASSWORD.findall(value)
+        yield from named_secrets([data.get(key) for key in ("spec", "containers", "container", "docker", "parameters")])
 
 
-def spans(text: str, own: Collection[str], others: Collection[str], before: str = "") -> list[Span]:
+def spans(text: str, own: Collection[str], others: Collection[str], earlier: Sequence[str] | None = None) -> list[Span]:
     """Return where a text has secrets, in order and without overlap.
 
     `own`: the secrets of its app, which are found anywhere. `others`: those of all apps, which are found as words.
-    `before`: the argument that precedes the text, such as `--password`.
+    `earlier`: if the text is an argument, those that precede it.
     """
+    before = earlier[-1] if earlier else ""
     lead = f"{before} " if before.startswith("-") and "=" not in before else ""
     whole = lead + text
-    suspects = [*_masked_spans(whole), *(match.span(1) for match in _MORE.finditer(whole))]
     found = [
         (max(start - len(lead), 0), end - len(lead))
-        for span in suspects
+        for span in _suspects(whole)
         for start, end in _literal(whole, *span)
         if end > len(lead)
     ]
     if lead and found and found[0][0] == 0:
         return [(0, len(text))]  # no shell splits an argument at its blanks
+    found += _in_argument(text, earlier) if earlier is not None else []
     found += [match.span() for value in own if value in text for match in re.finditer(re.escape(value), text)]
     found += [match.span() for match in _TOKEN.finditer(text) if match[0] in others]
     merged: list[Span] = []
@@ -72,6 +85,27 @@ def spans(text: str, own: Collection[str], others: Collection[str], before: str 
         else:
             merged.append((start, end))
     return merged
+
+
+def _suspects(text: str) -> list[Span]:
+    return [*_masked_spans(text), *(match.span(1) for match in _MORE.finditer(text))]
+
+
+def _in_argument(text: str, earlier: Sequence[str]) -> list[Span]:
+    """Return the secret of an argument that no shell reads: a blank does not end it, and `$` begins no variable."""
+    if (option := _OPTION.fullmatch(text)) and _is_secret_option(option[1], option[2]):
+        return [option.span(2)]
+    if earlier and re.fullmatch(r"-[\w.-]+", earlier[-1]) and text[:1] != "-" and _is_secret_option(earlier[-1], text):
+        return [(0, len(text))]
+    # `-p` is known only by its program, or by the user before it. The value is the argument, or follows the letter.
+    lead = "".join(f"{word} " for word in (*earlier[:1], *earlier[1:][-_CONTEXT:]))
+    line = lead + text
+    starts = [start - len(lead) for span in _suspects(line) for start, _ in _literal(line, *span)] if lead else []
+    return [(start, len(text)) for start in starts if start == 0 or (start == 2 and text[0] == "-")]
+
+
+def _is_secret_option(name: str, value: str) -> bool:
+    return is_secret_pair(name, value) and not value.startswith("/")  # `--key /etc/tls.key`; `mask` has the rest
 
 
 def _masked_spans(text: str) -> list[Span]:

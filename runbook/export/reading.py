@@ -65,11 +65,11 @@ class DefinitionReader:
 
     # texts
 
-    def pieces(self, at: Cursor, before: str = "") -> Pieces:
+    def pieces(self, at: Cursor, earlier: Sequence[str] | None = None) -> Pieces:
         """Read a command or an argument, and cut out its secrets."""
         text, done = at.text(), 0
         pieces: list[str | SecretKey] = []
-        for number, (start, end) in enumerate(self._secrets_in(at, text, before=before), 1):
+        for number, (start, end) in enumerate(self._secrets_in(at, text, earlier=earlier), 1):
             what = "the value of" if (start, end) == (0, len(text)) else f"characters {start + 1} to {end} of"
             pieces += [text[done:start], self._literal(at, f"SECRET_{at.name}_{number}".upper(), f"{what} {at.name}")]
             done = end
@@ -82,8 +82,8 @@ class DefinitionReader:
     def argv(self, at: Cursor) -> Sourced[list[Pieces]]:
         """Read a list of arguments."""
         items = at.each()
-        befores = ["", *(item.text() for item in items)]
-        return Sourced([self.pieces(item, before) for item, before in zip(items, befores, strict=False)], at)
+        words = [item.text() for item in items]
+        return Sourced([self.pieces(item, words[:index]) for index, item in enumerate(items)], at)
 
     def is_public(self, at: Cursor, text: str, name: str = "") -> bool:
         """Whether a text may be written. One with a secret is refused: its place cannot refer to a secret."""
@@ -96,7 +96,9 @@ class DefinitionReader:
         name = at.text()
         return self._key(key, f"the secret {self._sources.get(name) or name} of Marathon's secret store")
 
-    def _secrets_in(self, at: Cursor, text: str, name: str = "", before: str = "") -> list[literals.Span]:
+    def _secrets_in(
+        self, at: Cursor, text: str, name: str = "", earlier: Sequence[str] | None = None
+    ) -> list[literals.Span]:
         self._report_old_names(at, text)
         if self.decided.plain or self.decided.secret:
             self.examined.add(at.name)
@@ -104,7 +106,7 @@ class DefinitionReader:
                 return [(0, len(text))] if at.name in self.decided.secret else []
         if literals.is_secret_pair(name, text):
             return [(0, len(text))]
-        return literals.spans(text, self._own, self.all_secrets, before)
+        return literals.spans(text, self._own, self.all_secrets, earlier)
 
     def _literal(self, at: Cursor, key: str, content: str) -> SecretKey:
         at.approximated("a literal secret, replaced by a reference", f"create the secret; {_plain(at)}")
@@ -193,8 +195,9 @@ class DefinitionReader:
             at.refused("not a valid URL of HTTP or FTP", "serve the file over HTTP, or put it into the image")
         elif file.startswith(("/", "..")):
             at.refused("the destination is outside the sandbox", "name a relative path")
+        elif (secret := self._secrets_in(where, uri)) and literals.spans(file, self._own, self.all_secrets):
+            at.refused("the name of the file contains a secret", f"name it with {destination}; {_plain(where)}")
         else:
-            secret = self._secrets_in(where, uri)
             source = self._literal(where, f"SECRET_{at.name}".upper(), f"the value of {where.name}") if secret else uri
             return [FetchedFile(source, file, extract and not executable, executable, at)]
         return []

@@ -230,6 +230,29 @@ def test_labels_of_the_load_balancer_become_an_ingress() -> None:
     assert routes[:2] == [("shop.example.org", "/shop", backend), ("*.example.org", "/shop", backend)]
 
 
+def test_an_internal_app_gets_no_ingress_without_a_review() -> None:
+    internal, external = ({"HAPROXY_GROUP": name, "HAPROXY_0_VHOST": "a.test"} for name in ("internal", "external"))
+    assert "! labels.HAPROXY_GROUP: approximated" in remarks(docker("/a", labels=internal))
+    assert convert("kubernetes", docker("/a", labels=external))[1].is_exact
+
+
+@pytest.mark.parametrize("target", TARGETS)
+def test_a_part_of_a_persistent_volume_does_not_become_scratch_space(target: run.Target) -> None:
+    app = docker("/a")
+    app["container"]["volumes"] = [
+        {"containerPath": "data", "persistent": {"size": 100}},
+        {"containerPath": "/var/lib/mysql", "hostPath": "data/mysql"},
+    ]
+    (item,) = convert(target, app)[1].apps
+    assert (item.status, item.file, item.remarks[0].field) == ("blocked", "", "container.volumes[1]")
+
+
+def test_compose_reports_a_directory_that_the_sandbox_lacks() -> None:
+    app = docker("/a")
+    app["container"]["volumes"] = [{"containerPath": "/logs", "hostPath": "logs"}]
+    assert "! container.volumes[0]: approximated: the service does not start" in remarks(app, "compose")
+
+
 def test_the_fetcher_downloads_unpacks_and_makes_executable(tmp_path: Path) -> None:
     fetch = [
         {"uri": "http://127.0.0.1/a.tgz?v=$(1)"},
@@ -270,6 +293,9 @@ def test_names_of_the_old_cluster_are_reported() -> None:
         "mysql -uroot -p{} db",
         "gateway -u me -w {}",
         "redis-cli -h db -a {} ping",
+        "MASTER_KEY={} run --key={} --auth me:{}",
+        "sshpass -p {} ssh db",
+        "run 'me:{}@tcp(db:3306)/shop' jdbc:oracle:thin:me/{}@db:1521:shop",
         'run --config \'{{"token": "{}"}}\'',
     ],
 )
@@ -282,6 +308,34 @@ def test_a_secret_is_cut_out_of_a_command_and_put_back(command: str) -> None:
         first, last = map(int, re.findall(r"[0-9]+", secret.content) or (1, len(text)))
         values[secret.place.split()[1]] = text[first - 1 : last]
     assert expanded(objects(docker("/a", cmd=text))["container"]["command"][2], **values) == text
+
+
+@pytest.mark.parametrize("target", TARGETS)
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"args": ["-u", "root", "-p", PASSWORD]},
+        {"args": ["mysql", "-h", "db", f"-p{PASSWORD}"]},
+        {"args": ["curl", "-u", f"me:{PASSWORD}"]},
+        {"args": [f"--password=two {PASSWORD}"]},
+        {"args": ["--password=$hunter2", "--token", "$hunter2"]},
+        {"env": {"RABBITMQ_ERLANG_COOKIE": PASSWORD}},
+        {"env": {"licenseKey": PASSWORD}},
+        {"uris": [f"https://files.example.org/a;password={PASSWORD}"]},
+        {"cmd": f"run {PASSWORD}", "labels": {"password": PASSWORD}},
+        {"cmd": f"run {PASSWORD}", "env": {"URL": f"mysql://me:{PASSWORD}@db/shop"}},
+        {"cmd": f"run {PASSWORD}", "container": WEB["container"]},
+    ],
+)
+def test_no_secret_is_written(target: run.Target, fields: Json) -> None:
+    files, report = convert(target, docker("/a", **fields))
+    assert report.apps[0].file
+    assert [name for name, text in {**files, **report.files()}.items() if "hunter2" in text] == []
+
+
+def test_ordinary_arguments_are_no_secrets() -> None:
+    words = ["run", "-u", "me", "-p", "8080", "--key", "/etc/tls.key", "--auth=false", "-c", "run --password $PW"]
+    assert objects(docker("/a", args=words))["container"]["args"] == words
 
 
 def test_references_to_secrets_are_no_secrets() -> None:
