@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gzip
 import io
 import json
 import tarfile
@@ -56,7 +57,8 @@ def software_files(*tags: str) -> dict[str, bytes]:
         )
         for name in (*VERSIONS, "apr", "subversion", "openjdk")
     )
-    zookeeper = SavedFile(*add("zookeeper/zookeeper.tar.gz", tar({"zookeeper/bin/zkServer.sh": b""})))
+    release = tar({"zookeeper/bin/zkServer.sh": b"", "zookeeper/zookeeper-3.4.6.jar": b""})
+    zookeeper = SavedFile(*add("zookeeper/zookeeper.tar.gz", gzip.compress(release, mtime=0)))
     images = tuple(
         SavedImageArchive(
             *add(f"images/{sha256(tag.encode())[:8]}.tar", image(tag)), tag, f"sha256:{sha256(tag.encode())}"

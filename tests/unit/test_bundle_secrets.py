@@ -9,7 +9,7 @@ import pytest
 from saved_software import SAMPLE, back_up, tar
 
 from runbook.errors import BackupError
-from runbook.operations.backup.software.packages import OMITTED
+from runbook.operations.backup.software.packages import OMITTED, identity_of
 from runbook.operations.backup.software.rebuilding import Rebuild
 from runbook.operations.backup.software.rpm_header import RpmHeader, Tag, header_in
 from runbook.operations.bundle.making import make
@@ -63,3 +63,8 @@ def test_what_has_no_secret_is_accepted(case: str, tmp_path: Path) -> None:
     name, content = ACCEPTED[case]
     backup = back_up(tmp_path / "backups", more={name: content})
     assert name in make(backup, tmp_path / "b.tar", wheels=False, repository=False)[0].files
+
+
+@pytest.mark.parametrize(("path", "count"), [("/etc/mesos/zk", 1), ("/etc/mesos-master/quorum", 2)])
+def test_the_manifest_has_no_digest_of_an_omitted_file(path: str, count: int) -> None:
+    assert len({identity_of(f"header=00\nverify=S.5....T.  c {path}\ncontent={digest}\n") for digest in "ab"}) == count

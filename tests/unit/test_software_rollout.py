@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 from local_host import LocalHost
-from saved_software import DOCKER, MESOS, write_software
+from saved_software import DOCKER, MESOS, tar, write_software
 
 from runbook.errors import ParameterError, StepFailed
 from runbook.remote.step import Change, Step
@@ -125,6 +125,16 @@ def test_an_existing_zookeeper_stays(load: Load, host: LocalHost, tmp_path: Path
     step = installation(load(zookeeper={"home": str(tmp_path / "hdp")}))[-1]
     assert host.plan(step) is None
     assert uploads(step.plan("installed=\njava=yes\nstaged=\n")) == ["zookeeper.tar"]
+
+
+@pytest.mark.parametrize(
+    ("jar", "message"), [("zookeeper.jar", "has no zookeeper-VERSION.jar"), ("zookeeper-3.3.6.jar", "3.3.6")]
+)
+def test_a_saved_zookeeper_needs_a_supported_version(load: Load, tmp_path: Path, jar: str, message: str) -> None:
+    archive = tar({"zookeeper/bin/zkServer.sh": b"", f"zookeeper/{jar}": b""}, "w:gz")
+    (tmp_path / "software/zookeeper/zookeeper.tar.gz").write_bytes(archive)
+    with pytest.raises(StepFailed, match=message):
+        installation(load())[-1].plan("installed=\njava=yes\nstaged=\n")
 
 
 def test_images_of_undeclared_apps_are_loaded_but_never_replace_one(load: Load) -> None:

@@ -66,7 +66,8 @@ class DockerHosts(ChapterWithApps):
         A change of the version is behind the gate `restart-docker` if containers run. Raises ApplyFailed, CheckFailed
         and GateRefused.
         """
-        name = f"yum install {self.site.docker.package}"
+        command = "rpm -Uvh" if self.site.saved_software else "yum install"
+        name = f"{command} {self.site.docker.package}"
         review_route(self.hosts(), "docker")
         return steps.apply_with_restarts(self.members, lambda host: (steps.install(self.site, host),), name)
 

@@ -65,7 +65,8 @@ class MesosChapter(Chapter):
         if upgrades_daemons(review_route(self.hosts(), role), role):
             return upgrade()
         package = steps.install(self.site, UpgradeOrder(self.site, role, self.members))
-        return self.members.apply(package, name=f"yum install {self.site.mesos.package}")
+        command = "rpm -Uvh" if self.site.saved_software else "yum install"
+        return self.members.apply(package, name=f"{command} {self.site.mesos.package}")
 
     def _versions(self) -> Table:
         """Return the installed versions, and record them."""

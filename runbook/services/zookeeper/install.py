@@ -167,7 +167,12 @@ class SavedInstallation(Installation):
         return f"[ ! -f {script} ] || {{ echo exists=yes; exit 0; }}\n{super().probe()}"
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        return None if "exists" in facts(state) else super().plan(state, pending)
+        if "exists" in facts(state):
+            return None
+        if defect := zookeeper_archive.defect(self._upload.local):  # without a jar, its version cannot be judged
+            hint = f"add Apache's archive under `artifacts` as `{self.site.zookeeper.artifact}`"
+            raise StepFailed(f"{self._upload.local} {defect}", hint)
+        return super().plan(state, pending)
 
 
 def is_declared(site: Site) -> bool:

@@ -9,7 +9,7 @@ import os
 import tempfile
 from collections.abc import Collection, Mapping, Sequence
 from functools import partial
-from itertools import chain
+from itertools import chain, pairwise
 from pathlib import Path
 from typing import IO
 
@@ -133,13 +133,23 @@ def _build_in(path: Path, digest: str) -> str | None:
         return None
 
 
+def identity_of(state: str) -> str:
+    """Return a digest of the output of `state_script`, without the contents of `OMITTED`.
+
+    The manifest is not encrypted, and would let its reader test guesses of a password in them.
+    """
+    lines = pairwise(["", *state.splitlines()])
+    kept = (line for before, line in lines if not (line.startswith("content=") and before.endswith(OMITTED)))
+    return sha256("\n".join(kept).encode())
+
+
 def _save_rebuilt(harvest: Harvest, hosts: Hosts, package: InstalledPackage) -> None:
     outputs = hosts.run(state_script(package), deadline=600)
     host, output = min(outputs.items(), key=lambda item: (not item[1].ok, len(values(item[1].stdout, "verify"))))
     place, hint = f"{host}: cannot rebuild {package}", "put its RPM file into /root of that host, and back up again"
     if not output.ok:
         raise BackupError(f"{place}: {output.failure()}", hint)
-    identity = sha256(output.stdout.encode())
+    identity = identity_of(output.stdout)
     if harvest.reuse(package.file, identity):
         return
     try:
