@@ -64,5 +64,5 @@ def test_an_upload_that_stalls_is_ended(session: SshSession, artifact: Upload) -
 
 def test_the_copy_of_a_blob_reports_progress(monkeypatch: pytest.MonkeyPatch, emitted: list[events.Event]) -> None:
     monkeypatch.setattr(client, "REPORT_INTERVAL", 0.0)
-    assert list(client._reported([b"ab", b"c"], "copy")) == [b"ab", b"c"]
+    assert list(client.reported([b"ab", b"c"], "copy")) == [b"ab", b"c"]
     assert [event["step"] for event in emitted] == ["copy: 2 Bytes", "copy: 3 Bytes"]
