@@ -7,8 +7,7 @@ import json
 import re
 import tarfile
 import zlib
-from collections.abc import Iterable, Iterator
-from itertools import pairwise
+from collections.abc import Iterable, Iterator, Sequence
 
 import yaml
 
@@ -76,8 +75,8 @@ def _parsed(content: bytes) -> object:
         return yaml.load(content, yaml.BaseLoader)
 
 
-def _places(data: object, place: str = "", before: str = "") -> Iterator[str]:
-    """Yield the place of each value that an export would take for a secret. `before`: the preceding item of a list."""
+def _places(data: object, place: str = "", earlier: Sequence[str] | None = None) -> Iterator[str]:
+    """Yield the place of each value that an export would take for a secret. `earlier`: the texts before it in a list."""
     if isinstance(data, dict):
         has_variables = place.rpartition(".")[2] in ("env", "labels")
         for name, value in data.items():
@@ -87,7 +86,9 @@ def _places(data: object, place: str = "", before: str = "") -> Iterator[str]:
             else:
                 yield from _places(value, inner)
     elif isinstance(data, list):
-        for index, (previous, item) in enumerate(pairwise(["", *data])):
-            yield from _places(item, f"{place}[{index}]", previous if isinstance(previous, str) else "")
-    elif isinstance(data, str) and literals.spans(data, (), (), before):
+        texts: list[str] = []
+        for index, item in enumerate(data):
+            yield from _places(item, f"{place}[{index}]", texts)
+            texts += [item] if isinstance(item, str) else []
+    elif isinstance(data, str) and literals.spans(data, (), (), earlier):
         yield place
