@@ -76,7 +76,7 @@ def _parsed(content: bytes) -> object:
 
 
 def _places(data: object, place: str = "", earlier: Sequence[str] | None = None) -> Iterator[str]:
-    """Yield the place of each value that an export would take for a secret. `earlier`: the texts before it in a list."""
+    """Yield the place of each value that an export would take for a secret. `earlier`: preceding list items."""
     if isinstance(data, dict):
         has_variables = place.rpartition(".")[2] in ("env", "labels")
         for name, value in data.items():
