@@ -23,7 +23,7 @@ from runbook.steps.containers import Container
 from runbook.steps.images import Image
 
 REGISTRY, PAGE = "page-test-registry", "page-test"
-REGISTRY_PORT, PAGE_PORT = 8610, 8410
+REGISTRY_PORT, PAGE_PORT = 8310, 8311  # below the ports that slaves give to tasks
 DIRECTORY = "/opt/page-test"
 PUSHED = ("base/userland:1", "demo/hello:1.0", "demo/hello:1.1", "emptied:1")
 LISTED = ("base/userland", "demo/hello")

@@ -70,12 +70,12 @@ def test_the_cause_of_a_fault_is_found(
 
 
 def test_a_web_ui_of_another_registry_is_replaced_after_an_approval(open_chapter: Open, ask: Ask, node: Node) -> None:
-    run_by_hand(ask, node, f"--name {WEB} -e REGISTRY_URL=http://{node.address}:8611/v2")
+    run_by_hand(ask, node, f"--name {WEB} -e REGISTRY_URL=http://{node.address}:8312/v2")
     container = f"docker ps -q --filter name={WEB}"
     wrong = ask(node, container)
     chapter = open_chapter(RegistryWeb, "verify")
     assert [finding.cause for finding in chapter.diagnose()] == ["variables: they name another registry"]
-    assert "it queries port 8611, the registry is" in chapter.port().outcome.text
+    assert "it queries port 8312, the registry is" in chapter.port().outcome.text
     with pytest.raises(GateRefused, match="recreate-container"):
         open_chapter(RegistryWeb, "apply").run()
     assert ask(node, container) == wrong
