@@ -6,5 +6,5 @@ dependencies:
   - python >=3.11,<3.14
   - pip
   - pip:
-      - -e .[test,build,docs,query]
+      - -e .[test,build,docs,query,fleet]
       - -e rehearsal
