@@ -58,14 +58,15 @@ def started(preloaded: Sequence[str] = ()) -> Iterator[ForkServer | None]:
 class ForkServer:
     """The rollout's handle on the fork server. As a context manager, it stops the server on exit.
 
-    `preloaded` is what the kernels will import, as `MODULE` or `MODULE:NAME`.
+    `preloaded` is what the kernels will import, as `MODULE` or `MODULE:NAME`. `program` is the module that the server
+    runs; another one forks other processes than kernels.
     """
 
-    def __init__(self, preloaded: Sequence[str] = ()) -> None:
+    def __init__(self, preloaded: Sequence[str] = (), program: str = "runbook.rollout.fork_server") -> None:
         self.environment = relevant(os.environ)
         self._socket, theirs = socket.socketpair()
         with theirs:
-            command = [sys.executable, "-m", "runbook.rollout.fork_server", str(theirs.fileno()), *preloaded]
+            command = [sys.executable, "-m", program, str(theirs.fileno()), *preloaded]
             self._process = subprocess.Popen(
                 command,
                 env=self.environment,
@@ -99,6 +100,31 @@ class ForkServer:
         except BaseException:
             ours.close()
             raise
+
+
+class CopiedServer(ForkServer):
+    """A server that is a copy of this process, and so needs no imports.
+
+    Create it while this process has one thread, no secret, and no `with` block to leave: the copy exits from here.
+    `request` is the one for which this process was forked.
+    """
+
+    def __init__(self, request: Request) -> None:
+        self.environment = relevant(os.environ)
+        self._socket, theirs = socket.socketpair()
+        self._pid = os.fork()
+        if self._pid == 0:
+            os.setsid()
+            self._socket.close()
+            request.close()
+            _serve_kernels(theirs)
+            sys.exit()
+        theirs.close()
+
+    def __exit__(self, *_: object) -> None:
+        self._socket.close()
+        os.kill(self._pid, signal.SIGKILL)
+        os.waitpid(self._pid, 0)
 
 
 class Kernel:
@@ -165,6 +191,30 @@ class Request:
     connection: socket.socket
     streams: tuple[int, int]
 
+    def accept(self) -> list[str]:
+        """Give this process the streams, environment and working directory that are asked for; return the arguments."""
+        os.setsid()
+        for descriptor, stream in enumerate(self.streams, start=1):
+            os.dup2(stream, descriptor)
+            os.close(stream)
+        with self.connection.makefile("rb") as file:
+            content: dict[str, Any] = json.loads(file.readline())
+        os.environ.update(content["environment"])  # contains what the server has, except what imports added
+        os.chdir(content["cwd"])
+        if numpy := sys.modules.get("numpy"):
+            numpy.random.seed()  # Python's own generator does this after each fork
+        return list(content["arguments"])
+
+    def ready(self) -> None:
+        """Report this process. The connection stays open: if the server is killed, it closes when this process ends."""
+        self.connection.sendall(b"ready %d\n" % os.getpid())
+
+    def close(self) -> None:
+        """Close the socket and the streams in a process that does not accept the request."""
+        self.connection.close()
+        for stream in self.streams:
+            os.close(stream)
+
 
 def serve(control: socket.socket, preloaded: Sequence[str] = ()) -> Request | None:
     """Fork kernels until the rollout ends. Return the request in a forked kernel, and None in the server."""
@@ -224,33 +274,32 @@ def run_kernel(request: Request) -> None:
     """Turn this process, a copy of the server, into a Jupyter kernel as `python -m ipykernel_launcher` starts it."""
     from ipykernel.kernelapp import IPKernelApp
 
-    os.setsid()
-    for descriptor, stream in enumerate(request.streams, start=1):
-        os.dup2(stream, descriptor)
-        os.close(stream)
-    with request.connection.makefile("rb") as file:
-        content: dict[str, Any] = json.loads(file.readline())
-    os.environ.update(content["environment"])  # contains what the server has, except what imports added
-    os.chdir(content["cwd"])
-    if numpy := sys.modules.get("numpy"):
-        numpy.random.seed()  # Python's own generator does this after each fork
-    sys.argv = ["ipykernel_launcher", *content["arguments"]]
+    arguments = request.accept()
+    sys.argv = ["ipykernel_launcher", *arguments]
     application: Any = IPKernelApp.instance(parent_handle=os.getppid())
-    application.initialize(content["arguments"])
-    # Keep the connection open: if the server is killed, the rollout sees it close when this process ends.
-    request.connection.sendall(b"ready %d\n" % os.getpid())
+    application.initialize(arguments)
+    request.ready()
     application.start()
+
+
+def _serve_kernels(control: socket.socket, preloaded: Sequence[str] = ()) -> None:
+    with control:
+        request = serve(control, preloaded)
+    if request is not None:
+        run_kernel(request)
+
+
+def prepare() -> socket.socket:
+    """Prepare this process for the imports of a server. Return the socket whose descriptor is the first argument."""
+    if sys.path[0] in ("", os.getcwd()):  # as ipykernel_launcher does
+        del sys.path[0]
+    skip_iri_grammar()
+    return socket.socket(fileno=int(sys.argv[1]))
 
 
 def main() -> None:
     """Run the server on the socket whose descriptor is the first argument. The others name what to preload."""
-    if sys.path[0] in ("", os.getcwd()):  # as ipykernel_launcher does
-        del sys.path[0]
-    skip_iri_grammar()
-    with socket.socket(fileno=int(sys.argv[1])) as control:
-        request = serve(control, sys.argv[2:])
-    if request is not None:
-        run_kernel(request)
+    _serve_kernels(prepare(), sys.argv[2:])
 
 
 if __name__ == "__main__":

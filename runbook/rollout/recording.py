@@ -53,18 +53,20 @@ class Recording:
         takes_lock: bool = True,
         chapter: str = "",
         inputs: Mapping[str, Any] | None = None,
+        name: str | None = None,
     ) -> Self:
         """Begin a record in `outputs`, or append to `continued`, the record of the rollout that started this process.
 
         `resumed` is a closed record to continue with another attempt instead. `inputs` is passed to `record.begin`
-        or `closing.reopen`. Records that killed processes left in `outputs` are closed first.
+        or `closing.reopen`. Records that killed processes left in `outputs` are closed first. `name` is that of a
+        new record, if it was chosen in advance.
 
         In mode `apply` the lock of the cluster is taken first, unless it is inherited or `takes_lock` is False.
         `chapter` names the chapter that takes it. In other modes a new record notes who is applying. Raises LockHeld,
         LockUnavailable and RecordError.
         """
         directory = continued or resumed
-        name = record.name_of(directory) if directory else record.new_name(site.name)
+        name = record.name_of(directory) if directory else name or record.new_name(site.name)
         notes: list[str] = []
 
         def note(text: str) -> None:

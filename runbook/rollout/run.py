@@ -93,6 +93,7 @@ def rollout(
     approving: Approving = NOTHING,
     retried: Mapping[str, Any] | None = None,
     verbose: bool = True,
+    fleet: Mapping[str, Any] | None = None,
 ) -> Finished:
     """Run chapters on a site and leave a closed record. Must be called in the main thread.
 
@@ -103,6 +104,7 @@ def rollout(
     hosts. `resumed` has the earlier attempts if the rollout is being resumed. `server` forks the kernels if it can.
     Progress is shown on `console`, by default on standard error; unless `verbose`, only chapters, changes and
     problems. `retried` names the `record` of `--retry-failed`, and what this rollout leaves `unfinished`.
+    `fleet` is recorded for a site of a fleet run, and names the new `record`.
 
     Raises, before anything is changed, ParameterError (parameter file, chapters, a notebook without a cell for the
     parameters, a secret that cannot be resolved, files that changed since the reviewed plan),
@@ -161,6 +163,7 @@ def rollout(
             "unselected": [notebook.number for notebook in present if notebook not in in_scope],
         },
         **({"retried": dict(retried)} if retried else {}),
+        **({"fleet": dict(fleet)} if fleet else {}),
     }
     if approving.plan is not None:
         approving.plan.refuse_changes(paths, digests)
@@ -176,8 +179,8 @@ def rollout(
         notes += resumed.notes
     scopes = {notebook: replace(scope, span=in_scope[notebook]) for notebook in prepared}
     with _signals():
-        directory = resumed.directory if resumed else None
-        recording = Recording.open(site, mode, outputs, show, resumed=directory, inputs=inputs)
+        directory, name = resumed.directory if resumed else None, fleet["record"] if fleet else None
+        recording = Recording.open(site, mode, outputs, show, resumed=directory, inputs=inputs, name=name)
         running = _Rollout(
             recording, mode, cell_timeout, console, scopes, resumed, server, approving, read_again, verbose
         )

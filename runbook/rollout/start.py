@@ -8,6 +8,7 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Mapping
+from contextlib import nullcontext
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -33,11 +34,13 @@ def start(site_file: Path, options: Options, resumed: Resumption | None = None) 
     """Run the chapters on a site. See `run.rollout` for the options and errors.
 
     `plan` is a `ReviewedPlan`, whose options are added. The terminal is asked at gates unless `no_input` is set.
+    `server` is a fork server that already runs.
     """
     plan: ReviewedPlan | None = options.get("plan")
     options = plan.options(options, resumed=resumed is not None) if plan else options
     asked = not options.get("no_input", False)
-    with fork_server.started(_imports(options)) as server:  # it imports at the same time as this process
+    serving = nullcontext(options["server"]) if "server" in options else fork_server.started(_imports(options))
+    with serving as server:  # it imports at the same time as this process
         from runbook.rollout import run
         from runbook.rollout.approving import Approving
 
@@ -57,6 +60,7 @@ def start(site_file: Path, options: Options, resumed: Resumption | None = None) 
             server=server,
             verbose=options.get("verbose", False),
             retried=options.get("retried"),
+            fleet=options.get("fleet"),
             approving=Approving(tuple(options.get("approve", ())), plan, options.get("reason") or "", asked),
         )
 
