@@ -148,11 +148,12 @@ lock: environment ## write requirements.lock from pyproject.toml, and check that
 
 .PHONY: bench
 bench: environment .venv-bench/.ready ## benchmarks against other tools (their own environment in .venv-bench)
-	$(call need,sshd:openssh-server)
+	$(call need,sshd:openssh-server jq)
 	$(BIN)/python -m benchmarks.converge
 	$(BIN)/python -m benchmarks.wan
 	$(BIN)/python -m benchmarks.mesos_tables
 	$(BIN)/python -m benchmarks.registry_catalog
+	$(BIN)/python -m benchmarks.records
 
 .PHONY: down
 down: ## take the rehearsal cluster down

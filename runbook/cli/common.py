@@ -32,10 +32,15 @@ ssh_config_option = click.option(
 
 def print_table(table: Any) -> None:
     """Print a table, fitted to the terminal if there is one."""
+    table_console().print(table)
+
+
+def table_console() -> SafeConsole:
+    """Return a console with the width of the terminal, or `WIDE` if there is none."""
     console = SafeConsole()
     if not console.is_terminal:
         console.width = WIDE
-    console.print(table)
+    return console
 
 
 def echo(text: object, *, err: bool = False) -> None:
@@ -109,8 +114,16 @@ def mode_option(help: str, *modes: str) -> Decorator:
 
 
 def close_dead(outputs: Path) -> None:
-    """Close the records in `outputs` whose rollouts were killed on this machine, and name them on standard error."""
+    """Close the records in `outputs` whose rollouts were killed on this machine, and name them on standard error.
+
+    A command searches each directory once.
+    """
     from runbook.records import closing
 
+    context = click.get_current_context(silent=True)
+    searched = context.meta.setdefault(f"{__name__}.searched", set()) if context else set()
+    if outputs.absolute() in searched:
+        return
+    searched.add(outputs.absolute())
     for directory, evidence in closing.close_dead(outputs):
         echo(f"{directory} was closed because its rollout died: {evidence}", err=True)

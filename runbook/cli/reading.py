@@ -5,18 +5,30 @@ from __future__ import annotations
 import json
 import os
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from datetime import datetime
+from itertools import zip_longest
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
 from click.core import ParameterSource
+from rich.cells import cell_len
 from rich.table import Column, Table
 from rich.text import Text
 
 from runbook.cli import completion
-from runbook.cli.common import DIRECTORY, FILE, close_dead, cut_off, echo, point_in_time, print_table, record_path
+from runbook.cli.common import (
+    DIRECTORY,
+    FILE,
+    close_dead,
+    cut_off,
+    echo,
+    point_in_time,
+    print_table,
+    record_path,
+    table_console,
+)
 from runbook.paths import upwards
 from runbook.stdio import VISIBLE
 from runbook.views.terminal import SafeConsole
@@ -25,6 +37,9 @@ if TYPE_CHECKING:
     from runbook.records.listing import RecordRow
 
 COUNTS = ("changed", "failed", "checks", "drift")
+HEADINGS = ("record", "mode", "outcome", "ran", *COUNTS, "operator")
+GAP = "  "
+"""Between two columns."""
 
 
 def _outputs(ctx: click.Context, parameter: click.Parameter, outputs: Path) -> Path:
@@ -82,9 +97,33 @@ def list_records(outputs: Path, as_json: bool, text: str | None, **criteria: Any
 
         _print_json(msgspec.to_builtins(rows))
     else:
+        _print_list(rows)
+
+
+def _print_list(rows: Sequence[RecordRow]) -> None:
+    """Print records as a table. Rich needs 2 ms for a row, so it gets only those tables that must be wrapped."""
+    console = table_console()
+    cells = [[*map(_text, _cells(row))] for row in rows]
+    if (lines := _aligned([HEADINGS, *cells], console.width)) is None:
         longest = max((len(row.record) for row in rows), default=0)
-        first = Column("record", min_width=longest)  # never shortened, however narrow the terminal
-        print_table(_table((first, "mode", "outcome", "ran", *COUNTS, "operator"), map(_cells, rows)))
+        first = Column(HEADINGS[0], min_width=longest)  # never shortened, however narrow the terminal
+        console.print(_table((first, *HEADINGS[1:]), cells))
+    else:
+        console.print(Text(lines[0], "table.header"))
+        click.echo("".join(f"{line}\n" for line in lines[1:]), nl=False)
+
+
+def _aligned(rows: Sequence[Sequence[str]], width: int) -> list[str] | None:
+    """Return the lines of a table, as `_table` shows it; None unless each row fits on one line of `width` columns."""
+    columns = list(zip_longest(*rows, fillvalue=""))
+    widths = [max(map(cell_len, column)) for column in columns]
+    if sum(widths) + len(GAP) * (len(widths) - 1) > width or not "".join(map("".join, columns)).isprintable():
+        return None
+    padded = (
+        [text + " " * (longest - cell_len(text)) for text in column]
+        for column, longest in zip(columns, widths, strict=True)
+    )
+    return [GAP.join(row) for row in zip(*padded, strict=True)]
 
 
 def _print_json(data: object) -> None:
@@ -106,8 +145,12 @@ def _table(columns: Iterable[Column | str], rows: Iterable[Iterable[object]]) ->
     """Return a table that shows values from records literally: neither as rich's markup nor as control characters."""
     table = Table(*columns, box=None, pad_edge=False)
     for row in rows:
-        table.add_row(*(Text("" if value is None else str(value).translate(VISIBLE)) for value in row))
+        table.add_row(*(Text(_text(value)) for value in row))
     return table
+
+
+def _text(value: object) -> str:
+    return "" if value is None else str(value).translate(VISIBLE)
 
 
 @click.command("show")

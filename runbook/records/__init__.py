@@ -13,5 +13,6 @@ notification       run the operator's command when a record closes
 statement, signatures   the in-toto statements of a record, and their signatures
 approvals          gates that a second person must sign
 verification       which files and lines of a record were modified
+fast_json          JSON exactly as the module `json` reads and writes it, faster
 files              write files atomically; read only regular files of limited size
 """

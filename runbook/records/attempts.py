@@ -55,11 +55,8 @@ def is_just_started(text: bytes) -> bool:
 
     If the process was killed then, the closing files of the attempt before may not have been moved yet.
     """
-    for line in reversed(text.split(b"\n")[:-1]):
-        for entry in journal.entries(line + b"\n"):
-            if entry["event"] != "torn_line":
-                return bool(entry["event"] == "attempt_started")
-    return False
+    events = (entry["event"] for entry in journal.backwards(text) if entry["event"] != "torn_line")
+    return next(events, None) == "attempt_started"
 
 
 def move_closing_files(directory: Path, attempt: int) -> None:
@@ -81,6 +78,8 @@ def move(directory: Path, name: str, attempt: int) -> None:
 
 def directories(directory: Path) -> list[Path]:
     """Return the directories of the earlier attempts of a record, oldest first."""
+    if not os.path.lexists(os.path.join(directory, DIRECTORY)):  # most records: a glob costs several times as much
+        return []
     numbered = (path for path in (directory / DIRECTORY).glob("*") if path.name.isdecimal())
     return sorted(numbered, key=lambda path: int(path.name))
 

@@ -7,9 +7,8 @@ import os
 from collections.abc import Callable, Iterator, Mapping
 from datetime import datetime
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-from runbook.concurrency import poll
 from runbook.errors import RecordError
 from runbook.hashing import sha256
 from runbook.interactive import operator
@@ -20,8 +19,10 @@ from runbook.records.process import ProcessIdentity
 from runbook.records.record import RECORD, REPORT, SEAL
 from runbook.records.statement import PROVENANCE, STATEMENTS
 from runbook.remote.modes import Mode
-from runbook.site import Site
 from runbook.stdio import print_note
+
+if TYPE_CHECKING:
+    from runbook.site import Site
 
 KERNELS_END = 10.0
 """Seconds to wait for the Jupyter kernels of a killed rollout."""
@@ -140,6 +141,8 @@ def resumable(directory: Path) -> History:
 
     Raises RecordError if the record is still being written, was modified or did not fail.
     """
+    from runbook.concurrency import poll  # imports asyncio, which the readers of records do not need
+
     if record.is_record(directory) and not record.is_closed(directory) and record.claim(directory):
         record.release(directory)
         # the kernels of a killed rollout end themselves when they notice it (ipykernel's parent poller: every second)

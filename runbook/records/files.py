@@ -69,7 +69,8 @@ def read(path: Path) -> bytes:
     the file is too large or cannot be read.
     """
     with _opened(path, LARGEST) as file:
-        return file.read(LARGEST)
+        content = file.read(os.fstat(file.fileno()).st_size)  # `read(LARGEST)` would allocate that much for each file
+        return content + file.read(LARGEST - len(content)) if file.peek(1) else content  # a journal may have grown
 
 
 def digest(path: Path) -> str:

@@ -202,9 +202,14 @@ class History:
 
         If a section was run again, only its last run counts, plus the changes made by its earlier runs.
         """
-        sections = [section for chapter in self.chapters for section in chapter.counted]
+        sections: list[SectionHistory] = []
+        redone: list[SectionHistory] = []
+        for chapter in self.chapters:
+            counted = chapter.counted
+            sections += counted
+            if len(counted) < len(chapter.sections):
+                redone += [section for section in chapter.sections if section not in counted]
         steps = Counter(Status(step["status"]) for section in sections for step in section.steps)
-        redone = (part for chapter in self.chapters for part in chapter.sections if part not in chapter.counted)
         steps[Status.CHANGED] += sum(step["status"] == Status.CHANGED for part in redone for step in part.steps)
         checks = Counter(outcomes.verdict(check) for section in sections for check in section.checks)
         rare = {"kept": steps[Status.KEPT], "not_evaluated": checks[Verdict.NOT_EVALUATED]}

@@ -26,7 +26,7 @@ from typing import Any
 
 from runbook.errors import RecordError
 from runbook.hashing import sha256
-from runbook.records import files
+from runbook.records import fast_json, files
 
 GENESIS = "0" * 64
 NAME = "journal.jsonl"
@@ -193,25 +193,53 @@ def read(path: Path) -> list[Entry]:
     return entries(files.read(path))
 
 
+class ParsedJournal:
+    """The text of a journal, parsed once for all its readers. It is not verified.
+
+    `lines` are the complete lines. `parsed` has the entry of each, or None if the line is torn or not an entry.
+    """
+
+    def __init__(self, text: bytes) -> None:
+        self.text = text
+        self.lines = text.split(b"\n")[:-1]
+        self.parsed = [_parse(line) for line in self.lines]
+        self.entries = [entry for entry in self.parsed if entry is not None]
+
+
 def entries(text: bytes) -> list[Entry]:
     """Return the entries in the text of a journal. Lines that are torn or not an entry are skipped."""
-    return [entry for line in text.split(b"\n")[:-1] if (entry := _parse(line)) is not None]
+    return ParsedJournal(text).entries
+
+
+def backwards(text: bytes) -> Iterator[Entry]:
+    """Yield the same entries as `entries`, the last one first. A line is parsed only when its entry is asked for."""
+    end = text.rfind(b"\n")
+    while end >= 0:
+        before = text.rfind(b"\n", 0, end)
+        if (entry := _parse(text[before + 1 : end])) is not None:
+            yield entry
+        end = before
 
 
 def verify(path: Path, last: object = None, text: bytes | None = None) -> list[Fault]:
-    """Return the faults of a journal, in the order of its lines.
+    """Return the faults of a journal, as `faults_of` does.
+
+    `text` is the content of the file, if it was already read. Raises the same errors as `files.read`.
+    """
+    return faults_of(path, ParsedJournal(files.read(path) if text is None else text), last)
+
+
+def faults_of(path: Path, content: ParsedJournal, last: object = None) -> list[Fault]:
+    """Return the faults in the content of the journal `path`, in the order of its lines.
 
     The hash of each line is in the next line or, if the next line is torn, in the `torn_line` entry after it. If the
     line that holds the hash is itself faulty, it proves nothing about the earlier line, and only the later fault is
     reported.
 
     `last` is the hash of the last line according to a closed record; without it, a change or removal of the last line
-    cannot be detected. `text` is the content of the file, if it was already read. Raises the same errors as
-    `files.read`.
+    cannot be detected.
     """
-    text = files.read(path) if text is None else text
-    *lines, _ = text.split(b"\n")
-    parsed = [_parse(line) for line in lines]
+    lines, parsed = content.lines, content.parsed
     torn = {
         number - 1
         for number, entry in enumerate(parsed, 1)
@@ -234,7 +262,7 @@ def verify(path: Path, last: object = None, text: bytes | None = None) -> list[F
     faults = [Fault(path, number, message) for number, message in messages.items() if witness[number] not in messages]
     if not faults and parsed and parsed[0] and (parsed[0].get("prev"), parsed[0]["seq"]) != (GENESIS, 1):
         faults.append(Fault(path, 1, "the lines before it were removed"))
-    return [*faults, *torn_end(path, text)]
+    return [*faults, *torn_end(path, content.text)]
 
 
 def torn_end(path: Path, text: bytes) -> list[Fault]:
@@ -256,7 +284,7 @@ def _broken_after(number: int, seq: int, following: int) -> str:
 
 def _parse(line: bytes) -> Entry | None:
     try:
-        entry = json.loads(line)
+        entry = fast_json.loads(line)
     except (ValueError, RecursionError):  # incomplete, not UTF-8, or nested more deeply than any entry
         return None
     is_entry = isinstance(entry, dict) and isinstance(entry.get("seq"), int) and isinstance(entry.get("event"), str)

@@ -14,7 +14,6 @@ import tempfile
 from collections.abc import Callable
 from pathlib import Path
 
-from runbook import settings
 from runbook.errors import ParameterError
 
 VARIABLE = "RUNBOOK_NOTIFY"
@@ -28,6 +27,8 @@ def send(directory: Path, outcome: str, note: Callable[[str], None], of_site: st
 
     `of_site` is the command in the parameters of the site. `note` is called if the command fails.
     """
+    from runbook import settings  # imports pydantic, which the readers of records do not need
+
     try:
         command = settings.environment().get(VARIABLE) or of_site or settings.load().notify
         problem = _run([*shlex.split(command), str(directory.absolute()), outcome]) if command else None

@@ -13,10 +13,10 @@ import os
 import re
 import secrets
 import subprocess
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from runbook import __version__
 from runbook.errors import RecordError
@@ -24,11 +24,12 @@ from runbook.interactive import operator
 from runbook.paths import RECORD_VARIABLE, open_regular
 from runbook.records import files, journal
 from runbook.records.history import History
-from runbook.records.journal import MALFORMED, Journal
+from runbook.records.journal import MALFORMED, Entry, Journal
 from runbook.records.process import ProcessIdentity
 from runbook.remote.modes import Mode
-from runbook.secrets import redact_data
-from runbook.site import Site
+
+if TYPE_CHECKING:
+    from runbook.site import Site
 
 VARIABLE = RECORD_VARIABLE
 FORMAT = 4
@@ -56,6 +57,8 @@ def begin(
 
     Raises RecordError if the directory exists or cannot be created, or the journal cannot be written.
     """
+    from runbook.secrets import redact_data  # imports pydantic, which the readers of records do not need
+
     directory = outputs / (name or new_name(site.name))
     try:
         outputs.mkdir(parents=True, exist_ok=True)
@@ -142,7 +145,7 @@ def source() -> tuple[str | None, bool | None]:
 def all_of(outputs: Path) -> list[Path]:
     """Return the directories of all records, oldest first. Raises RecordError if `outputs` cannot be read."""
     try:
-        return sorted(path for path in outputs.iterdir() if is_record(path))
+        return [path for name in sorted(os.listdir(outputs)) if is_record(path := outputs / name)]
     except (FileNotFoundError, NotADirectoryError):
         return []
     except OSError as error:
@@ -184,15 +187,15 @@ def is_closed(directory: Path) -> bool:
     try:
         with open_regular(directory / journal.NAME) as file:
             file.seek(max(0, os.fstat(file.fileno()).st_size - LAST))
-            entries = journal.entries(file.read())
+            last = next(journal.backwards(file.read()), {})
     except OSError:
-        entries = []
-    return os.path.lexists(directory / RECORD) and bool(entries) and entries[-1]["event"] == "record_closed"
+        return False
+    return last.get("event") == "record_closed" and os.path.lexists(directory / RECORD)
 
 
 def name_of(directory: Path) -> str:
     """Return the name of a record's directory, even if the path is given as `.`."""
-    return Path(os.path.abspath(directory)).name
+    return os.path.basename(os.path.abspath(directory))
 
 
 def parent_of(directory: Path) -> Path:
@@ -205,15 +208,25 @@ def history_of(directory: Path, text: bytes | None = None) -> History:
 
     Raises RecordError if the journal is missing or damaged.
     """
-    path = directory / journal.NAME
-    hint = f"run: runbook record verify {directory}"
     try:
-        history = History.of(journal.entries(files.read(path) if text is None else text))
-        if not history.opened:
-            raise RecordError(f"{path}: the first entry is missing", hint)
-        history.validate()
+        return history_from(
+            directory, journal.read(directory / journal.NAME) if text is None else journal.entries(text)
+        )
     except FileNotFoundError as error:
-        raise RecordError(f"{path}: missing", hint) from error
+        raise _damaged(directory, "missing") from error
+
+
+def history_from(directory: Path, entries: Iterable[Entry]) -> History:
+    """Return the history in all entries of a record's journal. Raises RecordError if they are damaged."""
+    try:
+        history = History.of(entries)
+        if not history.opened:
+            raise _damaged(directory, "the first entry is missing")
+        history.validate()
     except MALFORMED as error:
-        raise RecordError(f"{path}: cannot be read: {error!r}", hint) from error
+        raise _damaged(directory, f"cannot be read: {error!r}") from error
     return history
+
+
+def _damaged(directory: Path, problem: str) -> RecordError:
+    return RecordError(f"{directory / journal.NAME}: {problem}", f"run: runbook record verify {directory}")

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Mapping
 from dataclasses import asdict
 from typing import Any
 
 from runbook.hashing import sha256
 from runbook.outcomes import verdict
-from runbook.records import record
+from runbook.records import fast_json, record
 from runbook.records.coverage import Coverage
 from runbook.records.history import NO_END, UNKNOWN, ChapterHistory, History, SectionHistory, expected_gates
 from runbook.records.journal import Entry
@@ -68,7 +67,7 @@ def derive(history: History, text: bytes, hashes: Mapping[str, str], previous: o
         "files": dict(sorted(hashes.items())),
         "previous": previous,
     }
-    return json.dumps(content, indent=2, ensure_ascii=False).encode() + b"\n"
+    return fast_json.indented(content) + b"\n"
 
 
 def seal(data: bytes) -> bytes:

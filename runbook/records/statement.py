@@ -14,7 +14,7 @@ from typing import Any
 
 from runbook.hashing import sha256
 from runbook.outcomes import Outcome
-from runbook.records import record_json
+from runbook.records import fast_json, record_json
 from runbook.records.record import RECORD, SEAL
 from runbook.remote.modes import Mode, Status
 
@@ -42,7 +42,7 @@ def derive(data: bytes) -> dict[str, bytes]:
 
     `data` is the content of `record.json`. Raises one of `journal.MALFORMED` if it is damaged.
     """
-    content = json.loads(data)
+    content = fast_json.loads(data)
     if not has_statements(content):
         return {}
     hashes = {**content["files"], RECORD: sha256(data), SEAL: sha256(record_json.seal(data))}

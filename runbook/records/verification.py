@@ -7,7 +7,6 @@ an exception.
 from __future__ import annotations
 
 import contextlib
-import json
 import os
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
@@ -18,8 +17,8 @@ from typing import Any
 
 from runbook.errors import RecordError
 from runbook.hashing import sha256
-from runbook.records import attempts, files, journal, record, record_json
-from runbook.records.journal import MALFORMED, Fault
+from runbook.records import attempts, fast_json, files, journal, record, record_json
+from runbook.records.journal import MALFORMED, Fault, ParsedJournal
 from runbook.records.record import FORMAT, RECORD, REPORT, SEAL
 from runbook.records.statement import PROVENANCE, STATEMENTS, VERIFICATION, derive, has_statements
 from runbook.signing.envelope import IN_TOTO, Envelope, EnvelopeSignature
@@ -102,6 +101,7 @@ def verify(directory: Path, chain: Chain | None = None) -> Verification:
     path = directory / journal.NAME
     with result.reading(path):
         text = files.read(path)
+        parsed = ParsedJournal(text)
         if attempts.is_just_started(text):
             result.closed = False
         for number, earlier in enumerate(attempts.journals(text), 1):
@@ -109,10 +109,10 @@ def verify(directory: Path, chain: Chain | None = None) -> Verification:
                 result.earlier |= _verify_attempt(result, number, earlier, chain)
         if result.closed:
             with result.reading(directory / RECORD):
-                _verify_closed(result, text, chain)
+                _verify_closed(result, parsed, chain)
         else:
-            _verify_open(result, text, chain)
-        _verify_name(result, text)
+            _verify_open(result, parsed, chain)
+        _verify_name(result, parsed)
     result.notes = list(dict.fromkeys(result.notes))  # several attempts may have the same link
     return result
 
@@ -123,20 +123,20 @@ def neighbours(directory: Path) -> list[Path]:
     return [path / RECORD for path in record.all_of(parent) if path.name != record.name_of(directory)]
 
 
-def _verify_name(result: Verification, text: bytes) -> None:
+def _verify_name(result: Verification, parsed: ParsedJournal) -> None:
     name = record.name_of(result.directory)
-    opened = (entry for entry in journal.entries(text) if entry["event"] == "record_opened")
+    opened = (entry for entry in parsed.entries if entry["event"] == "record_opened")
     recorded = next(opened, {}).get("record")
     if recorded != name and (recorded is not None or not result.faults):
         message = f"belongs to the record {recorded}: renamed or copied" if recorded else "does not name its record"
         result.faults.append(Fault(result.directory / journal.NAME, 1, message))
 
 
-def _verify_open(result: Verification, text: bytes, chain: Chain) -> None:
+def _verify_open(result: Verification, parsed: ParsedJournal, chain: Chain) -> None:
     """Verify a record without `record.json`: never closed, or closed and damaged."""
-    directory, path = result.directory, result.directory / journal.NAME
+    directory, path, text = result.directory, result.directory / journal.NAME, parsed.text
     torn = journal.torn_end(path, text)
-    result.faults += [fault for fault in journal.verify(path, text=text) if fault not in torn]
+    result.faults += [fault for fault in journal.faults_of(path, parsed) if fault not in torn]
     links = later(directory, chain).items()
     if successors := [other for other, link in links if _closed_as(directory, link["sha256"]) == directory]:
         message = f"removed after {min(successors)} was closed, which contains its hash"
@@ -167,7 +167,7 @@ def _verify_attempt(result: Verification, number: int, text: bytes, chain: Chain
     directory = result.directory
     path, seal = (attempts.place(directory, name, number) for name in (RECORD, SEAL))
     data = files.read(path)
-    content = json.loads(data)
+    content = fast_json.loads(data)
     hashes, paths = {}, {path, seal}
     for name, recorded in content["files"].items():
         own = attempts.place(directory, name, number)
@@ -176,7 +176,7 @@ def _verify_attempt(result: Verification, number: int, text: bytes, chain: Chain
         with result.reading(own):
             if (sha256(text) if name == journal.NAME else files.digest(own)) != recorded:
                 result.faults.append(Fault(own, 0, f"modified since attempt {number}"))
-    derived = _derive(directory, text, hashes, content["previous"])
+    derived = _derive(directory, ParsedJournal(text), hashes, content["previous"])
     if difference := _first_difference(path, data, derived):
         result.faults.append(difference)
     elif not derived:
@@ -195,12 +195,12 @@ def _verify_attempt(result: Verification, number: int, text: bytes, chain: Chain
     return paths
 
 
-def _verify_closed(result: Verification, text: bytes, chain: Chain) -> None:
+def _verify_closed(result: Verification, parsed: ParsedJournal, chain: Chain) -> None:
     directory, path = result.directory, result.directory / RECORD
     data = files.read(path)
     content = _parse(data)
     if not isinstance(content, dict):
-        lines = journal.verify(directory / journal.NAME, text=text)
+        lines = journal.faults_of(directory / journal.NAME, parsed)
         result.faults += [*lines, Fault(path, 0, "modified: not a JSON object")]
         return
     seal = None
@@ -210,9 +210,9 @@ def _verify_closed(result: Verification, text: bytes, chain: Chain) -> None:
     else:
         result.faults.append(Fault(directory / SEAL, 0, UNFINISHED))
     with result.reading(directory):
-        hashes, faults = _compare_files(result, content, text)
+        hashes, faults = _compare_files(result, content, parsed)
         newer = type(content.get("format")) is int and content["format"] > FORMAT
-        derived = b"" if newer else _derive(directory, text, hashes, content.get("previous"))
+        derived = b"" if newer else _derive(directory, parsed, hashes, content.get("previous"))
         difference = _first_difference(path, data, derived)
         if difference and (not faults or seal == record_json.seal(derived)):
             faults = [difference]  # the other files are unchanged
@@ -236,7 +236,9 @@ def _verify_closed(result: Verification, text: bytes, chain: Chain) -> None:
         _compare(result, directory, other, link)
 
 
-def _compare_files(result: Verification, content: Mapping[str, Any], text: bytes) -> tuple[dict[str, str], list[Fault]]:
+def _compare_files(
+    result: Verification, content: Mapping[str, Any], parsed: ParsedJournal
+) -> tuple[dict[str, str], list[Fault]]:
     """Return the hash of each file of the record, and the faults found by comparing them with `record.json`.
 
     For a file that cannot be read, the hash is the one in `record.json`.
@@ -246,7 +248,7 @@ def _compare_files(result: Verification, content: Mapping[str, Any], text: bytes
     recorded = recorded if isinstance(recorded, dict) else {}
     last = content["journal"].get("last") if isinstance(content.get("journal"), dict) else None
     hashes: dict[str, str] = {}
-    faults = journal.verify(directory / journal.NAME, last, text)
+    faults = journal.faults_of(directory / journal.NAME, parsed, last)
     others = {RECORD, SEAL, *(STATEMENTS if has_statements(content) else ())}
     present = [name for name in files.names(directory) if name not in others]
     faults += [Fault(directory / name, 0, "removed") for name in recorded if name not in present]
@@ -254,7 +256,7 @@ def _compare_files(result: Verification, content: Mapping[str, Any], text: bytes
         path, expected = directory / name, recorded.get(name)
         hashes[name] = expected or ""
         with result.reading(path) if expected else contextlib.suppress(RecordError, OSError):
-            hashes[name] = sha256(text) if name == journal.NAME else files.digest(path)
+            hashes[name] = sha256(parsed.text) if name == journal.NAME else files.digest(path)
         if expected is None:
             faults.append(Fault(path, 0, "added after the record was closed"))
         elif hashes[name] != expected and path not in {fault.file for fault in faults}:
@@ -262,17 +264,19 @@ def _compare_files(result: Verification, content: Mapping[str, Any], text: bytes
     return hashes, faults
 
 
-def _derive(directory: Path, text: bytes, hashes: Mapping[str, str], previous: object) -> bytes:
+def _derive(directory: Path, parsed: ParsedJournal, hashes: Mapping[str, str], previous: object) -> bytes:
     """Return the content of `record.json` as derived from the other files; empty if they are damaged."""
     try:
-        return record_json.derive(record.history_of(directory, text), text, hashes, previous)
+        return record_json.derive(record.history_from(directory, parsed.entries), parsed.text, hashes, previous)
     except (RecordError, *MALFORMED):
         return b""
 
 
 def _first_difference(path: Path, data: bytes, derived: bytes) -> Fault | None:
+    if derived in (b"", data):
+        return None
     lines = zip_longest(data.split(b"\n"), derived.split(b"\n"), fillvalue=b"the end")
-    for number, (line, expected) in enumerate(lines if derived not in (b"", data) else (), 1):
+    for number, (line, expected) in enumerate(lines, 1):
         if line != expected:
             return Fault(path, number, f"modified: according to the other files, expected {expected.decode().strip()}")
     return None
@@ -302,7 +306,7 @@ def _verify_statements(result: Verification, data: bytes) -> None:
         message = f"signed with other keys than {PROVENANCE}: a signature was removed, or `record sign` was interrupted"
         result.faults.append(Fault(directory / VERIFICATION, 0, message))
     result.signatures = verified.get(PROVENANCE, ())
-    result.finished = datetime.fromisoformat(json.loads(data)["finished"])
+    result.finished = datetime.fromisoformat(fast_json.loads(data)["finished"])
 
 
 def chain_in(outputs: Path) -> Chain:
@@ -321,8 +325,7 @@ def chain_in(outputs: Path) -> Chain:
 def later(directory: Path, chain: Chain) -> dict[str, Mapping[str, Any]]:
     """Return the links that point to this record, by the name of the later record that contains each link."""
     name = record.name_of(directory)
-    links = ((other, previous) for other, previous in chain.items() if previous and other != name)
-    return {other: previous for other, previous in links if previous["record"] == name}
+    return {other: link for other, link in chain.items() if link and link["record"] == name and other != name}
 
 
 def _verify_previous(result: Verification, previous: Any, chain: Chain) -> None:
@@ -398,6 +401,6 @@ def envelope_digests(directory: Path) -> list[str]:
 def _parse(data: bytes) -> object:
     """Return the parsed JSON; None if the text is not valid JSON, not UTF-8, or nested more deeply than any record."""
     try:
-        return json.loads(data)
+        return fast_json.loads(data)
     except (ValueError, RecursionError):
         return None

@@ -7,6 +7,7 @@ import grp
 import ipaddress
 import json
 import os
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -235,6 +236,11 @@ def test_a_run_rewrites_the_page_of_its_subject(tmp_path: Path, monkeypatch: pyt
         ),
         pytest.param("wan --hosts 1 --rtt 2 --tool core --rounds 1 --no-save", "round trip 2 ms", marks=NEEDS_SSHD),
         ("mesos_tables 2 10 --no-save", "2 slaves, 10 tasks"),
+        pytest.param(
+            "records 2 --rounds 1 --no-save",
+            "Verify, 2 records",
+            marks=pytest.mark.skipif(not shutil.which("jq"), reason="needs jq"),
+        ),
         ("board 3 40", "3 slaves, 40 tasks"),
     ],
 )

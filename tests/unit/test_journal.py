@@ -165,6 +165,12 @@ def test_errors_name_the_file_and_the_reason(tmp_path: Path) -> None:
         Journal(tmp_path / "missing" / "journal.jsonl")
 
 
+@pytest.mark.parametrize("text", [b"", b"\n", b"A", b"A\n", b"\nA\nB\n", b"A\n{\n\nB\n[]\n", b"A\nB\nA"])
+def test_entries_can_be_read_from_the_end(text: bytes) -> None:
+    text = text.replace(b"A", b'{"seq": 1, "event": "a"}').replace(b"B", b'{"seq": 2, "event": "b"}')
+    assert list(journal.backwards(text)) == journal.entries(text)[::-1]
+
+
 def test_tail_returns_each_complete_line_once(path: Path) -> None:
     tail = Tail(path)
     assert tail.read() == []

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import subprocess
+import sys
 import zipfile
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -10,6 +12,7 @@ from pathlib import Path
 import pytest
 from sample_records import HOSTILE, begin, chapter, check, full, invoke, section, small, step, write
 
+from runbook.cli import reading
 from runbook.errors import RecordError, install_hint
 from runbook.records import closing, crate, files, index, listing, pruning, query, record, terminal
 from runbook.records.difference import compare, without_noise
@@ -17,6 +20,7 @@ from runbook.records.listing import RecordRow
 from runbook.records.pruning import Pruning
 from runbook.records.verification import verify
 from runbook.remote.modes import Mode
+from runbook.views.terminal import SafeConsole
 
 LATER = datetime.now(UTC) + timedelta(days=1)
 
@@ -75,6 +79,33 @@ def test_list_is_filtered(outputs: Path, options: list[str], modes: list[str]) -
 def test_list_names_the_chapters_or_the_operation(tmp_path: Path, numbers: list[str], listed: str) -> None:
     write(begin(tmp_path), *(event for number in numbers for event in chapter(number, "Title", Mode.APPLY, "ok")))
     assert listed in invoke("list", tmp_path).stdout.split()
+
+
+@pytest.mark.parametrize("width", [40, 90, 91, 92, 93, 200])
+@pytest.mark.parametrize("operator", ["ann@desk", "操作员@desk", "[bold]\x1b[2J", "two\nlines", "a\tb"])
+def test_list_is_the_table_that_rich_draws(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, width: int, operator: str
+) -> None:
+    rows = [
+        RecordRow(record="first", mode="plan", outcome="would change", chapters=("1", "2"), operator=operator),
+        RecordRow(record="the-second", mode="apply", outcome="died", closed=False, changed=12),
+        RecordRow(record="third", problem="cannot be read"),
+    ]
+    monkeypatch.setattr(reading, "table_console", lambda: SafeConsole(width=width, color_system=None))
+    reading._print_list(rows)
+    printed = capsys.readouterr().out
+    monkeypatch.setattr(reading, "_aligned", lambda rows, width: None)
+    reading._print_list(rows)
+    assert printed == capsys.readouterr().out
+    assert "the-second" in printed
+
+
+def test_list_does_not_import_the_parameters_of_sites(outputs: Path) -> None:
+    program = "import sys; from runbook.cli import main; main(standalone_mode=False); print(*sys.modules)"
+    command = [sys.executable, "-c", program, "record", "list", str(outputs)]
+    words = subprocess.run(command, cwd=outputs, capture_output=True, text=True, check=True).stdout.split()
+    assert {"20261100T000000Z-practice-000000", "runbook.records.listing"} <= {*words}
+    assert not {"runbook.site", "pydantic", "asyncio", "jinja2"} & {*words}
 
 
 def test_row_counts_drift_and_names_hosts(outputs: Path) -> None:

@@ -147,6 +147,14 @@ def test_closing_reads_each_line_of_the_journal_once(tmp_path: Path, monkeypatch
     assert history == record.history_of(directory)
 
 
+def test_verifying_parses_the_journal_once(closed: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    parse, parsed = journal._parse, []
+    monkeypatch.setattr(journal, "_parse", lambda line: parsed.append(line) or parse(line))
+    assert verify(closed).verdict == "intact"
+    lines = (closed / journal.NAME).read_bytes().splitlines()
+    assert sorted(parsed) == sorted([*lines, lines[-1]])  # the last line also shows whether an attempt just started
+
+
 def test_running_rollout_keeps_its_record_open(tmp_path: Path) -> None:
     directory = small(tmp_path)
     with pytest.raises(RecordError, match="the rollout is still running"):
