@@ -50,7 +50,7 @@ def bundle() -> None:
 @identity_option
 @click.option("--since", type=_ANY, metavar="OLD", help="Leave out the files of this earlier bundle.")
 @click.option("--part-size", metavar="SIZE", callback=_part_size, help="Write parts of at most this size, such as 4GB.")
-@click.option("--wheels", type=DIRECTORY, help="Take these wheels, instead of downloading those of requirements.lock.")
+@click.option("--wheels", type=DIRECTORY, help="Take these wheels, instead of downloading the locked ones.")
 @click.option("--no-wheels", is_flag=True, help="Leave out the runbook itself.")
 @click.option("--no-repository", is_flag=True, help="Leave out yum's metadata, which a rollout does not need.")
 @click.option("--sign", "key", metavar="KEY", help="The private SSH key that signs.  [default: that of the settings]")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gzip
 import io
+import json
 import shutil
 import subprocess
 import tarfile
@@ -12,10 +13,15 @@ from pathlib import Path
 import pyrage
 import pytest
 from click.testing import CliRunner
-from saved_software import back_up, software_files, tar
+from packaging.requirements import Requirement
+from saved_software import SAMPLE, back_up, software_files, tar
 
 from runbook.cli import main
+from runbook.errors import BackupError
+from runbook.operations.bundle import sources
+from runbook.operations.bundle.archive import Member
 from runbook.operations.bundle.contents import FORMAT, LIST, STATEMENT, statement
+from runbook.records import record
 from runbook.signing.envelope import Envelope
 from runbook.site.software import Software
 from runbook.store import Recipients
@@ -68,6 +74,29 @@ def test_the_packages_are_a_yum_repository() -> None:
     bundle("make backups --to b.tar --no-wheels")
     primary = gzip.decompress(members("b.tar")["software/packages/repodata/primary.xml.gz"]).decode()
     assert '<location href="mesos.rpm"/>' in primary
+
+
+@pytest.mark.skipif(shutil.which("createrepo_c") is None, reason="needs createrepo_c")
+def test_a_package_that_the_repository_would_lack_is_named(tmp_path: Path) -> None:
+    members = [
+        Member.of_file(f"{sources.PACKAGES}/good.rpm", SAMPLE),
+        Member.of_bytes(f"{sources.PACKAGES}/b.rpm", b""),
+    ]
+    with pytest.raises(BackupError, match=r"createrepo_c cannot read b\.rpm:"):
+        sources.repository(members, tmp_path)
+
+
+def test_a_wheel_that_is_not_locked_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def pip(*command: str, hint: str) -> str:
+        (tmp_path / "wheels").mkdir(exist_ok=True)
+        (tmp_path / "wheels" / ("click-8.whl" if "download" in command else "runbook-1.whl")).write_text("a wheel")
+        return ""
+
+    monkeypatch.setattr(sources, "_call", pip)
+    with pytest.raises(BackupError, match=r"does not have the SHA-256 of click-8\.whl"):
+        sources.locked_wheels(tmp_path)
+    assert {Requirement(line).name for line in (tmp_path / "pins.txt").read_text().splitlines()} > {"click", "pandas"}
+    assert json.loads((tmp_path / "source/runbook/records/commit.json").read_text())["commit"] == record.source()[0]
 
 
 def test_parts_fit_their_size_and_a_missing_one_is_named() -> None:

@@ -44,7 +44,7 @@ def make(
 ) -> tuple[BundleContents, list[Path]]:
     """Write a bundle, signed as a record would be, and return its contents and its files.
 
-    wheels: a directory of wheels; True: download those of the lock; False: none.
+    wheels: a directory of wheels; True: download the locked ones that the runbook needs; False: none.
     repository: whether to add the metadata of a yum repository.
     since: a bundle whose files are left out. part_size: the largest size of a file, in bytes.
     note: called with what the operator should know.

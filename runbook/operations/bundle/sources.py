@@ -5,22 +5,31 @@ Sources: createrepo_c(8); pip's `download` and `wheel`.
 
 from __future__ import annotations
 
+import gzip
+import json
+import re
 import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
+from xml.etree import ElementTree
 
 import runbook
 from runbook.errors import BackupError
+from runbook.hashing import file_sha256
 from runbook.operations.backup.software.harvest import entry_name
 from runbook.operations.bundle.archive import Member
+from runbook.records import record
 from runbook.secrets import mask
 from runbook.site.software import CONTENTS
 from runbook.store import Backup
+from runbook.wording import first
 
 PACKAGES = entry_name("packages")
+EXTRAS = ("fleet", "query")
+"""The extras of the runbook whose wheels a bundle has. The lock has none for `keyring`."""
 _PACKAGE = Path(runbook.__file__).parent
 
 
@@ -49,29 +58,48 @@ def repository(members: list[Member], scratch: Path) -> list[Member]:
                 file.writelines(member.chunks())
     # yum 3 cannot read zstd, the default from createrepo_c 1.0 on.
     options = "--quiet", "--no-database", "--simple-md-filenames", "--general-compress-type=gz"
-    if warnings := _call("createrepo_c", *options, str(directory), hint="use another backup"):
-        raise BackupError(f"createrepo_c: {warnings}", "use another backup")  # it leaves out what it cannot read
+    warnings = _call("createrepo_c", *options, str(directory), hint="use another backup")
+    # It leaves out what it cannot read, with exit status 0. It also warns without cause where rpm is not installed.
+    with gzip.open(directory / "repodata/primary.xml.gz") as primary:
+        listed = {location.get("href") for location in ElementTree.parse(primary).iterfind("{*}package/{*}location")}
+    if unread := sorted({path.name for path in directory.glob("*.rpm")} - listed):
+        raise BackupError(f"createrepo_c cannot read {first(unread, 5)}: {warnings}", "use another backup")
     return list(below(f"{PACKAGES}/repodata", directory / "repodata"))
 
 
 def locked_wheels(scratch: Path) -> Path:
-    """Return a directory with the runbook's wheel and all of requirements.lock, for this Python and system.
+    """Return a directory with the runbook's wheel and the locked ones that it needs, for this Python and system.
 
-    Raises BackupError unless the runbook runs from a checkout and pip can reach its index.
+    Raises BackupError unless the runbook runs from a checkout and pip can reach its index, and for a wheel whose
+    SHA-256 is not in the lock.
     """
     checkout, directory, hint = _PACKAGE.parent, scratch / "wheels", "use --wheels DIR, or --no-wheels"
     if not (lock := checkout / "requirements.lock").is_file():
         raise BackupError("the runbook does not run from a checkout, which has requirements.lock", hint)
     pip = sys.executable, "-m", "pip", "--quiet", "--disable-pip-version-check"
-    _call(*pip, "download", "--require-hashes", "--no-deps", "-r", str(lock), "-d", str(directory), hint=hint)
-    # setuptools writes into the directory that it builds, and reuses what it finds there.
+    _call(*pip, "wheel", "--no-deps", "--no-build-isolation", "-w", str(directory), str(_source(scratch)), hint=hint)
+    (own,) = directory.iterdir()
+    # pip chooses among the pins. With their hashes it would refuse the runbook's wheel, so they are compared below.
+    locked = lock.read_text(encoding="utf-8")
+    (pins := scratch / "pins.txt").write_text(re.sub(r"\s*\\\n\s*--hash=\S+", "", locked), encoding="utf-8")
+    wanted = f"{own}[{','.join(EXTRAS)}]"
+    _call(*pip, "download", "--only-binary=:all:", "-c", str(pins), "-d", str(directory), wanted, hint=hint)
+    others = sorted(set(directory.iterdir()) - {own})
+    if unknown := [path.name for path in others if f"--hash=sha256:{file_sha256(path)}" not in locked]:
+        raise BackupError(f"{lock} does not have the SHA-256 of {first(unknown, 5)}", "check pip's index and the lock")
+    shutil.copy(lock, directory)
+    return directory
+
+
+def _source(scratch: Path) -> Path:
+    """Return a copy of the checkout's package: setuptools writes into what it builds, and reuses what it finds."""
     source = scratch / "source"
     shutil.copytree(_PACKAGE, source / "runbook", ignore=shutil.ignore_patterns("__pycache__"))
     for name in ("pyproject.toml", "README.md"):
-        shutil.copy(checkout / name, source)
-    _call(*pip, "wheel", "--no-deps", "--no-build-isolation", "-w", str(directory), str(source), hint=hint)
-    shutil.copy(lock, directory)
-    return directory
+        shutil.copy(_PACKAGE.parent / name, source)
+    commit, dirty = record.source()  # as setup.py does in the checkout, so that records name their code
+    (source / "runbook/records/commit.json").write_text(json.dumps({"commit": commit, "dirty": dirty}))
+    return source
 
 
 def notebooks() -> list[Member]:
