@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
+from itertools import repeat
 from pathlib import Path
 from typing import Any
 
@@ -13,7 +14,7 @@ from loopback import Loopback, Piece, Request, answer
 from marathon_answers import task
 from test_backup import FORMAT_1
 
-from runbook.errors import BackupError, StepFailed
+from runbook.errors import BackupError, NoLeader, StepFailed
 from runbook.operations.backup.addresses import save_addresses
 from runbook.operations.backup.apps import AppDefinitions
 from runbook.operations.backup.mesos import MesosSettings
@@ -192,13 +193,14 @@ class Master:
     def __init__(self) -> None:
         self.windows: list[Json] = []
         self.quotas: dict[str, Json] = {}
+        self.recovered: Iterator[bool] = repeat(True)
 
     def reply(self, request: Request) -> Iterator[Piece]:
         body = json.loads(request.body or "{}")
         content: Json = {}
         match request.method, request.target.removeprefix("/master/").split("/"):
             case "GET", ["", "metrics", "snapshot"]:
-                content = {"master/elected": 1}
+                content = {"master/elected": 1} | ({"registrar/registry_size_bytes": 1} if next(self.recovered) else {})
             case "GET", ["maintenance", "schedule"]:
                 content = {"windows": self.windows}
             case "POST", ["maintenance", "schedule"]:
@@ -220,6 +222,18 @@ def quota(role: str, cpus: float) -> dict[str, Json]:
     return {role: {"role": role, "guarantee": [{"name": "cpus", "type": "SCALAR", "scalar": {"value": cpus}}]}}
 
 
+@pytest.mark.parametrize("recovered", [(False, False, True), (True, True, False)], ids=["not yet", "no longer"])
+def test_empty_answers_of_a_master_without_the_registry_are_not_saved(
+    recovered: tuple[bool, ...], tmp_path: Path
+) -> None:
+    master = Master()
+    master.recovered = iter(recovered)
+    with Loopback(master.reply) as server:
+        part = MesosSettings(hosts(parameters(5).replace("port: 2", f"port: {server.port}")), BackupSelection())
+        with pytest.raises(NoLeader, match="node1 no longer leads, or has not recovered"):
+            saved(part, tmp_path)
+
+
 def test_windows_and_quotas_are_restored_and_later_ones_kept(tmp_path: Path) -> None:
     master = Master()
     master.windows, master.quotas = [window("127.0.0.2")], quota("web", 2) | quota("batch", 1)
@@ -234,6 +248,7 @@ def test_windows_and_quotas_are_restored_and_later_ones_kept(tmp_path: Path) -> 
             ("quota of batch", "set"),
             ("quota of web", "replace"),
         ]
+        assert [line[0] + line[-7:] for line in plan.differences[2].diff.splitlines()] == ['-": 4}}}', '+": 2}}}']
         part.restore(backup, plan)
         assert part.compare(backup) == ()
     assert (master.windows, master.quotas.keys()) == (

@@ -115,6 +115,9 @@ def test_data_and_acls_return_and_the_tasks_that_die_are_named(
     zookeeper.create(f"/marathon/state/task:{LATER}", makepath=True)
     plan = part.plan(backup)
     assert plan.requests[0].rows == [{"task": LATER, "host": "node1", "data": ""}]
+    assert plan.requests[0].question.endswith("kills 1 task that the backup does not list")
+    mesos.update(slaves=[], frameworks=[])  # a new leader, with which the slave has not registered
+    assert "any such task on node1" in part.plan(backup).requests[0].question
     part.restore(backup, plan)
     assert part.compare(backup) == ()
     assert (zookeeper.get("/marathon/state/protected")[0], zookeeper.get_acls("/marathon/state/protected")[0]) == (

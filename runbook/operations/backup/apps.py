@@ -138,7 +138,13 @@ class AppDefinitions(RestorablePart):
         if not self.selection.apps and (others := sorted(current.keys() - saved.keys() - {self._mysql})):
             notes.append(f"not in the backup, and left as they are: {first(others, NAMED)}")
         rows = (
-            Difference("marathon", f"app {item.app.id}", item.summary, overwrites=item.sends and item.exists)
+            Difference(
+                "marathon",
+                f"app {item.app.id}",
+                item.summary,
+                overwrites=item.sends and item.exists,
+                waits=not item.sends,
+            )
             for item in restores
         )
         return _AppsPlan(tuple(rows), tuple(_requests(restores)), tuple(notes), restores, saved)

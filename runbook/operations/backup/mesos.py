@@ -15,11 +15,14 @@ from urllib.parse import quote
 
 import pandas as pd
 
+from runbook.errors import NoLeader
 from runbook.operations.backup.addresses import MovedAddresses
 from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
+from runbook.remote.diff import ABSENT, before_after
 from runbook.remote.gate_request import GateRequest
 from runbook.services.mesos.checks import masters_of
 from runbook.services.mesos.client import MesosMaster
+from runbook.services.mesos.election import RECOVERED
 from runbook.services.mesos.maintenance import SCHEDULE
 from runbook.store import Backup, BackupWriter
 from runbook.wording import plural
@@ -69,8 +72,8 @@ class MesosSettings(RestorablePart):
             role: quota for role, quota in saved["quotas"].items() if not _is_set(quota, current["quotas"].get(role))
         }
         differences = [
-            *(_difference(f"maintenance of {name}", name in scheduled) for name in windows),
-            *(_difference(f"quota of {role}", role in current["quotas"]) for role in quotas),
+            *(_difference(f"maintenance of {name}", scheduled.get(name), windows[name]) for name in windows),
+            *(_difference(f"quota of {role}", current["quotas"].get(role), quotas[role]) for role in quotas),
         ]
         table = pd.DataFrame([(item.subject, item.summary) for item in differences], columns=["setting", "change"])
         question = "change these settings of Mesos, which may then withhold resources from Marathon"
@@ -95,14 +98,25 @@ class MesosSettings(RestorablePart):
 
     def _current(self) -> Json:
         with masters_of(self.site) as masters:
-            endpoint = masters.leader().endpoint
+            leader = masters.leader()
+            _require_recovered(leader)
+            endpoint = leader.endpoint
             answer = endpoint.get(QUOTA, expect={200, 404})  # quotas exist from 0.27 on
             quotas = answer.json() if answer.status == 200 else {}
-            return {
+            settings = {
                 "windows": endpoint.get(SCHEDULE).json().get("windows", []),
                 "down": endpoint.get("/master/maintenance/status").json().get("down_machines", []),
                 "quotas": _by_role(quotas),
             }
+            _require_recovered(leader)
+        return settings
+
+
+def _require_recovered(leader: MesosMaster) -> None:
+    """Raise NoLeader for a master that has restarted or has not read its log yet: it reports no settings at all."""
+    if RECOVERED not in leader.metrics():
+        message = f"{leader.name} no longer leads, or has not recovered its registry"
+        raise NoLeader(message, "wait until a master leads, and run this again")
 
 
 def _described(settings: Json) -> str:
@@ -110,8 +124,11 @@ def _described(settings: Json) -> str:
     return f"{plural(machines, 'machine')} in the maintenance schedule, {plural(quotas, 'quota')}"
 
 
-def _difference(subject: str, exists: bool) -> Difference:
-    return Difference("mesos", subject, "replace" if exists else "set", overwrites=exists)
+def _difference(subject: str, current: Json | None, saved: Json) -> Difference:
+    """Return a difference with both values, so that a value that is set during the restore is saved too."""
+    exists = current is not None
+    diff = before_after({subject: (json.dumps(current) if exists else ABSENT, json.dumps(saved))})
+    return Difference("mesos", subject, "replace" if exists else "set", diff, overwrites=exists)
 
 
 def _machine(machine: Json) -> str:

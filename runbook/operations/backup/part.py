@@ -22,7 +22,8 @@ from runbook.store import Backup, BackupWriter
 class Difference:
     """One thing that a restore would change: a row of its results. `host` may be a service, such as `marathon`.
 
-    `overwrites`: whether something is lost by the change, which must be saved first.
+    `overwrites`: whether something is lost by the change, which must be saved first. `waits`: nothing is written; the
+    restore only waits until the difference is gone.
     """
 
     host: str
@@ -30,6 +31,7 @@ class Difference:
     summary: str
     diff: str = ""
     overwrites: bool = True
+    waits: bool = False
 
 
 @dataclass(frozen=True)

@@ -242,8 +242,9 @@ class Restore(Operation):
 
 
 def _record(part: RestorablePart, differences: Sequence[Difference], status: Status) -> None:
-    """Record each difference with a status, or that the part has none."""
+    """Record each difference with a status, or that the part has none. What was only awaited is not `changed`."""
     for item in differences:
-        StepResult(item.host, item.subject, status, item.summary, item.diff).record()
+        own = Status.OK if item.waits and status is Status.CHANGED else status
+        StepResult(item.host, item.subject, own, item.summary, item.diff).record()
     if not differences:
         StepResult("restore", part.name, Status.OK, "as in the backup").record()

@@ -181,6 +181,9 @@ class MarathonZnodes(RestorablePart):
             f"replace Marathon's state in {self.site.marathon.zk_path}. When Marathon starts, all apps are as in the "
             f"backup, and it kills {plural(len(killed), 'task')} that the backup does not list"
         )
+        # A new leader lists a slave and its tasks only when that slave has registered again.
+        if unlisted := [host.name for host in self.site.having("mesos_slave") if host.name not in hosts.values()]:
+            question += f", and any such task on {', '.join(unlisted)}, whose tasks the leading master does not know"
         request = GateRequest(RESTORE_ZNODES, question, pd.DataFrame(killed, columns=["task", "host", "data"]))
         note = "keep all instances of Marathon stopped until this restore has succeeded; then start them with chapter 4"
         return RestorePlan(differences, (request,), (note,))
