@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import atexit
+import gc
 import sys
 
 from benchmarks.fleet import Fleet
@@ -12,6 +14,7 @@ from runbook.site import Site
 
 
 def main() -> None:
+    atexit.register(gc.freeze)  # as the command `runbook` ends
     fleet = Fleet.read(sys.argv[1])
     keep_state_in(fleet)
     steps = steps_of(fleet)

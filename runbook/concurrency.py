@@ -6,8 +6,6 @@ from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, TypeVar
 
-import tenacity
-
 T = TypeVar("T")
 R = TypeVar("R")
 
@@ -46,21 +44,21 @@ def poll(
     Returns the last answer, even if it does not satisfy `until`. `waiting` is called with each answer that does not,
     before the next call.
     """
+    import tenacity  # imports tornado and asyncio
+
+    def last_answer(state: tenacity.RetryCallState) -> Any:
+        assert state.outcome is not None
+        return state.outcome.result()
 
     def before_sleep(state: tenacity.RetryCallState) -> None:
-        if waiting is not None and state.outcome is not None:
-            waiting(state.outcome.result())
+        if waiting is not None:
+            waiting(last_answer(state))
 
     retrying: tenacity.Retrying = tenacity.Retrying(
         retry=tenacity.retry_if_result(lambda answer: not until(answer)),
         stop=tenacity.stop_after_delay(seconds),
         wait=tenacity.wait_fixed(interval),
         before_sleep=before_sleep,
-        retry_error_callback=_last_answer,
+        retry_error_callback=last_answer,
     )
     return retrying(ask)
-
-
-def _last_answer(state: tenacity.RetryCallState) -> Any:
-    assert state.outcome is not None
-    return state.outcome.result()

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-import humanize
-
 
 def plural(count: int, noun: str, nouns: str | None = None) -> str:
     """Return `1 task`, `2 tasks`, `10,000 repositories`; without `nouns` the plural ends with an s."""
@@ -20,6 +18,8 @@ def first(names: Sequence[str], most: int) -> str:
 
 def size(count: int | None) -> str:
     """Return a number of bytes in decimal units, as Docker prints them (`1.5 MB`); empty if it is unknown."""
+    import humanize  # every command imports this module, and few print a size
+
     return "" if count is None else humanize.naturalsize(count)
 
 

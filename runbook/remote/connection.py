@@ -44,11 +44,11 @@ def _config() -> fabric.Config:
 class _Connection(fabric.Connection):  # type: ignore[misc]  # fabric has no types
     """A fabric connection that does not modify its configuration, which the threads of all hosts share.
 
-    fabric stores a value in the configuration if the class has no attribute of that name. While fabric merges the
-    value, other threads see an empty configuration.
+    fabric stores a value in the configuration if the class has no attribute of that name, which it finds out with
+    `dir` at each assignment. While fabric merges the value, other threads see an empty configuration.
     """
 
-    inline_ssh_env = False
+    __setattr__ = object.__setattr__
     carrier: Gateway | ProxySocket | None = None
     """The gateway or proxy that serves only this connection, and ends with it."""
 

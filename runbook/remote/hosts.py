@@ -120,7 +120,8 @@ class Hosts:
 
     def only(self, *names: str) -> Hosts:
         """Return the hosts of this selection with these names. The connections are shared."""
-        return replace(self, members=tuple(host for host in self.members if host.name in names))
+        chosen = set(names)
+        return replace(self, members=tuple(host for host in self.members if host.name in chosen))
 
     def selected(self) -> Hosts:
         """Return the hosts of this selection that may be changed."""

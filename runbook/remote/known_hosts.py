@@ -9,11 +9,14 @@ Sources: sshd(8), "SSH_KNOWN_HOSTS FILE FORMAT"; hostfile.c and match.c of OpenS
 
 from __future__ import annotations
 
+import base64
+import hmac
 import os
 import re
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
+from functools import cached_property
 from pathlib import Path
 
 import paramiko
@@ -28,6 +31,7 @@ from runbook.signing import allowed_signers
 LARGEST = 64 << 20
 """Maximum size in bytes of a known_hosts file: some 100,000 hosts."""
 _CERT_AUTHORITY, _REVOKED = "@cert-authority", "@revoked"
+_HASHED = re.compile(r"\|1\|{0}\|{0}".format("([A-Za-z0-9+/]{26}[AEIMQUYcgkosw048]=)"))  # twice 20 bytes in Base64
 
 
 @dataclass(frozen=True)
@@ -40,12 +44,25 @@ class _Line:
 
     def matches(self, name: str) -> bool:
         """Return whether the line applies to `name` (in lower case): a pattern matches, and no negated one does."""
-        if self.names.startswith("|"):
-            try:
-                return paramiko.HostKeys.hash_host(name, self.names) == self.names
-            except (AssertionError, LookupError, ValueError):  # not a hash as `HashKnownHosts` writes it
-                return False
-        return allowed_signers.matches(self.names.lower(), name)
+        if not self.names.startswith("|"):
+            return allowed_signers.matches(self.names.lower(), name)
+        if self._hashed is None:
+            return False
+        salted, digest = self._hashed
+        candidate = salted.copy()
+        candidate.update(name.encode())
+        return candidate.digest() == digest
+
+    @cached_property
+    def _hashed(self) -> tuple[hmac.HMAC, bytes] | None:
+        """The HMAC with the line's salt, and the hash of its name; None unless `HashKnownHosts` would write it so.
+
+        Each host is compared with each hashed line, so a line is decoded only once.
+        """
+        if not (parts := _HASHED.fullmatch(self.names)):
+            return None
+        salt, digest = map(base64.b64decode, parts.groups())
+        return hmac.new(salt, digestmod="sha1"), digest
 
     def key(self) -> paramiko.PKey | None:
         """Return the key, or None if paramiko does not support its type. Raises ValueError if the line is damaged."""

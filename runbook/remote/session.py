@@ -13,7 +13,6 @@ from dataclasses import replace
 
 import fabric
 import paramiko
-import tenacity
 
 from runbook._released import released_names
 from runbook.errors import (
@@ -112,20 +111,31 @@ class SshSession:
         with self._turn:
             if self._is_connected:
                 return
-            # If the host was reachable before, its sshd may be restarting: retry until the time is up, not only three
-            # times.
-            stop = tenacity.stop_before_delay(patience - SHORTEST_RETRY)
-            for attempt in tenacity.Retrying(
-                retry=tenacity.retry_if_exception(lambda error: type(error) is HostUnreachable),
-                stop=stop if self._reached else tenacity.stop_after_attempt(3) | stop,
-                wait=tenacity.wait_random(0.1, 1.0),
-                reraise=True,
-            ):
-                with attempt:
-                    self._connection = self._connected(_left(limit))
-                    self._reached = True
+            try:
+                self._connection = self._connected(_left(limit))
+            except HostUnreachable as error:
+                self._connection = self._retried(error, limit)
+            self._reached = True
             if deadline is not None and time.monotonic() >= deadline:
                 raise TimeoutError
+
+    def _retried(self, failure: HostUnreachable, limit: float) -> fabric.Connection:
+        """Try again after the first attempt failed, unless the cause is permanent. Raises the last attempt's error."""
+        import tenacity  # imports tornado and asyncio
+
+        # If the host was reachable before, its sshd may be restarting: retry until the time is up, not just twice.
+        stop = tenacity.stop_before_delay(limit - time.monotonic() - SHORTEST_RETRY)
+        for attempt in tenacity.Retrying(
+            retry=tenacity.retry_if_exception(lambda error: type(error) is HostUnreachable),
+            stop=stop if self._reached else tenacity.stop_after_attempt(3) | stop,
+            wait=tenacity.wait_random(0.1, 1.0),
+            reraise=True,
+        ):
+            with attempt:
+                if attempt.retry_state.attempt_number == 1:
+                    raise failure
+                connection = self._connected(_left(limit))
+        return connection
 
     def _connected(self, timeout: float) -> fabric.Connection:
         return self._gateway.connect(self.login, timeout) if self._gateway else connect(self.login, timeout)

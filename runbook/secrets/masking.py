@@ -16,6 +16,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from functools import cache
 from typing import Any
 
 from runbook.secrets.redaction import MASK, redact, redact_cut, redact_data
@@ -160,67 +161,69 @@ _NO_VALUE = (
 )
 
 
-def _rule(pattern: str) -> re.Pattern[str]:
+@cache
+def _compiled(pattern: str) -> re.Pattern[str]:
+    """Return the pattern of a rule. Compiling all of them would take a noticeable part of each command's start."""
     return re.compile(pattern, re.IGNORECASE | re.VERBOSE)
 
 
 # Each rule has words of which a text must contain one, which is much faster to test, and a pattern. Of a match, the
 # group `value` is masked.
 _NAMES = tuple({word.replace("_", joint) for word in SECRET_WORDS for joint in ("_", "-", "")})
-_RULES: tuple[tuple[tuple[str, ...], re.Pattern[str]], ...] = (
+_RULES: tuple[tuple[tuple[str, ...], str], ...] = (
     # -e "NAME=a b", and the same in a printed list: '-e', 'NAME=a b'
     (
         ("-e",),
-        _rule(rf"""(?:{_ENV_OPTION} | -(?<=['"]-)(?:e|-env)['"],\s*) (?P<around>['"]) [\w.*-]++=
-            (?P<value>(?:\\.|(?!(?P=around)).)+)"""),
+        rf"""(?:{_ENV_OPTION} | -(?<=['"]-)(?:e|-env)['"],\s*) (?P<around>['"]) [\w.*-]++=
+            (?P<value>(?:\\.|(?!(?P=around)).)+)""",
     ),
     # -e NAME=a b: `ps` prints no quotes, so the value reaches to the next option of Docker. Without one, it is
     # the rest of the line if that has other options, and otherwise one word.
     (
         ("-e",),
-        _rule(rf"""{_ENV_OPTION} [\w.*-]++=
+        rf"""{_ENV_OPTION} [\w.*-]++=
             (?P<value> (?=['"]){_SHELL_WORD}
               | (?![ \t]+-) (?: [^\n]{{1,4096}}?(?=[ \t]+{_DOCKER_OPTION}) | [^\n]{{1,4096}}?[ \t]--?[a-z][^\n]* )
-              | {_SHELL_WORD})"""),
+              | {_SHELL_WORD})""",
     ),
     # Mesos' --executor_environment_variables, if its JSON is escaped or cut, and so was not masked as data
     (
         ("environment_variables",),
-        _rule(r"""environment_variables\\?['"]?[=:\s]++\\?['"]?
-            (?!\{\s*(?:"[^"\n]*":\s*"\*\*\*",?\s*)*\}) (?P<value>\{[^\n]*?(?:"\}|(?=\n)|\Z))"""),
+        r"""environment_variables\\?['"]?[=:\s]++\\?['"]?
+            (?!\{\s*(?:"[^"\n]*":\s*"\*\*\*",?\s*)*\}) (?P<value>\{[^\n]*?(?:"\}|(?=\n)|\Z))""",
     ),
     # a printed list of arguments: ['--password', 'x']
-    (_NAMES, _rule(rf"""['"]-(?=[\w.-]*?(?:{_WORD}))[\w.-]++['"],\s* (?!['"]--) (?P<value>{_QUOTED})""")),
+    (_NAMES, rf"""['"]-(?=[\w.-]*?(?:{_WORD}))[\w.-]++['"],\s* (?!['"]--) (?P<value>{_QUOTED})"""),
     # a printed pair, as Python, protobuf or cut JSON has it: key: "API_TOKEN" value: "x"
     (
         ("value", "variables"),
-        _rule(rf"""(?: variables\s*\{{\s*name:\s*"[^"\n]*" | (?:key|name)['"]?\s*:\s*['"]
+        rf"""(?: variables\s*\{{\s*name:\s*"[^"\n]*" | (?:key|name)['"]?\s*:\s*['"]
             (?:env|(?=[\w.-]*?(?:{_WORD}))[\w.-]++)['"] ) [,\s]*+ ['"]?value['"]?\s*:\s*
-            (?!['"][\w.*-]+=\*\*\*['"]) (?P<value>{_QUOTED} | ['"].*)"""),
+            (?!['"][\w.*-]+=\*\*\*['"]) (?P<value>{_QUOTED} | ['"].*)""",
     ),
-    (("@",), _rule(r"""//(?P<value>[^/\s'"]+)@""")),
-    (("authorization",), _rule(r"""authorization['"]?:[ \t]*['"]?(?:basic|bearer)[ \t]+(?P<value>[^\s'"]+)""")),
+    (("@",), r"""//(?P<value>[^/\s'"]+)@"""),
+    (("authorization",), r"""authorization['"]?:[ \t]*['"]?(?:basic|bearer)[ \t]+(?P<value>[^\s'"]+)"""),
     # the users of a JAAS file (source: ZooKeeper's guide "Client-Server mutual authentication")
-    (("user_",), _rule(rf"""\buser_[\w.-]++[ \t]*=[ \t]*(?P<value>{_QUOTED})""")),
+    (("user_",), rf"""\buser_[\w.-]++[ \t]*=[ \t]*(?P<value>{_QUOTED})"""),
     # options of one letter (sources: mysql(1), curl(1), docker-login(1))
-    (("mysql",), _rule(rf"""\bmysql(?:admin|dump)?(?=[ \t])[^\n|;]{{0,512}}?[ \t](?-i:-p)(?P<value>{_SHELL_WORD})""")),
-    (("curl",), _rule(rf"""\bcurl(?=[ \t])[^\n|;]{{0,512}}?[ \t](?-i:-u|--user)[ \t]+(?P<value>{_SHELL_WORD})""")),
-    (("login",), _rule(rf"""\bdocker[ \t]login\b[^\n|;]{{0,512}}?[ \t]-p[ \t]+(?P<value>{_SHELL_WORD})""")),
+    (("mysql",), rf"""\bmysql(?:admin|dump)?(?=[ \t])[^\n|;]{{0,512}}?[ \t](?-i:-p)(?P<value>{_SHELL_WORD})"""),
+    (("curl",), rf"""\bcurl(?=[ \t])[^\n|;]{{0,512}}?[ \t](?-i:-u|--user)[ \t]+(?P<value>{_SHELL_WORD})"""),
+    (("login",), rf"""\bdocker[ \t]login\b[^\n|;]{{0,512}}?[ \t]-p[ \t]+(?P<value>{_SHELL_WORD})"""),
     # "NAME=a b"
     (
         _NAMES,
-        _rule(rf"""(?P<around>['"]) (?=[\w.-]*?(?:{_WORD}))[\w.-]++= (?!['"])
-            (?P<value>(?:(?!(?P=around)).)+) (?=(?P=around))"""),
+        rf"""(?P<around>['"]) (?=[\w.-]*?(?:{_WORD}))[\w.-]++= (?!['"])
+            (?P<value>(?:(?!(?P=around)).)+) (?=(?P=around))""",
     ),
     # --name x, NAME=x, name: x, name x
     (
         (*_NAMES, MASK),
-        _rule(rf"""(?<![\w.*-]) (?:
+        rf"""(?<![\w.*-]) (?:
               (?=-[\w.-]*?(?:{_WORD})|--[\w.-]*\*\*\*)[\w.*-]++(?:\s|\\\n)++(?=[^\s-])  # also in the next line
             | (?=[\w.-]*?(?:{_WORD}|\*\*\*))[\w.*-]++(?:=(?!\*\*\*['"])|[ \t]+=[ \t]*)
             | (?=[\w.-]*?(?:{_WORD}))[\w.-]++["']?:[ \t]*+(?!(?:YES|NO)\)|\{{\s*["}}]|\[\s*(?:\]|"\*\*\*"))
             | (?=[\w.-]*?(?:{_PROSE}))[\w.-]++[ \t]++(?=[^\s-])(?!\\\n|{_NO_VALUE})
-            ) (?P<value>\[[^\]\n]{{0,4096}}+\](?![^\s,;}}]) | {_SHELL_WORD})"""),
+            ) (?P<value>\[[^\]\n]{{0,4096}}+\](?![^\s,;}}]) | {_SHELL_WORD})""",
     ),
 )
 _TRIGGERS = tuple({word for words, _ in _RULES for word in words})
@@ -295,7 +298,7 @@ def _block(text: str) -> str:
     lower = text.lower()
     for words, pattern in _RULES:
         if any(word in lower for word in words):
-            text = pattern.sub(_without_value, text)
+            text = _compiled(pattern).sub(_without_value, text)
     return text
 
 

@@ -7,7 +7,6 @@ from collections.abc import Collection, Iterator, Mapping
 
 from runbook.errors import Problem
 from runbook.hashing import file_sha256
-from runbook.site import zookeeper_archive
 from runbook.site.errors import did_you_mean
 from runbook.site.roles import Role
 from runbook.site.schema import ArtifactParameters, ImageParameters, SiteParameters
@@ -36,6 +35,8 @@ def missing_files(site: SiteParameters, file: ParameterFile, roles: Collection[R
 
     A file is unusable if it is not declared, is missing, cannot be read, or has a wrong SHA-256.
     """
+    from runbook.site import zookeeper_archive  # imports tarfile, which loading a site does not need
+
     present = {role for role in roles if site.having(role)}
     needed: dict[Location, ImageParameters | ArtifactParameters] = {}
     if "docker" in present:

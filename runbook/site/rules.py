@@ -343,7 +343,7 @@ def mysql_starts(site: SiteParameters, file: ParameterFile) -> Iterator[Violatio
 
 @rule("approvals", "hosts")
 def approvals_name_hosts(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
-    names = [host.name for host in site.hosts]
+    names = dict.fromkeys(host.name for host in site.hosts)
     for position, approval in enumerate(site.approvals):
         for number, name in enumerate(approval.hosts):
             if name not in names:

@@ -134,7 +134,7 @@ class Parameters(BaseModel):
     @classmethod
     def _with_empty_sections(cls, data: Any) -> Any:
         """Read a section or list with nothing below its key, which YAML calls null, as an empty one."""
-        if not isinstance(data, dict):
+        if not isinstance(data, dict) or None not in data.values():
             return data
         empty = (name for name, value in data.items() if value is None and name in cls.model_fields)
         return data | {name: _empty(cls.model_fields[name].annotation) for name in empty}

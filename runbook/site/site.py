@@ -6,7 +6,7 @@ import json
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 from pydantic import JsonValue, PrivateAttr, TypeAdapter, ValidationError, ValidationInfo, create_model, model_validator
 
@@ -28,9 +28,10 @@ from runbook.site.schema import (
     Parameters,
     SiteParameters,
 )
-from runbook.site.software import Software, missing_packages, with_software
-from runbook.site.ssh_resolution import routes
 from runbook.site.yaml_source import Location, ParameterFile, parse, read_text
+
+if TYPE_CHECKING:  # like ssh_resolution, imported only for a site that has the parameter
+    from runbook.site.software import Software
 
 Upload = TypeVar("Upload", ImageParameters, ArtifactParameters)
 Section = TypeVar("Section", bound=Parameters)
@@ -95,10 +96,11 @@ class Site(SiteParameters):
         Each section and each host is validated separately, without its refused fields. If a required field is then
         missing, the whole section or host is refused.
         """
+        around = {location[:length] for location in file.refused for length in range(len(location))}
 
         def valid(kind: Any, location: Location, data: Any) -> Any:
             try:
-                return TypeAdapter(kind).validate_python(_accepted(data, location, file), context=file)
+                return TypeAdapter(kind).validate_python(_accepted(data, location, file.refused, around), context=file)
             except ValidationError:
                 file.refused.add(location)
                 return None
@@ -117,28 +119,31 @@ class Site(SiteParameters):
     def _completed(self, file: ParameterFile, declared: DeclaredApps) -> Site:
         """Return a copy with complete `ssh`, `slave` and `myid` for each host, and with all apps in `apps`."""
         myids = dict(zip((host.name for host in self.having("zookeeper")), self.member_ids, strict=True))
-        hosts = tuple(
-            host.model_copy(
-                update={
-                    "ssh": self.ssh.model_copy(
-                        update={name: getattr(host.ssh, name) for name in host.ssh.model_fields_set}
-                    ),
-                    "myid": myids.get(host.name),
-                    "slave": HostSlaveParameters(
-                        cpus=host.slave.cpus or self.mesos.slave.cpus,
-                        mem=host.slave.mem or self.mesos.slave.mem,
-                        attributes={**self.mesos.slave.attributes, **host.slave.attributes},
-                    ),
-                }
-            )
-            for host in self.hosts
-        )
-        resolved = routes(hosts, file)
-        hosts = tuple(host.routed(resolved[host.name]) if host.name in resolved else host for host in hosts)
-        software, uploads = with_software(self, file)
-        site = self.model_copy(update={"hosts": hosts, "apps": declared.definitions, **uploads})
-        site._file, site._apps, site._software = file, declared, software
+        hosts = tuple(self._completed_host(host, myids.get(host.name)) for host in self.hosts)
+        if any(host.ssh.config for host in hosts):
+            from runbook.site.ssh_resolution import routes
+
+            resolved = routes(hosts, file)
+            hosts = tuple(host.routed(resolved[host.name]) if host.name in resolved else host for host in hosts)
+        site = self.model_copy(update={"hosts": hosts, "apps": declared.definitions})
+        if self.software is not None:
+            from runbook.site.software import with_software
+
+            software, uploads = with_software(self, file)
+            site = site.model_copy(update=uploads)
+            site._software = software
+        site._file, site._apps = file, declared
         return site
+
+    def _completed_host(self, host: HostParameters, myid: int | None) -> HostParameters:
+        own = {name: getattr(host.ssh, name) for name in host.ssh.model_fields_set}
+        slave = HostSlaveParameters(
+            cpus=host.slave.cpus or self.mesos.slave.cpus,
+            mem=host.slave.mem or self.mesos.slave.mem,
+            attributes={**self.mesos.slave.attributes, **host.slave.attributes},
+        )
+        ssh = self.ssh.model_copy(update=own) if own else self.ssh
+        return host.model_copy(update={"ssh": ssh, "myid": myid, "slave": slave})
 
     @property
     def file(self) -> Path:
@@ -214,6 +219,8 @@ class Site(SiteParameters):
         A file is unusable if it is not declared, is missing, cannot be read, or has a wrong SHA-256. All files are read
         completely; no host is contacted.
         """
+        from runbook.site.software import missing_packages
+
         packages = missing_packages(self, self._software, self._file, roles) if self._software else ()
         return sorted([*files.missing_files(self, self._file, roles), *packages])
 
@@ -318,17 +325,19 @@ class Site(SiteParameters):
         return json.dumps(self.masked(), ensure_ascii=False, indent=2, sort_keys=True)
 
 
-def _accepted(data: Any, location: Location, file: ParameterFile) -> Any:
-    """Return `data`, found at `location`, without refused values and without lists that contain a refused value."""
+def _accepted(data: Any, location: Location, refused: set[Location], around: set[Location]) -> Any:
+    """Return `data`, found at `location`, without refused values and without lists that contain a refused value.
+
+    `around` has the locations that contain a refused value.
+    """
     if not isinstance(data, dict):
         return data
 
     def is_accepted(place: Location, value: Any) -> bool:
-        inside = isinstance(value, list) and any(refused[: len(place)] == place for refused in file.refused)
-        return place not in file.refused and not inside
+        return place not in refused and not (isinstance(value, list) and place in around)
 
     return {
-        key: _accepted(value, (*location, key), file)
+        key: _accepted(value, (*location, key), refused, around)
         for key, value in data.items()
         if is_accepted((*location, key), value)
     }

@@ -153,6 +153,30 @@ class Options:
         }
 
 
+class _Blocks:
+    """The directives of one file, indexed by the names in its Host lines: a file may have a block for each host."""
+
+    def __init__(self, directives: Sequence[Directive]) -> None:
+        self._blocks: list[list[Directive]] = [[]]
+        self._general = [0]
+        self._named: dict[str, list[int]] = {}
+        for directive in directives:
+            if directive.name in ("host", "match"):
+                number = len(self._blocks)
+                self._blocks.append([])
+                if directive.name == "match" or set(directive.text) & set("*?!"):
+                    self._general.append(number)
+                else:
+                    for name in set(directive.words):
+                        self._named.setdefault(name, []).append(number)
+            self._blocks[-1].append(directive)
+
+    def concerning(self, name: str) -> Iterator[Directive]:
+        """Yield the directives in their order, without the blocks that only name other hosts."""
+        for number in sorted([*self._general, *self._named.get(name, ())]):
+            yield from self._blocks[number]
+
+
 class SshConfig:
     """A configuration file with all files that it includes.
 
@@ -176,6 +200,8 @@ class SshConfig:
             for _, criterion, _ in _criteria(directive)
         )
         self._statuses: dict[str, bool] = {}
+        included = (file for directive in self._directives for file in directive.included)
+        self._blocks = {id(file): _Blocks(file) for file in (*self._files, *included)}
 
     def locate(self, name: str) -> tuple[str, str | None]:
         """Return address and alias of a host that a person named by either. The alias is None if none is needed."""
@@ -216,11 +242,11 @@ class SshConfig:
         return options
 
     def _apply(self, directives: Sequence[Directive], options: Options) -> None:
-        active = True
-        for directive in directives:
+        active, host = True, options.final_name or options.alias
+        for directive in self._blocks[id(directives)].concerning(host):
             name = directive.name
             if name == "host":
-                active = _host_matches(directive.words, options.final_name or options.alias)
+                active = _host_matches(directive.words, host)
             elif name == "match":
                 active = all(
                     self._holds(directive, criterion, argument, options) != negated

@@ -7,21 +7,14 @@ expanded.
 
 from __future__ import annotations
 
-import re
 from pathlib import Path
 from typing import Any
 
-from ruamel.yaml import YAML
-from ruamel.yaml.composer import MaxDepthExceededError
-from ruamel.yaml.error import MarkedYAMLError
-from ruamel.yaml.nodes import MappingNode, Node, ScalarNode, SequenceNode
-from ruamel.yaml.reader import ReaderError
-from ruamel.yaml.scanner import Scanner
-
 from runbook.errors import ParameterError
-from runbook.site import characters
+from runbook.site import characters, yaml_libyaml
 from runbook.site.limits import DEEPEST, LARGEST, LARGEST_FILE, LONGEST_NUMBER, MOST_ALIASED, SMALLEST
 from runbook.site.source import Location, ParameterFile, as_location, read_text, unreadable
+from runbook.site.yaml_nodes import MappingNode, ScalarNode, SequenceNode, YamlNode, too_deep
 
 __all__ = [
     "DEEPEST",
@@ -46,15 +39,13 @@ def parse(text: str, path: Path, *, may_be_empty: bool = False) -> ParameterFile
     """
     root = _compose(text, path)
     file = ParameterFile(path, lines={(): 1})
-    if root is None or _kind(root) == "null":
+    if root is None or root.kind == "null":
         if may_be_empty:
             return file
         hint = "start from parameters/production.yml, which has every parameter"
         raise unreadable(path, 1, "the file is empty", hint)
-    if not isinstance(root, MappingNode) or _kind(root) != "map":
-        line = root.start_mark.line + 1
-        hint = "write `key: value` lines at the top level"
-        raise _mistyped(text, path, line) or unreadable(path, line, "the file is not a mapping", hint)
+    if not isinstance(root, MappingNode) or root.kind != "map":
+        raise _not_a_mapping(text, path, root.line)
     root.value = [(key, value) for key, value in root.value if not _is_template(key, value)]
     file.data = _Builder(file, apps=("apps",)).value(root, ())
     return file
@@ -67,101 +58,23 @@ def parse_apps(text: str, path: Path) -> tuple[ParameterFile, Any]:
     return file, None if root is None else _Builder(file, apps=()).value(root, ())
 
 
-def _is_template(key: Node, value: Node) -> bool:
+def _is_template(key: YamlNode, value: YamlNode) -> bool:
     return isinstance(key.value, str) and key.value.startswith("x-") and value.anchor is not None
 
 
-# syntax
+def _compose(text: str, path: Path) -> YamlNode | None:
+    if root := yaml_libyaml.compose(text):
+        return root
+    from runbook.site import yaml_ruamel  # its import takes longer than reading most files
+
+    return yaml_ruamel.compose(text, path)
 
 
-class _Scanner(Scanner):
-    """Skips tabs between tokens. YAML forbids them only as indentation (6.1, 6.2); ruamel.yaml refuses all."""
+def _not_a_mapping(text: str, path: Path, line: int) -> ParameterError:
+    from runbook.site.yaml_ruamel import mistyped
 
-    _REST_IS_EMPTY = re.compile(r"[ \t]*(?:#|\r?\n|\0)")
-
-    def scan_to_next_token(self) -> None:
-        reader = self.reader
-        super().scan_to_next_token()
-        while reader.peek() == "\t":
-            indents = not reader.buffer[reader.pointer - reader.column : reader.pointer].strip()
-            if indents and not self.flow_level and not self._REST_IS_EMPTY.match(reader.buffer, reader.pointer):
-                return
-            while reader.peek() in " \t":
-                reader.forward()
-            super().scan_to_next_token()
-
-
-def _compose(text: str, path: Path) -> Node | None:
-    yaml = YAML(typ="safe", pure=True)
-    yaml.Scanner = _Scanner
-    yaml.max_depth = DEEPEST
-    yaml.composer.warn_double_anchors = False  # an alias means the latest anchor of its name (YAML 1.2, 3.2.2.2)
-    try:
-        root: Node | None = yaml.compose(text)
-    except ReaderError as error:
-        line = text.count("\n", 0, error.position) + 1
-        raise unreadable(path, line, characters.describe_hidden(chr(error.character)), "remove the character") from None
-    except MaxDepthExceededError as error:
-        raise _too_deep(path, _line(error)) from None
-    except MarkedYAMLError as error:
-        line = _line(error)
-        raise _mistyped(text, path, line) or unreadable(path, line, *_syntax_error(error.problem or "")) from None
-    except (AssertionError, OverflowError, ValueError):  # ruamel.yaml does not check these before it uses them
-        message = "not valid YAML: invalid \\U escape, or unknown version in %YAML"
-        raise unreadable(path, 0, message, "correct the escape, or remove the directive") from None
-    return root
-
-
-def _too_deep(path: Path, line: int) -> ParameterError:
-    message = f"more than {DEEPEST} lists or mappings inside each other"
-    return unreadable(path, line, message, "look for brackets that are not closed, or an alias inside its own anchor")
-
-
-def _line(error: MarkedYAMLError) -> int:
-    mark = error.problem_mark or error.context_mark
-    return mark.line + 1 if mark else 1
-
-
-_QUOTED_OR_COMMENT = re.compile(r"""  "(?:[^"\\]|\\.)*+" | '[^']*+' | (?:^|\s)\#.*  """, re.VERBOSE)
-_TEXT_AFTER_KEY = re.compile(r"(?<=: )[^\[{\u3010\uff3b\uff5b\u201c\u2018].*")
-
-
-def _mistyped(text: str, path: Path, line: int) -> ParameterError | None:
-    """Return the error for a look-alike of punctuation that explains a syntax error in `line`; None if there is none.
-
-    YAML takes such a character for text, and fails at the next key.
-    """
-    lines = [_QUOTED_OR_COMMENT.sub("", words[:1000]) for words in text.split("\n")[:line]]
-    suspects = [(number, words) for number, words in enumerate(lines, 1) if words.strip(" \t")][-4:]
-    for number, words in suspects:
-        syntax = words if number == line or re.search(r"[\[{]", words) else _TEXT_AFTER_KEY.sub("", words)
-        if character := characters.lookalike(syntax, of=" :,-#[]{}\"'"):
-            message, hint = characters.describe_lookalike(character)
-            return unreadable(path, number, f"not valid YAML: the line {message}", hint)
-    return None
-
-
-def _syntax_error(problem: str) -> tuple[str, str]:
-    """Return message and hint for a syntax error that ruamel.yaml reports.
-
-    Frequent errors are reworded. Undefined aliases and tags are not quoted: they may be secrets that begin with * or !.
-    """
-    if r"'\t'" in problem:
-        return "a tab is used for indentation", "indent with blanks"
-    if "'`'" in problem:
-        return (
-            "a value begins with `, or the line is a fence of Markdown",
-            "remove the fence, or put the value in quotes",
-        )
-    if "undefined alias" in problem or "undefined tag handle" in problem:
-        hint = "put the value in quotes; define the anchor of an alias above it"
-        return "a value begins with * or !, which have a special meaning in YAML", hint
-    if "found another document" in problem:
-        return "the file has several YAML documents", "keep one document; `---` may only appear at its beginning"
-    return (
-        f"not valid YAML: {problem}",
-        "check this line and the one before it: indentation, a missing `: `, quotes",
-    )
+    hint = "write `key: value` lines at the top level"
+    return mistyped(text, path, line) or unreadable(path, line, "the file is not a mapping", hint)
 
 
 # values
@@ -183,16 +96,16 @@ class _Builder:
         self._built: set[int] = set()
         self._aliased_values = self._aliased_text = 0
 
-    def value(self, node: Node, location: Location, *, in_brackets: bool = False) -> Any:
+    def value(self, node: YamlNode, location: Location, *, in_brackets: bool = False) -> Any:
         """Return the data of a node; None if it cannot be used. Raises ParameterError if aliases exceed a limit."""
-        self._file.lines.setdefault(location, node.start_mark.line + 1)
+        self._file.lines.setdefault(location, node.line)
         self._count(node, len(location))
-        kind = _kind(node)
+        kind = node.kind
         if isinstance(node, MappingNode) and kind == "map":
             return self._mapping(node, location)
         if isinstance(node, SequenceNode) and kind == "seq":
             items = enumerate(node.value)
-            return [self.value(item, (*location, place), in_brackets=bool(node.flow_style)) for place, item in items]
+            return [self.value(item, (*location, place), in_brackets=node.in_brackets) for place, item in items]
         if isinstance(node, ScalarNode) and kind in _TEXTS:
             return self._text(node, location, in_brackets)
         if isinstance(node, ScalarNode) and kind in ("int", "float"):
@@ -204,22 +117,22 @@ class _Builder:
             return None
         return self._file.refuse(location, "YAML tags are not supported", "remove the `!…`, or put the value in quotes")
 
-    def _count(self, node: Node, depth: int) -> None:
-        """Enforce the limits on what aliases add. ruamel.yaml returns the anchor's node for an alias."""
+    def _count(self, node: YamlNode, depth: int) -> None:
+        """Enforce the limits on what aliases add."""
         if depth > DEEPEST:
-            raise _too_deep(self._file.path, node.start_mark.line + 1)
+            raise too_deep(self._file.path, node.line)
         if id(node) in self._built:
             self._aliased_values += 1
             self._aliased_text += len(node.value) if isinstance(node, ScalarNode) else 0
         self._built.add(id(node))
         if self._aliased_values > MOST_ALIASED or self._aliased_text > LARGEST_FILE:
             message = f"aliases expand to more than {MOST_ALIASED:,} values or {LARGEST_FILE >> 20} MiB of text"
-            raise unreadable(self._file.path, node.start_mark.line + 1, message, "use fewer aliases inside anchors")
+            raise unreadable(self._file.path, node.line, message, "use fewer aliases inside anchors")
 
     def _mapping(self, node: MappingNode, location: Location) -> dict[str, Any]:
         data: dict[str, Any] = {}
         for key_node, value_node in self._entries(node, location, len(location)):
-            line = key_node.start_mark.line + 1
+            line = key_node.line
             key = key_node.value if _is_text(key_node) else None
             if not self._file.accepts_key(location, key, line) or key is None:
                 continue
@@ -233,18 +146,18 @@ class _Builder:
             data[key] = self.value(value_node, place)
         return data
 
-    def _entries(self, node: MappingNode, location: Location, depth: int) -> list[tuple[Node, Node]]:
+    def _entries(self, node: MappingNode, location: Location, depth: int) -> list[tuple[YamlNode, YamlNode]]:
         """Return the keys and values of a mapping, with those that `<<` merges into it.
 
         Its own keys take precedence, then those of the earlier mapping (yaml.org/type/merge.html).
         """
-        entries = [(key, value) for key, value in node.value if _kind(key) != "merge"]
+        entries = [(key, value) for key, value in node.value if key.kind != "merge"]
         taken = {key.value for key, _ in entries if _is_text(key)}
-        for key, merged in ((key, value) for key, value in node.value if _kind(key) == "merge"):
+        for key, merged in ((key, value) for key, value in node.value if key.kind == "merge"):
             for other in merged.value if isinstance(merged, SequenceNode) else [merged]:
                 self._count(other, depth + 1)
                 if not isinstance(other, MappingNode):
-                    self._file.lines[*location, "<<"] = key.start_mark.line + 1
+                    self._file.lines[*location, "<<"] = key.line
                     self._file.refuse((*location, "<<"), "only mappings can be merged", "write `<<: *ANCHOR`")
                     continue
                 inherited = self._entries(other, location, depth + 1)
@@ -282,14 +195,9 @@ def _misread(text: str) -> str | None:
     return characters.lookalike(ends, of="\"'" if quoted else " ")
 
 
-def _is_plain(node: Node) -> bool:
+def _is_plain(node: YamlNode) -> bool:
     return isinstance(node, ScalarNode) and not node.style
 
 
-def _is_text(node: Node) -> bool:
-    return isinstance(node, ScalarNode) and _kind(node) in _TEXTS
-
-
-def _kind(node: Node) -> str:
-    """Return the name of a node's type in YAML's own schema, or the tag that the file gives it."""
-    return str(node.tag).removeprefix("tag:yaml.org,2002:")
+def _is_text(node: YamlNode) -> bool:
+    return isinstance(node, ScalarNode) and node.kind in _TEXTS

@@ -5,14 +5,17 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from runbook.errors import StepFailed
 from runbook.remote.diff import Differences, before_after
 from runbook.remote.queries import Queries, Query
 from runbook.remote.shell import facts, quote
 from runbook.remote.step import ANYTHING, Change, StateStep, Step, Upload, artifact_path, check_name
-from runbook.site.software import SavedPackage, Software
 from runbook.steps.saved import install_script, presence_probe, to_install, with_files
+
+if TYPE_CHECKING:
+    from runbook.site.software import SavedPackage, Software
 
 _NONE = "not installed"
 

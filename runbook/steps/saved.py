@@ -8,13 +8,16 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import PurePosixPath
+from typing import TYPE_CHECKING
 
 from runbook.remote.probes import values
 from runbook.remote.shell import facts, quote
 from runbook.remote.step import ANYTHING, Change, Step, Upload, artifact_path
 from runbook.site import Site
-from runbook.site.software import SavedPackage, Software
 from runbook.wording import first
+
+if TYPE_CHECKING:
+    from runbook.site.software import SavedPackage, Software
 
 _PRESENT = """\
 for p in {names}; do rpm -q --qf 'present=%{{NAME}} %{{VERSION}}-%{{RELEASE}}\\n' "$p" 2>/dev/null || :; done

@@ -241,6 +241,7 @@ def test_a_run_rewrites_the_page_of_its_subject(tmp_path: Path, monkeypatch: pyt
             "Verify, 2 records",
             marks=pytest.mark.skipif(not shutil.which("jq"), reason="needs jq"),
         ),
+        ("site_load 5 2 --no-save", "2 apps"),
         ("board 3 40", "3 slaves, 40 tasks"),
     ],
 )

@@ -24,6 +24,7 @@ from runbook.site.ssh_keywords import IGNORED, USED
 CONFIGS = {
     "the first value counts": "Host node1\n User a\n Port 2201\nHost node*\n User b\n HostName %h.Example.org\n",
     "options before any Host": "User early\nHost *\n User late\n Port ssh\n",
+    "names between patterns": "Host node2 node1 node1\n Port 2\nHost n*\n Port 3\n User a\nHost node1\n User b\n",
     "negated patterns": "Host node? !node2\n User a\nHost !node1\n User b\n",
     "Host is case-sensitive, and has no commas": "Host NODE1\n User a\nHost node1,node2\n Port 5\n",
     "quotes, comments": 'host=node1 # c\r\n\tUSER = "a b" # d\r\n IdentityFile /k\\ 1\n IdentityFile \'/k#"2\'\n',
@@ -204,3 +205,13 @@ def test_a_name_that_is_no_host_name_reaches_no_command(tmp_path: Path) -> None:
     access = Access(config=config)
     assert access.of_host("two words") == access.of_host("node1") == {}
     assert asked.read_text() == "node1\n"
+
+
+def test_a_host_is_not_compared_with_the_blocks_of_other_hosts(config: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    config.write_text(
+        "".join(f"Host node{number}\n User user{number}\n" for number in range(100)) + "Host *\n Port 2\n"
+    )
+    compared, matches = [], ssh_config.matches
+    monkeypatch.setattr(ssh_config, "matches", lambda words, name: compared.append(words) or matches(words, name))
+    options = SshConfig(config).options("node7")
+    assert (options.user, options.port, compared) == ("user7", 2, ["node7", "*"])

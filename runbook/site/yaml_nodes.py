@@ -1,0 +1,50 @@
+"""The tree of a YAML document, as both parsers return it."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from runbook.errors import ParameterError
+from runbook.site.limits import DEEPEST
+from runbook.site.source import unreadable
+
+
+@dataclass(slots=True, eq=False)
+class YamlNode:
+    """A value in a document. An alias is the node of its anchor, so a node may occur twice, or inside itself.
+
+    kind: the name of its type in YAML's own schema (`str`, `int`, `map`, …), or the tag that the file gives it.
+    line: where it begins, from 1.
+    """
+
+    kind: str
+    value: Any
+    line: int
+    anchor: str | None
+
+
+@dataclass(slots=True, eq=False)
+class ScalarNode(YamlNode):
+    """`value` is a text. `style` is the quote or the indicator of a block, and empty for a plain scalar."""
+
+    style: str
+
+
+@dataclass(slots=True, eq=False)
+class SequenceNode(YamlNode):
+    """`value` is a list of nodes."""
+
+    in_brackets: bool
+
+
+@dataclass(slots=True, eq=False)
+class MappingNode(YamlNode):
+    """`value` is a list of pairs of nodes: key and value."""
+
+
+def too_deep(path: Path, line: int) -> ParameterError:
+    """Return the error for a document that is nested beyond the limit."""
+    message = f"more than {DEEPEST} lists or mappings inside each other"
+    return unreadable(path, line, message, "look for brackets that are not closed, or an alias inside its own anchor")
