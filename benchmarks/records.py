@@ -1,7 +1,7 @@
 """Time the commands that read all records: `python -m benchmarks.records [RECORDS] [--like RECORD]`.
 
 The records are copies of one, each with its own name, journal chain, statements and link to the record before it. All
-times are CPU seconds of whole processes, including their imports.
+times are CPU seconds; those of commands include their imports.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ import statistics
 import subprocess
 import sys
 import tempfile
+import time
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -34,22 +35,11 @@ from runbook.site import Site
 
 SITE = Path(__file__).parent.parent / "parameters" / "production.yml"
 """Only the parameters are recorded: no host is contacted."""
-CHAPTERS, SECTIONS, STEPS, CHECKS = 9, 10, 6, 1
+CHAPTERS, SECTIONS, STEPS, CHECKS = 9, 13, 4, 1
 """The made-up rollout: chapters, sections of each, and steps and checks of each section."""
-NOTEBOOK = 150_000
+NOTEBOOK = 75_000
 """Bytes of output in each of its notebooks."""
 RUNBOOK = str(Path(sys.executable).with_name("runbook"))
-BEGIN_AND_CLOSE = """\
-import sys
-from pathlib import Path
-from runbook.records import closing, record
-from runbook.remote.modes import Mode
-from runbook.site import Site
-outputs, site = Path(sys.argv[1]), Site.load(sys.argv[2])
-list(closing.close_dead(outputs, site))
-closing.close(record.begin(outputs, site, Mode.VERIFY))
-"""
-"""What a rollout does with the directory of records, as a program."""
 
 
 def made_up(outputs: Path) -> Path:
@@ -130,6 +120,18 @@ def cpu(command: Sequence[str], directory: Path, expected: str, times: int) -> f
     return after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
 
 
+def record_nothing(outputs: Path) -> float:
+    """Return the CPU seconds, in this process, of what each rollout does with the directory of records."""
+    site = Site.load(SITE)
+    started = time.process_time()
+    list(closing.close_dead(outputs, site))
+    directory = record.begin(outputs, site, Mode.VERIFY)
+    closing.close(directory)
+    seconds = time.process_time() - started
+    shutil.rmtree(directory)
+    return seconds
+
+
 def each_file(name: str, *command: str) -> list[str]:
     """Return a command line that passes all files of records whose name matches a pattern to a command."""
     return ["find", "outputs", "-mindepth", "2", "-type", "f", "-name", name, "-exec", *command, "{}", "+"]
@@ -137,8 +139,8 @@ def each_file(name: str, *command: str) -> list[str]:
 
 def measure(place: Path, count: int, files_each: int) -> dict[str, dict[str, float]]:
     """Run each command once on the records in `place/outputs`. Return the CPU seconds by subject and command."""
-    outputs, empty = place / "outputs", place / "empty"
-    present, page = set(record.all_of(outputs)), (outputs / index.INDEX).read_bytes()
+    outputs = place / "outputs"
+    page = (outputs / index.INDEX).read_bytes()
     fields = "[.record, .mode, .outcome, .changed, .failed, .checks, .operator] | @tsv"
     listing = {
         "jq over each record.json": cpu(each_file(RECORD, "jq", "-r", fields), place, "\n", count),
@@ -153,11 +155,9 @@ def measure(place: Path, count: int, files_each: int) -> dict[str, dict[str, flo
         "runbook record verify": cpu([RUNBOOK, "record", "verify"], place, ": intact", count),
     }
     recording = {
-        title: cpu([sys.executable, "-c", BEGIN_AND_CLOSE, str(directory), str(SITE)], place, "\n", 0)
-        for title, directory in {"in an empty directory": empty, "beside the records": outputs}.items()
+        "in an empty directory": record_nothing(place / "empty"),
+        "beside the records": record_nothing(outputs),
     }
-    for added in (empty, *set(record.all_of(outputs)) - present):
-        shutil.rmtree(added)
     return {"List": listing, "Verify": verifying, "Begin and close a record without chapters": recording}
 
 
@@ -166,7 +166,7 @@ def sheet(title: str, rounds: Sequence[Mapping[str, float]]) -> Sheet:
     seconds = {command: [measured[command] for measured in rounds] for command in rounds[0]}
     medians = [statistics.median(values) for values in seconds.values()]
     rows = [
-        (command, f"{median:.2f}", f"{min(values):.2f} to {max(values):.2f}", f"{median / medians[0]:.2f}")
+        (command, f"{median:.3f}", f"{min(values):.3f} to {max(values):.3f}", f"{median / medians[0]:.2f}")
         for (command, values), median in zip(seconds.items(), medians, strict=True)
     ]
     return Sheet(title, ("command", "CPU seconds", "from, to", "÷ first row"), rows)

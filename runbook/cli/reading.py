@@ -101,7 +101,7 @@ def list_records(outputs: Path, as_json: bool, text: str | None, **criteria: Any
 
 
 def _print_list(rows: Sequence[RecordRow]) -> None:
-    """Print records as a table. Rich needs 2 ms for a row, so it gets only those tables that must be wrapped."""
+    """Print records as a table. Rich is slow with many rows, so it gets only a table that must be wrapped."""
     console = table_console()
     cells = [[*map(_text, _cells(row))] for row in rows]
     if (lines := _aligned([HEADINGS, *cells], console.width)) is None:

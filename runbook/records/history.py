@@ -247,6 +247,8 @@ class History:
         self.started = self.started or entry["time"]
         self.finished = entry["time"]
         match entry["event"]:
+            case "step" | "check" | "gate" | "gate_expected" | "change_started":  # first: the most frequent
+                self._section(entry).add(entry)
             case "record_opened":
                 self.opened = {name: entry[name] for name in OPENED}
                 if "version" in entry:  # since 0.2.0
@@ -303,8 +305,6 @@ class History:
                 section.outcome, section.error = Outcome(entry["outcome"]), entry.get("error")
                 section.seconds = entry["seconds"]
                 section.drift = entry.get("drift", section.error if section.outcome is Outcome.DRIFT else None)
-            case "step" | "check" | "gate" | "gate_expected" | "change_started":
-                self._section(entry).add(entry)
 
     def _begin_attempt(self, number: int, entry: Entry) -> None:
         who = (entry["operator"], entry["commit"], entry["dirty"])

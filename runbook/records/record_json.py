@@ -36,7 +36,7 @@ def derive(history: History, text: bytes, hashes: Mapping[str, str], previous: o
     """
     words = WORDS[history.format]
     opened, sources = history.opened, history.inputs["sources"]
-    lines = text.split(b"\n")[:-1]
+    last = text.rsplit(b"\n", 2)[-2]
     resumed = len(history.attempts) > 1
     content = {
         "outcome": history.outcome,
@@ -63,7 +63,7 @@ def derive(history: History, text: bytes, hashes: Mapping[str, str], previous: o
         "parameters": opened["parameters"],
         **{name: opened[name] for name in ("routes",) if name in opened},
         "format": history.format,
-        "journal": {"lines": len(lines), "last": sha256(lines[-1])},
+        "journal": {"lines": text.count(b"\n"), "last": sha256(last)},
         "files": dict(sorted(hashes.items())),
         "previous": previous,
     }

@@ -70,6 +70,8 @@ class SectionHistory:
     @property
     def omissions(self) -> str:
         """What the section left out, such as `2 steps skipped, 1 check not evaluated`; empty if nothing."""
+        if not any(map(outcomes.is_omitted, (*self.steps, *self.checks, *self.gates))):  # most sections
+            return ""
         kinds = (
             (self.steps, "step", "skipped"),
             (self.checks, "check", "not evaluated"),
@@ -102,8 +104,8 @@ class SectionHistory:
         return self._numbered([f"{outcome}: {line}" for line in lines])
 
     def _describe(self, outcome: Outcome, hosts: Sequence[str]) -> list[str]:
-        events = (*self.steps, *self.checks)
-        return outcomes.describe_all((e for e in events if outcomes.of_event(e, self.mode) is outcome), hosts)
+        events = [event for event in (*self.steps, *self.checks) if outcomes.of_event(event, self.mode) is outcome]
+        return outcomes.describe_all(events, hosts) if events else []
 
     def _numbered(self, lines: Iterable[str]) -> list[str]:
         return [f"section {self.number}: {line}" if self.number else line for line in lines]
@@ -131,6 +133,6 @@ def last_runs(sections: Iterable[SectionHistory]) -> list[SectionHistory]:
         earlier = [run for run in runs if section.repeats(run)]
         position = runs.index(earlier[0]) if earlier else len(runs)
         unresolved = [run for run in earlier if run.outcome.is_failure or run.outcome is Outcome.DRIFT]
-        runs = [run for run in runs if not section.repeats(run)]
+        runs = [run for run in runs if not section.repeats(run)] if earlier else runs
         runs[position:position] = [*(unresolved if section.omissions and section.ended_well else ()), section]
     return runs
