@@ -191,6 +191,7 @@ def main(count: int, like: Path | None, rounds: int, save: bool) -> None:
         sizes = [(original / name).stat().st_size for name in files.names(original)]
         lines = len(journal.read(original / journal.NAME))
         multiply(original, place / "outputs", count)
+        record_nothing(place / "empty")  # imports modules and compiles templates, which is not to be timed
         measured = [measure(place, count, len(sizes)) for _ in range(rounds)]
     size = f"{len(sizes)} files, {sum(sizes) / 1e6:.1f} MB and {lines} journal lines"
     facts = {
