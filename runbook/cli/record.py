@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import functools
+import gc
 from pathlib import Path
 
 import click
@@ -56,6 +58,9 @@ def record_verify(
     path = path or upwards("outputs")
     close_dead(path)
     several = records.all_of(path)
+    # A parsed journal is thousands of objects without cycles: a search for garbage need not visit them.
+    ctx.call_on_close(functools.partial(gc.set_threshold, *gc.get_threshold()))
+    gc.set_threshold(100_000)
     chain = chain_in(path) if several else None
     results = [verify(path)] if records.is_record(path) or not several else []
     results += [verify(directory, chain) for directory in several]

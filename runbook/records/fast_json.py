@@ -26,6 +26,6 @@ def indented(value: object) -> bytes:
     """Return `json.dumps(value, indent=2, ensure_ascii=False)` in UTF-8. Raises the same errors."""
     try:
         # With `indent`, json does not use its C encoder. msgspec only adds blanks: its floats differ (1e16).
-        return msgspec.json.format(json.dumps(value, ensure_ascii=False).encode(), indent=2)
+        return msgspec.json.format(json.dumps(value, ensure_ascii=False, check_circular=False).encode(), indent=2)
     except _REFUSED:
         return json.dumps(value, indent=2, ensure_ascii=False).encode()

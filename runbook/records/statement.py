@@ -42,7 +42,11 @@ def derive(data: bytes) -> dict[str, bytes]:
 
     `data` is the content of `record.json`. Raises one of `journal.MALFORMED` if it is damaged.
     """
-    content = fast_json.loads(data)
+    return of_content(fast_json.loads(data), data)
+
+
+def of_content(content: Content, data: bytes) -> dict[str, bytes]:
+    """Return the same as `derive`, if `data` was already parsed to `content`."""
     if not has_statements(content):
         return {}
     hashes = {**content["files"], RECORD: sha256(data), SEAL: sha256(record_json.seal(data))}

@@ -20,7 +20,7 @@ from runbook.hashing import sha256
 from runbook.records import attempts, fast_json, files, journal, record, record_json
 from runbook.records.journal import MALFORMED, Fault, ParsedJournal
 from runbook.records.record import FORMAT, RECORD, REPORT, SEAL
-from runbook.records.statement import PROVENANCE, STATEMENTS, VERIFICATION, derive, has_statements
+from runbook.records.statement import PROVENANCE, STATEMENTS, VERIFICATION, has_statements, of_content
 from runbook.signing.envelope import IN_TOTO, Envelope, EnvelopeSignature
 
 UNFINISHED = "missing: removed, or the rollout was killed while it closed the record"
@@ -184,7 +184,7 @@ def _verify_attempt(result: Verification, number: int, text: bytes, chain: Chain
     with result.reading(seal):
         if files.read(seal) != record_json.seal(data):
             result.faults.append(Fault(seal, 0, f"modified, or {RECORD} was: the hashes differ"))
-    for name, payload in derive(data).items():
+    for name, payload in of_content(content, data).items():
         own = attempts.place(directory, name, number)
         paths.add(own)
         with result.reading(own):
@@ -225,9 +225,9 @@ def _verify_closed(result: Verification, parsed: ParsedJournal, chain: Chain) ->
             message = f"{path}: written by a newer version of runbook (format {content['format']}, supported {FORMAT})"
             result.unverified.append(f"{message}: verify it with that version")
         elif faults == [difference]:
-            _verify_statements(result, derived)
+            _verify_statements(result, fast_json.loads(derived), derived)
         elif seal in (None, record_json.seal(data)):
-            _verify_statements(result, data)
+            _verify_statements(result, content, data)
     sealed = seal in (None, record_json.seal(data))
     if sealed:
         _verify_previous(result, content.get("previous"), chain)
@@ -282,11 +282,13 @@ def _first_difference(path: Path, data: bytes, derived: bytes) -> Fault | None:
     return None
 
 
-def _verify_statements(result: Verification, data: bytes) -> None:
-    """Compare the statements with those that follow from `data`, the content of `record.json`, and verify the
-    signatures."""
+def _verify_statements(result: Verification, content: Mapping[str, Any], data: bytes) -> None:
+    """Compare the statements with those that follow from `record.json`, and verify the signatures.
+
+    `data` is the text of `record.json`, and `content` the same, parsed.
+    """
     directory, verified = result.directory, {}
-    expected = derive(data)
+    expected = of_content(content, data)
     for name in STATEMENTS if expected else ():
         path = directory / name
         if name not in expected and not os.path.lexists(path):
@@ -306,7 +308,7 @@ def _verify_statements(result: Verification, data: bytes) -> None:
         message = f"signed with other keys than {PROVENANCE}: a signature was removed, or `record sign` was interrupted"
         result.faults.append(Fault(directory / VERIFICATION, 0, message))
     result.signatures = verified.get(PROVENANCE, ())
-    result.finished = datetime.fromisoformat(fast_json.loads(data)["finished"])
+    result.finished = datetime.fromisoformat(content["finished"])
 
 
 def chain_in(outputs: Path) -> Chain:
@@ -362,7 +364,7 @@ def _compare(result: Verification, directory: Path, later: str, link: Mapping[st
     place = _closed_as(directory, link["sha256"])
     if files.digest(place / RECORD) != link["sha256"]:
         result.faults.append(Fault(directory / RECORD, 0, message))
-    elif (envelope := link.get("envelope")) and envelope not in envelope_digests(place):
+    elif (envelope := link.get("envelope")) and not had_envelope(place, envelope):
         result.faults.append(Fault(place / PROVENANCE, 0, message))
 
 
@@ -383,6 +385,14 @@ def _report_missing(result: Verification, earlier: str, chain: Chain) -> None:
         result.faults.append(Fault(record.parent_of(result.directory) / earlier, 0, message))
     else:
         result.notes.append(f"{name}: the record before it, {earlier}, is missing and was not compared")
+
+
+def had_envelope(directory: Path, digest: object) -> bool:
+    """Return whether a hash is one of the `envelope_digests` of a record."""
+    with contextlib.suppress(RecordError, OSError):
+        if sha256(files.read(directory / PROVENANCE)) == digest:  # as a rule, no signature was added since
+            return True
+    return digest in envelope_digests(directory)
 
 
 def envelope_digests(directory: Path) -> list[str]:

@@ -166,7 +166,7 @@ def differences(anchors: Iterable[Anchor], outputs: Path, where: str) -> list[st
         if name in present:
             # a resumed record has a new anchor only when it is closed again
             places = (outputs / name, *(outputs / name).glob("attempts/*"))
-            if not any(anchor.sha256 in verification.envelope_digests(place) for place in places):
+            if not any(verification.had_envelope(place, anchor.sha256) for place in places):
                 lines.append(f"{outputs / name}: modified or replaced: it differs from its anchor in {where}")
         elif _was_here(anchor, outputs) and any(other < name for other in present):
             lines.append(f"{outputs / name}: removed: it has an anchor in {where}")
