@@ -52,6 +52,11 @@ def check(ctx: click.Context, site: Path) -> None:
     "--active-checks", is_flag=True, help="Allow verify to run checks that write something temporary, such as a znode."
 )
 @click.option(
+    "--sequential",
+    is_flag=True,
+    help="Run one chapter at a time, as apply always does. Otherwise plan and verify run up to four side by side.",
+)
+@click.option(
     "--retry-failed",
     metavar="RECORD",
     shell_complete=completion.records,

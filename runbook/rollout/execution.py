@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import signal
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, cast
@@ -34,6 +34,10 @@ LARGEST_OUTPUT = 64 * 2**20
 """Maximum number of characters of output that a notebook keeps per cell."""
 NOT_RUN = "not run"
 """The status of cells after the one in which the notebook stopped."""
+
+
+class Halted(RuntimeError):
+    """The rollout ended a notebook that ran beside others, after a signal or an error elsewhere."""
 
 
 class NotebookState(NotebookExecutionManager):  # type: ignore[misc]
@@ -98,6 +102,7 @@ class NotebookClient(PapermillNotebookClient):  # type: ignore[misc]
     """Runs the cells of one notebook in its own kernel.
 
     With a `pulse`, `timeout` limits the seconds for which a cell gives no sign of life; otherwise its whole run time.
+    `halted` returns the reason if the notebook must end; it is called before each cell and every second.
     """
 
     def __init__(
@@ -106,6 +111,7 @@ class NotebookClient(PapermillNotebookClient):  # type: ignore[misc]
         kernel: NotebookKernel,
         timeout: int | None = None,
         pulse: Pulse | None = None,
+        halted: Callable[[], str | None] = lambda: None,
         **options: Any,
     ) -> None:
         super().__init__(
@@ -120,6 +126,7 @@ class NotebookClient(PapermillNotebookClient):  # type: ignore[misc]
         self._kernel = kernel
         self._pulse, self._patience = pulse or Pulse(), timeout if pulse else None
         self._silent = False
+        self._halted = halted
         self._kept = self._cut = self._messages = 0  # characters kept and cut of the current cell, and messages cut
 
     def create_kernel_manager(self) -> Any:
@@ -148,8 +155,7 @@ class NotebookClient(PapermillNotebookClient):  # type: ignore[misc]
             try:
                 self.nb_man.cell_start(cell, index)
                 self._pulse.beat()
-                with _interruptible():
-                    self.execute_cell(cell, index)
+                self._execute_unless_halted(cell, index)
             except CellExecutionError as error:
                 # If the display of a result fails, ipykernel replies `NoneType`; only the output has the error.
                 shown = [(item.ename, item.evalue) for item in cell.outputs if item.output_type == "error"]
@@ -177,9 +183,22 @@ class NotebookClient(PapermillNotebookClient):  # type: ignore[misc]
                 self._report_cut(cell)
                 self.nb_man.cell_complete(cell, index)
 
+    def _execute_unless_halted(self, cell: NotebookNode, index: int) -> None:
+        if reason := self._halted():
+            raise Halted(reason)
+        try:
+            with _interruptible():
+                self.execute_cell(cell, index)
+        except DeadKernelError:
+            if reason := self._halted():
+                raise Halted(reason) from None
+            raise
+
     async def _async_check_alive(self) -> None:
-        """End a cell that was silent for too long. nbclient calls this every second while a cell runs."""
+        """End a cell that was silent for too long, or is halted. nbclient calls this every second while a cell runs."""
         await super()._async_check_alive()
+        if self._halted():
+            raise DeadKernelError("halted")
         if self._patience is not None and self._pulse.silence > self._patience:
             self._silent = True
             raise DeadKernelError("silent")  # the only error upon which nbclient stops waiting for the cell

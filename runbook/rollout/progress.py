@@ -8,8 +8,9 @@ import os
 import socket
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Protocol, Self
@@ -97,6 +98,7 @@ class ProgressServer:
 
     def __init__(self, journal: Path, view: View, screen: _Screen | None = None) -> None:
         self.pulse = Pulse()
+        self._pulses: dict[str | None, Pulse] = {}
         self._screen = screen
         self._showing = threading.Lock()
         self._tail = Tail(journal)
@@ -122,6 +124,14 @@ class ProgressServer:
         self._socket.close()
         self._directory.cleanup()
 
+    def pulse_of(self, chapter: str) -> Pulse:
+        """Return a pulse that beats only with the events of the chapter with this number."""
+        return self._pulses.setdefault(chapter, Pulse())
+
+    def _beat(self, event: dict[str, Any]) -> None:
+        if pulse := self._pulses.get(event.get("chapter")):
+            pulse.beat()
+
     def _listen(self) -> None:
         ended = False
         while not ended:
@@ -129,12 +139,14 @@ class ProgressServer:
             self.pulse.beat()
             ended = self._ended.is_set()
             if datagram:
-                self._view.progress(json.loads(datagram))
+                self._beat(event := json.loads(datagram))
+                self._view.progress(event)
             with self._showing:
                 self._show_entries()
 
     def _show_entries(self) -> None:
         for entry in self._tail.read():
+            self._beat(entry)
             self._view.entry(entry)
 
     @contextlib.contextmanager
@@ -225,26 +237,69 @@ def brief_line_of(entry: Entry, mode: Mode) -> Text | None:
 
 
 @contextlib.contextmanager
-def shown(journal: Path, console: Console, describe: Describe = line_of) -> Iterator[ProgressServer]:
-    """Show a rollout while the `with` block runs: as a board on a terminal, as lines elsewhere."""
+def shown(
+    journal: Path, console: Console, describe: Describe = line_of, beside: Collection[str] = ()
+) -> Iterator[ProgressServer]:
+    """Show a rollout while the `with` block runs: as a board on a terminal, as lines elsewhere.
+
+    `beside` has the numbers of the chapters that run side by side. Their lines appear chapter by chapter.
+    """
+    order = InOrder(beside)
     if not console.is_terminal:
-        with ProgressServer(journal, PlainProgress(console, describe)) as listener:
+        with contextlib.closing(order), ProgressServer(journal, PlainProgress(console, describe, order)) as listener:
             yield listener
         return
-    board = Board(console, describe=describe)
-    with _Screen(board) as screen, ProgressServer(journal, board, screen) as listener:
+    board = Board(console, describe=describe, order=order)
+    with _Screen(board) as screen, contextlib.closing(order), ProgressServer(journal, board, screen) as listener:
         yield listener
+
+
+class InOrder:
+    """Holds back the entries of the chapters with these numbers until those that started earlier have ended."""
+
+    def __init__(self, numbers: Collection[str] = ()) -> None:
+        self._numbers = numbers
+        self._held: dict[str, list[Callable[[], None]]] = {}  # by chapter, in the order of their start
+        self._ended: set[str] = set()
+
+    def add(self, entry: Entry, show: Callable[[Entry], None]) -> None:
+        """Call `show` with the entry as soon as it is its turn."""
+        if entry["event"] == "stopped":
+            self.close()
+        if (number := entry.get("chapter", "")) not in self._numbers:
+            show(entry)
+            return
+        self._held.setdefault(number, []).append(partial(show, entry))
+        if entry["event"] == "chapter_finished":
+            self._ended.add(number)
+        self._release()
+
+    def close(self) -> None:
+        """Show all that is held back. On a full disk the end of a chapter is never recorded."""
+        self._ended.update(self._held)
+        self._release()
+
+    def _release(self) -> None:
+        for number, held in self._held.items():
+            while held:
+                held.pop(0)()
+            if number not in self._ended:
+                break
 
 
 class PlainProgress:
     """Progress for logs and pipes: a line with the elapsed time for each journal entry that has one."""
 
-    def __init__(self, console: Console, describe: Describe = line_of) -> None:
+    def __init__(self, console: Console, describe: Describe = line_of, order: InOrder | None = None) -> None:
         self._console = console
         self._describe = describe
+        self._order = order or InOrder()
         self._began = time.monotonic()
 
     def entry(self, entry: Entry) -> None:
+        self._order.add(entry, self._print)
+
+    def _print(self, entry: Entry) -> None:
         if line := self._describe(entry):
             self._console.print(Text(f"{clock(time.monotonic() - self._began)} ") + line, soft_wrap=True)
 
@@ -254,10 +309,12 @@ class PlainProgress:
 
 @dataclass
 class _Chapter:
+    number: str
     title: str
     began: float
     ended: float | None = None
     outcome: Outcome | None = None
+    section: str = ""
 
 
 @dataclass
@@ -266,28 +323,40 @@ class Board:
 
     console: Console
     describe: Describe = field(default=line_of, kw_only=True)
+    order: InOrder = field(default_factory=InOrder, kw_only=True)
     _chapters: list[_Chapter] = field(default_factory=list)
-    _section: str = ""
     _hosts: dict[str, dict[str, Any]] = field(default_factory=dict)
     _lock: threading.Lock = field(default_factory=threading.Lock)
 
     def entry(self, entry: Entry) -> None:
         """Update the table, and print the line of the entry, if it has one, above the table."""
         with self._lock:
+            chapter = next((row for row in reversed(self._chapters) if row.number == entry.get("chapter")), None)
             match entry["event"]:
                 case "chapter_started":
-                    self._chapters.append(_Chapter(f"{entry['chapter']}  {entry['title']}", time.monotonic()))
-                    self._hosts.clear()  # removes the row that showed the start of its kernel
-                case "chapter_finished" if self._chapters:
-                    self._chapters[-1].ended = time.monotonic()
-                    self._chapters[-1].outcome = Outcome(entry["outcome"])
-                case "section_started":
-                    self._section = f"{entry['section']} {entry['title']}"
+                    title = f"{entry['chapter']}  {entry['title']}"
+                    self._chapters.append(_Chapter(entry["chapter"], title, time.monotonic()))
+                    self._clear_hosts(entry)  # removes the row that showed the start of its kernel
+                case "chapter_finished":
+                    self._clear_hosts(entry)
+                    if chapter:
+                        chapter.ended, chapter.outcome = time.monotonic(), Outcome(entry["outcome"])
+                case "section_started" if chapter:
+                    chapter.section = f"{entry['section']} {entry['title']}"
                 case "section_finished":
-                    self._section = ""
-                    self._hosts.clear()
+                    self._clear_hosts(entry)
+                    if chapter:
+                        chapter.section = ""
                 case "step":
                     self._hosts.pop(entry["host"], None)
+        self.order.add(entry, self._print)
+
+    def _clear_hosts(self, entry: Entry) -> None:
+        """Remove the rows of the hosts, except those that show another chapter than that of `entry`."""
+        own = (None, entry.get("chapter"))
+        self._hosts = {name: event for name, event in self._hosts.items() if event.get("chapter") not in own}
+
+    def _print(self, entry: Entry) -> None:
         if line := self.describe(entry):
             self.console.print(line, soft_wrap=True)
 
@@ -300,7 +369,7 @@ class Board:
             chapters = Table.grid(padding=(0, 2))
             for chapter in self._chapters:
                 elapsed = (chapter.ended or time.monotonic()) - chapter.began
-                running = Spinner("dots", self._section)
+                running = Spinner("dots", chapter.section)
                 chapters.add_row(chapter.title, clock(elapsed), _text(chapter.outcome) if chapter.outcome else running)
             hosts = Table.grid(padding=(0, 2))
             for name, event in sorted(self._hosts.items()):

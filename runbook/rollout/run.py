@@ -1,8 +1,9 @@
 """A rollout: the notebooks of the chapters in order, each in its own kernel.
 
 In mode `apply` the rollout ends at the first chapter that fails, because later chapters depend on it. `plan` and
-`verify` run all chapters. Outcomes are read from the journal, which the kernels write. If a kernel could not report the
-end of its chapter, because it was killed, timed out or exited, the rollout records the end and the reason.
+`verify` run all chapters, several at a time where that is safe (`side_by_side.py`). Outcomes are read from the journal,
+which the kernels write. If a kernel could not report the end of its chapter, because it was killed, timed out or
+exited, the rollout records the end and the reason.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ import os
 import signal
 import sys
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from types import FrameType
@@ -48,6 +49,7 @@ from runbook.rollout.pulse import Pulse
 from runbook.rollout.recording import Recording
 from runbook.rollout.resuming import Resumption
 from runbook.rollout.scope import EVERYTHING, Scope
+from runbook.rollout.side_by_side import Lanes, independent
 from runbook.rollout.supervision import Terms, supervising
 from runbook.secrets import redact_data
 from runbook.site import Site
@@ -94,6 +96,7 @@ def rollout(
     retried: Mapping[str, Any] | None = None,
     verbose: bool = True,
     fleet: Mapping[str, Any] | None = None,
+    sequential: bool = False,
 ) -> Finished:
     """Run chapters on a site and leave a closed record. Must be called in the main thread.
 
@@ -105,6 +108,7 @@ def rollout(
     Progress is shown on `console`, by default on standard error; unless `verbose`, only chapters, changes and
     problems. `retried` names the `record` of `--retry-failed`, and what this rollout leaves `unfinished`.
     `fleet` is recorded for a site of a fleet run, and names the new `record`.
+    `sequential` runs one chapter at a time also where several may run side by side (`side_by_side.independent`).
 
     Raises, before anything is changed, ParameterError (parameter file, chapters, a notebook without a cell for the
     parameters, a secret that cannot be resolved, files that changed since the reviewed plan),
@@ -149,6 +153,7 @@ def rollout(
         "active_checks": active_checks,
         "cell_timeout": cell_timeout,
         **approving.options(),
+        **({"sequential": True} if sequential else {}),
     }
     if operation is not None:
         options |= {"operation": operation, "parameters": dict(parameters or {})}
@@ -178,18 +183,22 @@ def rollout(
         inputs |= resumed.entry(site)
         notes += resumed.notes
     scopes = {notebook: replace(scope, span=in_scope[notebook]) for notebook in prepared}
+    beside = frozenset() if sequential else independent(site, prepared, mode, active_checks=active_checks)
     with _signals():
         directory, name = resumed.directory if resumed else None, fleet["record"] if fleet else None
         recording = Recording.open(site, mode, outputs, show, resumed=directory, inputs=inputs, name=name)
         running = _Rollout(
-            recording, mode, cell_timeout, console, scopes, resumed, server, approving, read_again, verbose
+            recording, mode, cell_timeout, console, scopes, resumed, server, approving, read_again, verbose, beside
         )
         return running.run(prepared, notes, site if operation is None else None)
 
 
 @dataclass(frozen=True)
 class _Rollout:
-    """A running rollout. `parameter_files` has the SHA-256 of each by its path."""
+    """A running rollout. `parameter_files` has the SHA-256 of each by its path.
+
+    `beside` has the notebooks that run in `lanes`. Any other one runs alone, after all that come before it.
+    """
 
     recording: Recording
     mode: Mode
@@ -201,6 +210,8 @@ class _Rollout:
     approving: Approving
     parameter_files: Mapping[str, str]
     verbose: bool
+    beside: frozenset[Notebook] = frozenset()
+    lanes: Lanes = field(default_factory=Lanes)
 
     @property
     def directory(self) -> Path:
@@ -213,8 +224,9 @@ class _Rollout:
         try:
             for note in notes:
                 self.recording.note(note)
+            numbers = {notebook.number for notebook in self.beside}
             with (
-                progress.shown(self.directory / journal.NAME, self.console, self._describing()) as listener,
+                progress.shown(self.directory / journal.NAME, self.console, self._describing(), numbers) as listener,
                 self._supervising(listener) as variables,
             ):
                 self.recording.show = lambda text: None  # the display shows new entries of the journal
@@ -243,6 +255,7 @@ class _Rollout:
             person = terminal.Terminal(self.console, sys.stdin.fileno(), listener.paused, listener.pulse.beat)
 
         def terms(chapter: str) -> Terms:
+            self.lanes.opened(chapter)  # a kernel asks right after it has recorded the start of its chapter
             return Terms(self.approving.consent(chapter), person is not None, self.parameter_files)
 
         return supervising(terms, self.recording.check_lock, person)
@@ -266,19 +279,23 @@ class _Rollout:
     def _run_chapters(
         self, prepared: Mapping[Notebook, NotebookNode], listener: progress.ProgressServer, variables: Mapping[str, str]
     ) -> None:
-        with contextlib.closing(progress.Channel(listener.address)) as channel, contextlib.ExitStack() as stack:
+        with contextlib.closing(progress.Channel(listener.address)) as channel, contextlib.ExitStack() as stack, self.lanes:
             kernels = (stack.enter_context(contextlib.closing(self._kernel(item, variables))) for item in prepared)
             following = None
             for position, (notebook, nb) in enumerate(prepared.items()):
+                self.lanes.wait(for_all=notebook not in self.beside)
                 if position:
                     self.recording.renew_lock()
                 channel.send({"event": "progress", "host": notebook.number, "step": f"starting {notebook.name}"})
                 kernel = following or next(kernels)
                 kernel.wait()
                 following = next(kernels, None)  # starts while this chapter runs
-                outcome = self._run_chapter(notebook, nb, kernel, listener.pulse)
-                if self.mode is Mode.APPLY and outcome.is_failure:
+                if notebook in self.beside:
+                    pulse = listener.pulse_of(notebook.number)
+                    self.lanes.start(notebook.number, partial(self._run_chapter, notebook, nb, kernel, pulse))
+                elif self._run_chapter(notebook, nb, kernel, listener.pulse).is_failure and self.mode is Mode.APPLY:
                     break
+            self.lanes.wait(for_all=True)
 
     def _kernel(self, notebook: Notebook, variables: Mapping[str, str]) -> NotebookKernel:
         """Start the kernel of a chapter. `variables` are the addresses at which it reaches this process."""
@@ -307,6 +324,7 @@ class _Rollout:
                 execution_timeout=self.cell_timeout,
                 kernel=kernel,
                 pulse=pulse,
+                halted=self.lanes.halted,
             )
         except (CellTimeoutError, RuntimeError, NoSuchKernel) as error:
             reason = str(error)  # the notebook's metadata are more precise if a cell was run
@@ -314,7 +332,8 @@ class _Rollout:
             reason = error.message if isinstance(error, RecordError) else str(error)
             raise
         finally:
-            history = History.of(entries.read())
+            alone = notebook not in self.beside
+            history = History.of(entry for entry in entries.read() if alone or entry.get("chapter") == notebook.number)
             chapter = history.chapters[-1] if history.chapters else ChapterHistory(notebook.number, notebook.name)
             if not chapter.finished:
                 self._conclude(chapter, nb.metadata.papermill.get("stopped", reason))

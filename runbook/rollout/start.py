@@ -59,6 +59,7 @@ def start(site_file: Path, options: Options, resumed: Resumption | None = None) 
             resumed=resumed,
             server=server,
             verbose=options.get("verbose", False),
+            sequential=options.get("sequential", False),
             retried=options.get("retried"),
             fleet=options.get("fleet"),
             approving=Approving(tuple(options.get("approve", ())), plan, options.get("reason") or "", asked),
