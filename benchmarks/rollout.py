@@ -15,7 +15,7 @@ import sys
 import tempfile
 import time
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from pathlib import Path
@@ -24,6 +24,7 @@ from unittest import mock
 
 import click
 import nbformat
+import psutil
 
 from benchmarks import lab, measure, report
 from benchmarks.fleet import BenchmarkError
@@ -134,6 +135,7 @@ class Span:
     start: float
     end: float = 0.0
     parts: list[Span] = field(default_factory=list)
+    cpu: float = 0.0
 
     @property
     def seconds(self) -> float:
@@ -141,79 +143,134 @@ class Span:
 
     @property
     def in_parts(self) -> float:
-        return sum(part.seconds for part in self.parts)
+        return covered(self.parts)
+
+    @property
+    def overhead(self) -> float:
+        """Of a rollout: the seconds in which no section of any chapter runs."""
+        return self.seconds - covered(section for chapter in self.parts for section in chapter.parts)
 
 
-def by_runbook() -> Span:
+def covered(spans: Iterable[Span]) -> float:
+    """Return the seconds in which at least one of the spans runs."""
+    seconds = reached = 0.0
+    for span in sorted(spans, key=lambda span: span.start):
+        seconds += max(0.0, span.end - max(span.start, reached))
+        reached = max(reached, span.end)
+    return seconds
+
+
+def busy() -> float:
+    """Return the CPU seconds of this machine since its start. They include those of the lab's nodes."""
+    times = psutil.cpu_times()
+    return float(times.user + times.nice + times.system + times.irq + times.softirq)
+
+
+def by_runbook(*options: str) -> Span:
     """Verify the lab, and return the times in its journal. Raises BenchmarkError if it fails or finds drift."""
     with tempfile.TemporaryDirectory() as outputs:
         command = [str(Path(sys.executable).with_name("runbook")), "rollout", str(site_file()), "--mode", "verify"]
-        started = time.time()
-        done = measure.execute("the rollout", [*command, "--outputs", outputs, "--notebooks", str(NOTEBOOKS)], {})
+        command += ["--outputs", outputs, "--notebooks", str(NOTEBOOKS), *options]
+        started, before = time.time(), busy()
+        done = measure.execute("the rollout", command, {})
+        rollout = Span("runbook rollout --mode verify", 0.0, done.wall, cpu=busy() - before)
         (path,) = Path(outputs).glob(f"*/{journal.NAME}")
-        entries = map(json.loads, path.read_text().splitlines())
-    stack = [Span("runbook rollout --mode verify", 0.0, done.wall)]
+        rollout.parts = chapters_of(journal.read(path), started)
+    return rollout
+
+
+def chapters_of(entries: Iterable[journal.Entry], started: float) -> list[Span]:
+    """Return the chapters of a journal, whose entries may alternate. `started`: the command's time since 1970."""
+    chapters: dict[str, Span] = {}
     for entry in entries:
         moment = datetime.fromisoformat(entry["time"]).timestamp() - started
-        if entry["event"] in ("chapter_started", "section_started"):
-            span = Span(f"{entry['section'] or entry['chapter']} {entry['title']}", moment)
-            stack[-1].parts.append(span)
-            stack.append(span)
-        elif entry["event"] in ("chapter_finished", "section_finished"):
-            stack.pop().end = moment
-    return stack[0]
+        match entry["event"]:
+            case "chapter_started":
+                chapters[entry["chapter"]] = Span(f"{entry['chapter']} {entry['title']}", moment)
+            case "section_started":
+                chapters[entry["chapter"]].parts.append(Span(f"{entry['section']} {entry['title']}", moment))
+            case "section_finished":
+                chapters[entry["chapter"]].parts[-1].end = moment
+            case "chapter_finished":
+                chapters[entry["chapter"]].end = moment
+    return list(chapters.values())
+
+
+def lanes_of(chapters: Iterable[Span]) -> list[list[Span]]:
+    """Distribute chapters, in the order of their start, over as few lanes as possible without an overlap."""
+    lanes: list[list[Span]] = []
+    for chapter in chapters:
+        if free := next((lane for lane in lanes if lane[-1].end <= chapter.start), None):
+            free.append(chapter)
+        else:
+            lanes.append([chapter])
+    return lanes
 
 
 def flame_chart(rollout: Span) -> str:
-    """Return an SVG picture of the rollout, its chapters and their sections over time. Gaps are overhead."""
+    """Return an SVG picture of the rollout over time: a row of chapters and a row of their sections for each lane."""
     scale = WIDTH / rollout.seconds
 
-    def bars(span: Span, depth: int) -> Iterator[str]:
+    def bar(span: Span, row: int, colour: str) -> str:
         left, width, title = span.start * scale, span.seconds * scale, f"{span.name}: {span.seconds:.2f} s"
-        label = svg.text(left + 2, depth * ROW + 15, title[: int(width / 7.5)] if width > 22 else "", fill="#000")
-        yield svg.group(title, svg.bar(left, depth * ROW, max(width - 0.5, 0.5), ROW - 2, COLOURS[depth]), label)
-        for part in span.parts:
-            yield from bars(part, depth + 1)
+        label = svg.text(left + 2, row * ROW + 15, title[: int(width / 7.5)] if width > 22 else "", fill="#000")
+        return svg.group(title, svg.bar(left, row * ROW, max(width - 0.5, 0.5), ROW - 2, colour), label)
 
-    return svg.picture("Where the time of a rollout goes", WIDTH, len(COLOURS) * ROW, bars(rollout, 0))
+    lanes, bars = lanes_of(rollout.parts), [bar(rollout, 0, COLOURS[0])]
+    for position, lane in enumerate(lanes):
+        bars += [bar(chapter, 2 * position + 1, COLOURS[1]) for chapter in lane]
+        bars += [bar(section, 2 * position + 2, COLOURS[2]) for chapter in lane for section in chapter.parts]
+    return svg.picture("Where the time of a rollout goes", WIDTH, (2 * len(lanes) + 1) * ROW, bars)
 
 
 def chapters_sheet(rollout: Span) -> Sheet:
-    """Return the seconds of each chapter: before it (kernel, parameters), in its sections, and between them."""
-    rows, previous = [], 0.0
+    """Return when each chapter ran, and its seconds in its sections and between them."""
+    rows = []
     for chapter in rollout.parts:
         slowest = max(chapter.parts, key=lambda section: section.seconds)
-        seconds = (chapter.start - previous, chapter.in_parts, chapter.seconds - chapter.in_parts)
+        seconds = (chapter.start, chapter.end, chapter.in_parts, chapter.seconds - chapter.in_parts)
         rows.append((chapter.name, f"{slowest.name} ({slowest.seconds:.2f})", *(f"{value:.2f}" for value in seconds)))
-        previous = chapter.end
-    rows.append(("exit, with the record closed", "", f"{rollout.end - previous:.2f}", "", ""))
-    columns = ("chapter", "slowest section", "before it", "in sections", "between sections")
+    columns = ("chapter", "slowest section", "start", "end", "in sections", "between sections")
     return Sheet("Seconds of the median rollout", columns, rows, names=2)
+
+
+def overhead_sheet(rollouts: Mapping[str, Span]) -> Sheet:
+    """Return the overhead of each rollout, and the CPU seconds that the machine spent meanwhile."""
+    rows = []
+    for name, rollout in rollouts.items():
+        closing = rollout.end - max(chapter.end for chapter in rollout.parts)
+        seconds = (rollout.seconds, rollout.overhead, rollout.parts[0].start, closing, rollout.cpu)
+        rows.append((name, *(f"{value:.1f}" for value in seconds)))
+    columns = ("chapters", "seconds", "overhead", "before the first", "after the last", "CPU, with the nodes")
+    return Sheet("Overhead and CPU", columns, rows)
 
 
 @click.command()
 @click.option("--rounds", type=click.IntRange(min=1), default=3, show_default=True)
+@click.option("--ansible-rounds", type=click.IntRange(min=1), help="Run Ansible only in the first of the rounds.")
+@click.option("--sequential", is_flag=True, help="Also measure one rollout with one chapter at a time.")
 @report.ANSIBLE
 @report.RIVALS
 @report.SAVE
-def main(rounds: int, ansible: bool, rivals: Path, save: bool) -> None:
+def main(rounds: int, ansible_rounds: int | None, sequential: bool, ansible: bool, rivals: Path, save: bool) -> None:
     """Measure a rollout that changes nothing, from the command to the closed record."""
     rollouts, plays = [], []
     try:
         versions = all_tools(rivals)["ansible"].versions() if ansible else {}
         nodes = len(lab.site().hosts)
         steps = steps_of_notebooks()
-        for _ in range(rounds):
+        for turn in range(rounds):
             rollouts.append(by_runbook())
-            if ansible:
+            if ansible and turn < (ansible_rounds or rounds):
                 plays.append(by_ansible(rivals, steps))
+        others = {"--sequential, one round": by_runbook("--sequential")} if sequential else {}
     except BenchmarkError as error:
         raise click.ClickException(str(error)) from error
     own = [rollout.seconds for rollout in rollouts]
     median = rollouts[own.index(statistics.median_high(own))]
     title = f"{len(median.parts)} chapters, {sum(map(len, steps))} SSH steps on {nodes} nodes, nothing to change"
     seconds = {"runbook: steps, checks, tables, record": own} | ({"Ansible: the steps only": plays} if ansible else {})
-    sheets = [report.times(title, seconds), chapters_sheet(median)]
+    sheets = [report.times(title, seconds), overhead_sheet({"side by side": median, **others}), chapters_sheet(median)]
     report.publish("rollout", "A whole rollout on the lab", versions, sheets, save=save, chart=flame_chart(median))
 
 

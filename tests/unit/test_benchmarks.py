@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from benchmarks import fleet as fleets
-from benchmarks import measure, report, scripts
+from benchmarks import measure, report, rollout, scripts
 from benchmarks.fleet import MAX_HOSTS, PACKAGE, SERVICE, VERSION, BenchmarkError, Fleet
 from benchmarks.measure import Run
 from benchmarks.tools import Ansible, Core, all_tools
@@ -255,3 +255,16 @@ def test_a_benchmark_runs(command: str, title: str) -> None:
     )
     assert done.returncode == 0, done.stdout + done.stderr
     assert title in " ".join(done.stdout.split())
+
+
+def test_rollout_with_chapters_side_by_side_has_lanes_and_counts_overhead_once() -> None:
+    times = {"1": (1, 2, 5, 6), "2": (3, 4, 7, 8), "3": (7, 8, 9, 9)}
+    events = ("chapter_started", "section_started", "section_finished", "chapter_finished")
+    entries = [
+        {"event": event, "chapter": number, "section": number, "title": "", "time": f"1970-01-01T00:00:0{second}Z"}
+        for number, seconds in times.items()
+        for event, second in zip(events, seconds, strict=True)
+    ]
+    chapters = rollout.chapters_of(sorted(entries, key=lambda entry: entry["time"]), 0.0)
+    assert [[chapter.start for chapter in lane] for lane in rollout.lanes_of(chapters)] == [[1, 7], [3]]
+    assert rollout.Span("all", 0, 10, chapters).overhead == 4
