@@ -279,7 +279,11 @@ class _Rollout:
     def _run_chapters(
         self, prepared: Mapping[Notebook, NotebookNode], listener: progress.ProgressServer, variables: Mapping[str, str]
     ) -> None:
-        with contextlib.closing(progress.Channel(listener.address)) as channel, contextlib.ExitStack() as stack, self.lanes:
+        with (
+            contextlib.closing(progress.Channel(listener.address)) as channel,
+            contextlib.ExitStack() as stack,
+            self.lanes,
+        ):
             kernels = (stack.enter_context(contextlib.closing(self._kernel(item, variables))) for item in prepared)
             following = None
             for position, (notebook, nb) in enumerate(prepared.items()):

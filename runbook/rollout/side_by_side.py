@@ -119,7 +119,7 @@ class Lanes:
         try:
             with asyncio.Runner(loop_factory=ensure_event_loop):  # closes the loop that nbclient uses in this thread
                 run()
-        except BaseException as error:
+        except BaseException as error:  # noqa: BLE001 (`wait` raises it)
             with self._changed:
                 self._error = self._error or error
         finally:
