@@ -21,6 +21,7 @@ def extract(backup: Backup, part: str, target: Path) -> int:
         raise BackupError(f"{target} exists", "name a new directory")
     names = backup.names(f"{part}/")
     try:
+        target.parent.mkdir(parents=True, exist_ok=True)
         with tempfile.TemporaryDirectory(dir=target.absolute().parent) as place:
             staged = Path(place, "files")
             staged.mkdir(0o700)

@@ -500,9 +500,9 @@ def test_the_parameters_are_extracted_with_their_app_files(cluster: dict[str, st
     Path("apps/web.json").write_text('{"id": "web", "cmd": "serve"}')
     Path("site.yml").write_text(f"{Path('site.yml').read_text()}app_files: [apps/web.json]\n")
     back_up()
-    words = "backup", "extract", "backups", "--identity", "key", "--to", "again"
+    words = "backup", "extract", "backups", "--identity", "key", "--to", "new/again"
     assert command(*words).exit_code == 0
-    assert list(Site.load("again/site.yml").apps) == ["web"]
+    assert list(Site.load("new/again/site.yml").apps) == ["web"]
     assert "again exists" in command(*words).output
 
 

@@ -121,7 +121,11 @@ class ConfigurationPart(RestorablePart):
         hosts = self._restored(backup)
         plans = run_concurrently(lambda host: self._plan_of(backup, host), hosts)
         differences = tuple(difference for plan in plans for difference in plan.differences)
-        notes = [note for plan in plans for note in plan.notes]
+        noted: dict[str, list[str]] = {}  # after a move, all hosts have the same dozen
+        for host, plan in zip(hosts, plans, strict=True):
+            for note in plan.notes:
+                noted.setdefault(note, []).append(host.name)
+        notes = [f"{', '.join(names)}: {note}" for note, names in noted.items()]
         notes += [f"{host.name}: the backup has no configuration" for host in self._selected() if host not in hosts]
         question = "write the saved configuration; each daemon reads it at its next start"
         rows = [(difference.host, difference.subject, difference.summary) for difference in differences]
@@ -150,15 +154,15 @@ class ConfigurationPart(RestorablePart):
             elif (objection := identity.objection(path, wanted.content)) and path.name == "zoo.cfg" and present:
                 wanted = replace(wanted, content=identity.merged_zoo_cfg(wanted.content, present.content))
                 objection = None
-                notes.append(f"{host.name}: {path} keeps its members and addresses")
+                notes.append(f"{path} keeps its members and addresses")
             if objection:
-                notes.append(f"{host.name}: {path} is left alone: {objection}")
+                notes.append(f"{path} is left alone: {objection}")
             elif wanted != present:
                 _require_plain_way(host, path, wanted, current)
                 steps.append(_step(path, wanted, present))
                 differences.append(_difference(host, path, wanted, present))
         if kept := [str(path) for path in sorted(current.keys() - saved) if current[path].kind != "directory"]:
-            notes.append(f"{host.name}: files that are not in the backup are kept: {first(kept, 20)}")
+            notes.append(f"files that are not in the backup are kept: {first(kept, 20)}")
         return ConfigurationPlan(tuple(differences), (), tuple(notes), {host.name: steps})
 
     def _selected(self) -> list[HostParameters]:

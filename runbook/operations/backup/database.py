@@ -39,6 +39,7 @@ class DatabasePart(RestorablePart):
     """A restore replaces every database of the dump and creates missing accounts. Others of either stay as they are."""
 
     name = "database"
+    summarizes_state = True
 
     _saved: tuple[str, DumpContents] | None = None  # of the backup with this id
     _is_loaded = False

@@ -85,6 +85,8 @@ class RestorablePart(Part):
 
     on_request: ClassVar[bool] = False
     """Whether it is restored only if the selection names it."""
+    summarizes_state: ClassVar[bool] = False
+    """Whether the summary of a `Difference` is what was found (`missing`) instead of what is done (`create`)."""
 
     def needs(self, backup: Backup) -> list[str]:
         """Return the entries that the restore reads. Raises BackupError if the backup lacks something selected."""

@@ -66,6 +66,7 @@ class RegistryPart(RestorablePart):
     """A restore creates and replaces tags, and uploads lost blobs. Tags that the backup lacks are kept."""
 
     name = "registry"
+    summarizes_state = True
 
     def applies(self) -> bool:
         return self.site.registry_address is not None

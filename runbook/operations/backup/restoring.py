@@ -245,6 +245,7 @@ def _record(part: RestorablePart, differences: Sequence[Difference], status: Sta
     """Record each difference with a status, or that the part has none. What was only awaited is not `changed`."""
     for item in differences:
         own = Status.OK if item.waits and status is Status.CHANGED else status
-        StepResult(item.host, item.subject, own, item.summary, item.diff).record()
+        prefix = "restored; before: " if own is Status.CHANGED and part.summarizes_state else ""
+        StepResult(item.host, item.subject, own, prefix + item.summary, item.diff).record()
     if not differences:
         StepResult("restore", part.name, Status.OK, "as in the backup").record()
