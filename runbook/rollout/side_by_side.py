@@ -18,9 +18,10 @@ from typing import Any, Self
 from jupyter_core.utils import ensure_event_loop
 from nbformat import NotebookNode
 
+from runbook.remote.login import Login
 from runbook.remote.modes import Mode
 from runbook.rollout.notebooks import Notebook
-from runbook.site import HostParameters, Site
+from runbook.site import Site
 
 AT_ONCE = 4
 """Chapters at the same time. Each logs in to a host at most twice, for scripts and for a tunnel; sshd starts to refuse
@@ -39,16 +40,11 @@ def independent(
     That is known only of the code that comes with the package. Nothing runs side by side behind a jump host or a
     proxy, because each kernel counts only its own logins through it (`remote.connection.HANDSHAKES`).
     """
-    if mode is Mode.APPLY or active_checks or not all(map(_is_direct, site.hosts)):
+    if mode is Mode.APPLY or active_checks or not all(Login.of(host).is_direct for host in site.hosts):
         return frozenset()
     candidates = (notebook for notebook in prepared if notebook.number not in ALONE)
     chosen = frozenset(notebook for notebook in candidates if _is_shipped(notebook, prepared[notebook]))
     return chosen if len(chosen) > 1 else frozenset()
-
-
-def _is_direct(host: HostParameters) -> bool:
-    """Like `Login.is_direct`, whose import loads paramiko."""
-    return host.ssh.gateway is None if host.route is None else host.route.jump is None and host.route.proxy is None
 
 
 def _is_shipped(notebook: Notebook, nb: NotebookNode) -> bool:

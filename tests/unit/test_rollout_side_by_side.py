@@ -26,7 +26,6 @@ from runbook.cli import main
 from runbook.errors import RecordError
 from runbook.records import files, journal, record
 from runbook.records.verification import verify
-from runbook.remote.login import Login
 from runbook.remote.modes import Mode
 from runbook.rollout import progress, side_by_side
 from runbook.rollout.notebooks import notebooks_in
@@ -217,7 +216,7 @@ def test_chapter_with_other_code_runs_alone(tmp_path: Path) -> None:
 def test_nothing_runs_side_by_side_behind_a_bastion(tmp_path: Path, ssh: str, config: str, direct: bool) -> None:
     (tmp_path / "config").write_text(f"Host 127.0.0.1 node1\n  {config}\n")
     (site := tmp_path / "site.yml").write_text(f"{SITE.read_text()}ssh: {{{ssh}}}\n")
-    assert bool(beside(site)) == Login.of(Site.load(site).hosts[0]).is_direct == direct
+    assert bool(beside(site)) == direct
 
 
 # The display
