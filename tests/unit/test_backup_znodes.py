@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import shutil
+import hashlib
 import socket
-import subprocess
+import threading
 import uuid
 from collections.abc import Iterator
 from contextlib import nullcontext
@@ -13,59 +13,40 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
+import zookeeper_daemon
 from fake_marathon import parameters
 from kazoo.client import KazooClient
-from kazoo.security import OPEN_ACL_UNSAFE, READ_ACL_UNSAFE, make_acl
+from kazoo.exceptions import ConnectionLoss
+from kazoo.protocol.serialization import Exists
+from kazoo.security import OPEN_ACL_UNSAFE, READ_ACL_UNSAFE, make_acl, make_digest_acl
 from test_backup import FORMAT_1
 from test_backup_apps import saved
 
-from runbook.concurrency import poll
-from runbook.errors import BackupError, NotReady, StepFailed
-from runbook.operations.backup import znodes
+from runbook.errors import BackupError, ServiceError, StepFailed
+from runbook.operations.backup import znode_pipeline, znodes
 from runbook.operations.backup.part import RestorePlan
 from runbook.operations.backup.selection import BackupSelection
-from runbook.operations.backup.znode_tree import BATCH, TreeChanged, ZnodeTree, parsed
+from runbook.operations.backup.znode_pipeline import ZnodePipeline
+from runbook.operations.backup.znode_tree import BATCH, SavedZnode, TreeChanged, ZnodeTree, parsed
 from runbook.operations.backup.znodes import MarathonZnodes
+from runbook.remote import routed_kazoo
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
+from runbook.secrets import Secret
 from runbook.services.common.zookeeper_session import session
 from runbook.site import Site
 from runbook.store import Store
 
-JAR = Path("/usr/share/java/zookeeper.jar")
 FRAMEWORK, OTHER = f"{uuid.UUID(int=1)}-0000", f"{uuid.UUID(int=2)}-0001"
 LISTED, LATER = f"web.{uuid.UUID(int=3)}", f"web.{uuid.UUID(int=4)}"
 
-pytestmark = pytest.mark.skipif(not (JAR.exists() and shutil.which("java")), reason="ZooKeeper is not installed")
+pytestmark = pytest.mark.skipif(not zookeeper_daemon.IS_INSTALLED, reason="ZooKeeper is not installed")
 
 
 @pytest.fixture(scope="module")
 def port(tmp_path_factory: pytest.TempPathFactory) -> Iterator[int]:
-    directory = tmp_path_factory.mktemp("zookeeper")
-    with socket.socket() as reserved:  # it keeps others from the port, and Java binds with SO_REUSEADDR too
-        reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        reserved.bind(("127.0.0.1", 0))
-        number = reserved.getsockname()[1]
-        settings = f"dataDir={directory}\nclientPort={number}\nclientPortAddress=127.0.0.1\n"
-        (directory / "zoo.cfg").write_text(f"{settings}admin.enableServer=false\nforceSync=no\n")
-        words = ["java", "-XX:TieredStopAtLevel=1", "-cp", str(JAR), "org.apache.zookeeper.server.ZooKeeperServerMain"]
-        server = subprocess.Popen(
-            [*words, str(directory / "zoo.cfg")], stdout=subprocess.DEVNULL, stderr=subprocess.STDOUT
-        )
-
-        def serves() -> bool:
-            try:
-                with session(f"127.0.0.1:{number}"):
-                    return True
-            except NotReady:
-                return False
-
-        try:
-            assert poll(serves, seconds=120)
-            yield number
-        finally:
-            server.kill()
-            server.wait(60)
+    with zookeeper_daemon.running(tmp_path_factory.mktemp("zookeeper"), "-XX:TieredStopAtLevel=1") as number:
+        yield number
 
 
 @pytest.fixture
@@ -202,3 +183,83 @@ def test_the_znodes_of_format_1_are_loaded(zookeeper: KazooClient) -> None:
     backup, tree = Store.open(FORMAT_1).find(), ZnodeTree(zookeeper, "/marathon/copy")
     tree.write(parsed(backup.chunks(znodes.ENTRY)))
     assert b"".join(znode.line() for znode in tree.read()) == backup.read(znodes.ENTRY)
+
+
+@pytest.mark.parametrize("ephemeral", [False, True])
+def test_the_order_is_that_of_released_backups_whatever_is_ephemeral(zookeeper: KazooClient, ephemeral: bool) -> None:
+    """Trees are compared by the SHA-256 of their lines. This one is from the first release with backups."""
+    parents, tree = range(0, 300, 7), ZnodeTree(zookeeper, "/marathon/new/wide")
+    paths = ["", *(f"/{n}" for n in range(300)), *(f"/{n}/{m}" for n in parents for m in range(9))]
+    tree.write(SavedZnode(path, None, ((31, "world", "anyone"),)) for path in paths + [f"/{n}/3/x" for n in parents])
+    if ephemeral:
+        zookeeper.create(f"{tree.root}/0-passing", ephemeral=True)
+    digest = hashlib.sha256(b"".join(znode.line() for znode in tree.read())).hexdigest()
+    assert digest == "20ceba46de41bb24b44a1752df76916bf7a6e99f3031a4fa283966afa13d10cf"
+
+
+def test_large_and_protected_znodes_need_the_identity_of_the_session(zookeeper: KazooClient, port: int) -> None:
+    acl = make_digest_acl("marathon", "not-a-real-one", all=True)
+    large = SavedZnode("/größer", bytes(range(256)) * 3900, ((acl.perms, *acl.id),))
+    with session(f"127.0.0.1:{port}", 40, digests=[Secret("marathon:not-a-real-one")]) as owner:
+        tree = ZnodeTree(owner, "/marathon/own")
+        tree.write([SavedZnode("", b"", ((31, "world", "anyone"),)), large])
+        try:
+            assert list(tree.read())[1:] == [large]
+            with pytest.raises(ServiceError, match="an ACL denies"), session(f"127.0.0.1:{port}", 40) as stranger:
+                list(ZnodeTree(stranger, tree.root).read())
+        finally:
+            tree.clear()
+
+
+def test_a_connection_that_ends_during_the_walk_fails_it(zookeeper: KazooClient, port: int) -> None:
+    connections: list[socket.socket] = []
+
+    def connect(timeout: float) -> socket.socket:
+        connections.append(socket.create_connection(("127.0.0.1", port), 60))
+        return connections[-1]
+
+    walk = ZnodeTree(routed_kazoo.KazooClient(f"127.0.0.1:{port}", connect=connect), "/marathon").read()
+    next(walk)
+    connections[0].shutdown(socket.SHUT_RDWR)
+    with pytest.raises(ConnectionLoss, match=f"127.0.0.1:{port}"):
+        list(walk)
+
+
+def test_a_silent_member_is_not_awaited_for_ever(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(znode_pipeline, "SILENCE", 0.1)
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        client = routed_kazoo.KazooClient(f"127.0.0.1:{silent.getsockname()[1]}")
+        with pytest.raises(ConnectionLoss, match="timed out"):
+            list(ZnodeTree(client, "/marathon").read())
+
+
+def test_members_that_grant_no_session_are_passed_over(zookeeper: KazooClient, port: int) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as without_quorum, socket.socket() as down:
+        down.bind(("127.0.0.1", 0))
+        without_quorum.settimeout(120)
+        others = [f"127.0.0.1:{other.getsockname()[1]}" for other in (without_quorum, down)]
+        closing = threading.Thread(target=lambda: without_quorum.accept()[0].close())
+        closing.start()
+        client = routed_kazoo.KazooClient(",".join([*others, f"127.0.0.1:{port}"]), first=others)
+        assert len(list(ZnodeTree(client, "/marathon/state").read())) == 3
+        closing.join()
+
+
+def test_the_answers_to_pings_are_not_taken_for_others(zookeeper: KazooClient) -> None:
+    with ZnodePipeline.beside(zookeeper) as pipeline:
+        pipeline._ping_interval = -1
+        for _ in range(2):
+            stats = pipeline.run(Exists("/marathon/state", None), Exists("/marathon/leader", None))
+            assert [stat.numChildren for stat in stats] == [2, 0]
+
+
+def test_a_backup_without_the_state_says_so_and_deletes_none(
+    zookeeper: KazooClient, part: MarathonZnodes, mesos: dict[str, Any], tmp_path: Path
+) -> None:
+    zookeeper.delete("/marathon", recursive=True)
+    backup = saved(part, tmp_path)
+    assert backup.manifest.uncovered == ("Marathon's state: ZooKeeper has no /marathon",)
+    zookeeper.create("/marathon/state/app:web", makepath=True)
+    mesos["frameworks"] = []
+    with pytest.raises(BackupError, match="would only delete"):
+        part.plan(backup)

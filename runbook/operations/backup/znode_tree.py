@@ -1,7 +1,7 @@
 """A tree of znodes as lines of JSON: read at one point in time, written back, and deleted.
 
-Requests are sent in batches, without waiting for each answer. Memory holds the data of one batch, and the paths that
-are still to be read. The order depends on the tree alone, so equal trees give equal bytes.
+Requests are sent in batches, without waiting for each answer. A reader's memory holds the data of one znode, and the
+names that are still to be read. The order depends on the persistent znodes alone, so equal trees give equal bytes.
 
 Source: the meaning of the fields of `Stat`, in ZooKeeper's programmer's guide.
 """
@@ -13,22 +13,25 @@ import hashlib
 import json
 from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import dataclass
-from itertools import islice
-from typing import Any, TypeVar
+from itertools import accumulate, islice
+from typing import Any
 
 from kazoo.client import KazooClient
 from kazoo.exceptions import NoNodeError
+from kazoo.protocol.serialization import Create, Delete, Exists, GetACL, GetChildren, GetData, SetACL, SetData, Sync
 from kazoo.protocol.states import ZnodeStat
-from kazoo.security import ACL, Id
+from kazoo.security import ACL, OPEN_ACL_UNSAFE, Id
 
 from runbook.errors import BackupError
 from runbook.events import emit
+from runbook.operations.backup.znode_pipeline import ZnodePipeline
 from runbook.wording import plural
 
 BATCH = 128
-"""Znodes whose requests are under way at once. Each may have 1 MB."""
+"""Znodes whose requests are under way at once. Each may have 1 MB. The order of the lines in a backup depends on it."""
+_ANY_VERSION = -1
 
-Item = TypeVar("Item")
+_Question = Callable[[ZnodePipeline, list[str]], Iterator[tuple[ZnodeStat, Any]]]
 
 
 class TreeChanged(BackupError):
@@ -60,7 +63,10 @@ def parsed(chunks: Iterable[bytes]) -> Iterator[SavedZnode]:
 
 @dataclass(frozen=True)
 class ZnodeTree:
-    """The persistent znodes from `root` down, without the children of the root that `left_out` names."""
+    """The persistent znodes from `root` down, without the children of the root that `left_out` names.
+
+    Each method opens a session of its own, at the members and with the identities of `zookeeper`.
+    """
 
     zookeeper: KazooClient
     root: str
@@ -72,64 +78,77 @@ class ZnodeTree:
         A second walk compares the transaction ids of each znode's data, children and ACL. If none has changed, the
         tree had this state between the two walks. Raises TreeChanged otherwise.
         """
-        self.zookeeper.sync(self.root)  # the member may lag behind its leader
         first, second = hashlib.sha256(), hashlib.sha256()
         changed = TreeChanged(f"{self.root} changed while it was read")
-        try:
-            for path, stat, (data, acl) in self._walk(self._request_content):
-                first.update(_version(path, stat))
-                if not stat.ephemeralOwner:
-                    _require_visible(self.root + path, acl)
-                    yield SavedZnode(path, data, tuple((item.perms, *item.id) for item in acl))
-            for path, stat, _ in self._walk(self._request_stat):
-                second.update(_version(path, stat))
-        except NoNodeError:
-            raise changed from None
+        with ZnodePipeline.beside(self.zookeeper) as pipeline:
+            pipeline.run(Sync(self.root))  # the member may lag behind its leader
+            try:
+                for path, stat, (data, acl) in self._walk(pipeline, _contents, "read"):
+                    first.update(_version(path, stat))
+                    if not stat.ephemeralOwner:
+                        _require_visible(self.root + path, acl)
+                        yield SavedZnode(path, data, tuple((item.perms, *item.id) for item in acl))
+                for path, stat, _ in self._walk(pipeline, _stats, "check"):
+                    second.update(_version(path, stat))
+            except NoNodeError:
+                raise changed from None
         if first.digest() != second.digest():
             raise changed
 
     def write(self, znodes: Iterable[SavedZnode]) -> None:
         """Create the znodes, which come as from `read`. Of these only the root may exist."""
         znodes = iter(znodes)
-        for root in islice(znodes, 1):
-            self.zookeeper.ensure_path(self.root)
-            self.zookeeper.set(self.root, root.data)
-            self.zookeeper.set_acls(self.root, _acl(root))
-        _pipelined(lambda znode: self.zookeeper.create_async(self.root + znode.path, znode.data, _acl(znode)), znodes)
+        with ZnodePipeline.beside(self.zookeeper) as pipeline:
+            for root in islice(znodes, 1):
+                for path in accumulate(f"/{name}" for name in self.root.split("/")[1:]):
+                    if not pipeline.exists(path):
+                        pipeline.run(Create(path, b"", OPEN_ACL_UNSAFE, 0))
+                pipeline.run(SetData(self.root, root.data, _ANY_VERSION), SetACL(self.root, _acl(root), _ANY_VERSION))
+            _change(pipeline, (Create(self.root + znode.path, znode.data, _acl(znode), 0) for znode in znodes))
 
     def clear(self) -> None:
         """Delete everything below the root."""
-        paths = [path for path, _, _ in self._walk(self._request_stat) if path]
-        _pipelined(lambda path: self.zookeeper.delete_async(self.root + path), reversed(paths))
+        with ZnodePipeline.beside(self.zookeeper) as pipeline:
+            pipeline.run(Sync(self.root))
+            paths = [path for path, _, _ in self._walk(pipeline, _stats, "list") if path]
+            _change(pipeline, (Delete(self.root + path, _ANY_VERSION) for path in reversed(paths)))
 
-    def _walk(self, request: Callable[[str], Callable[[], tuple[ZnodeStat, Any]]]) -> Iterator[tuple[str, Any, Any]]:
-        """Yield the path, stat and content of each znode. `request` sends a request, and returns how to await it."""
-        left, count = [""] if self.zookeeper.exists(self.root) else [], 0
+    def _walk(self, pipeline: ZnodePipeline, ask: _Question, verb: str) -> Iterator[tuple[str, ZnodeStat, Any]]:
+        """Yield the path, stat and content of each znode."""
+        left, count = [("", [""])] if pipeline.exists(self.root) else [], 0  # a prefix, and the names after it
         while left:
-            batch = [left.pop() for _ in range(min(BATCH, len(left)))]
-            answers = [(path, *wait()) for path, wait in [(path, request(self.root + path)) for path in batch]]
-            parents = [path for path, stat, _ in answers if stat.numChildren]
-            listings = [(path, self.zookeeper.get_children_async(self.root + path)) for path in parents]
-            yield from answers
-            for path, listing in listings:
-                names = sorted(listing.get(), reverse=True)
-                left += (f"{path}/{name}" for name in names if path or name not in self.left_out)
-            count += len(batch)
-            emit(event="progress", host="", step=f"read {self.root}: {plural(count, 'znode')}", done=0, total=0)
+            room, parents = BATCH, []
+            while batch := list(islice(_popped(left), room)):
+                answers = ask(pipeline, [self.root + path for path in batch])
+                for path, (stat, content) in zip(batch, answers, strict=True):
+                    room -= not stat.ephemeralOwner  # the order must be that of a restored tree, which has none
+                    if stat.numChildren:
+                        parents.append(path)
+                    yield path, stat, content
+            listings = pipeline.ask([GetChildren(self.root + path, None) for path in parents])
+            for path, names in zip(parents, listings, strict=True):
+                left.append((f"{path}/", sorted((n for n in names if path or n not in self.left_out), reverse=True)))
+            count += BATCH - room
+            emit(event="progress", host="", step=f"{verb} {self.root}: {plural(count, 'znode')}", done=0, total=0)
 
-    def _request_content(self, path: str) -> Callable[[], tuple[ZnodeStat, Any]]:
-        data, acl = self.zookeeper.get_async(path), self.zookeeper.get_acls_async(path)
-        return lambda: (data.get()[1], (data.get()[0], acl.get()[0]))  # the earlier stat, so that it covers both
 
-    def _request_stat(self, path: str) -> Callable[[], tuple[ZnodeStat, Any]]:
-        answer = self.zookeeper.exists_async(path)
+def _popped(stack: list[tuple[str, list[str]]]) -> Iterator[str]:
+    while stack:
+        prefix, names = stack[-1]
+        if names:
+            yield prefix + names.pop()
+        else:
+            stack.pop()
 
-        def wait() -> tuple[ZnodeStat, None]:
-            if (stat := answer.get()) is None:
-                raise NoNodeError
-            return stat, None
 
-        return wait
+def _contents(pipeline: ZnodePipeline, paths: list[str]) -> Iterator[tuple[ZnodeStat, Any]]:
+    answers = pipeline.ask([request for path in paths for request in (GetData(path, None), GetACL(path))])
+    for data, stat in answers:
+        yield stat, (data, next(answers)[0])  # the earlier stat, so that it covers both
+
+
+def _stats(pipeline: ZnodePipeline, paths: list[str]) -> Iterator[tuple[ZnodeStat, Any]]:
+    return ((stat, None) for stat in pipeline.ask([Exists(path, None) for path in paths]))
 
 
 def _version(path: str, stat: ZnodeStat) -> bytes:
@@ -149,11 +168,8 @@ def _acl(znode: SavedZnode) -> list[ACL]:
     return [ACL(permissions, Id(scheme, name)) for permissions, scheme, name in znode.acl]
 
 
-def _pipelined(send: Callable[[Item], Any], items: Iterable[Item]) -> None:
-    """Send a request for each item. ZooKeeper carries out the requests of a session in their order."""
-    items, count = iter(items), 0
-    while answers := [send(item) for item in islice(items, BATCH)]:
-        for answer in answers:
-            answer.get()
+def _change(pipeline: ZnodePipeline, requests: Iterator[Any]) -> None:
+    count = 0
+    while answers := pipeline.run(*islice(requests, BATCH)):
         count += len(answers)
         emit(event="progress", host="", step=f"{plural(count, 'znode')} changed", done=0, total=0)

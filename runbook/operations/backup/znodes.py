@@ -12,7 +12,7 @@ import hashlib
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Any
 
 import pandas as pd
@@ -52,11 +52,10 @@ _FRAMEWORK_ID = re.compile(rf"(?:{_UUID}|\d{{8}}-\d{{6}}-\d+-\d+-\d+)-\d{{4,}}".
 
 @dataclass
 class _StateSummary:
-    """What the znodes that have passed through `lines` contain. `tasks`: the UUIDs in their paths."""
+    """What the znodes that have passed through `lines` contain."""
 
     count: int = 0
     framework: str | None = None
-    tasks: set[int] = field(default_factory=set)
     sha256: str = ""
 
     @classmethod
@@ -70,7 +69,6 @@ class _StateSummary:
         digest = hashlib.sha256()
         for znode in znodes:
             self.count += 1
-            self.tasks.update(_uuids(znode.path))
             if _FRAMEWORK_ZNODE.fullmatch(znode.path) and (match := _FRAMEWORK_ID.search(znode.data or b"")):
                 self.framework = match[0].decode()
             digest.update(line := znode.line())
@@ -124,6 +122,8 @@ class MarathonZnodes(RestorablePart):
             except TreeChanged as error:
                 reason = error.message
             else:
+                if not summary.count:
+                    writer.uncovered.append(f"Marathon's state: ZooKeeper has no {self.site.marathon.zk_path}")
                 return {"text": str(summary), "znodes": summary.count, "framework": summary.framework}
         hint = "suspend apps whose tasks keep failing, or stop all instances of Marathon, and back up again"
         raise BackupError(f"no consistent copy in {ATTEMPTS} attempts: {reason}", hint)
@@ -168,14 +168,18 @@ class MarathonZnodes(RestorablePart):
         if not (differences := self._differences(backup, current)):
             return RestorePlan()
         saved = _StateSummary.of(parsed(backup.chunks(ENTRY)))
+        if not saved.count:
+            message = f"backup {backup.id} has no znode, so its restore would only delete Marathon's state"
+            raise BackupError(message, "name a backup from before the state was lost with --backup")
         with masters_of(self.site) as masters:
             state = masters.state()
         _require_framework(state, saved.framework, current.framework)
         hosts = {slave["id"]: self.site.names.get(slave["hostname"], slave["hostname"]) for slave in state["slaves"]}
+        listed = {uuid for znode in parsed(backup.chunks(ENTRY)) for uuid in _uuids(znode.path)}
         killed = sorted(
             (task["id"], hosts.get(task["slave_id"], task["slave_id"]), ", ".join(host_data(task)))
             for task in _live_tasks(state, {saved.framework})
-            if not _uuids(task["id"]) & saved.tasks
+            if not _uuids(task["id"]) & listed
         )
         question = (
             f"replace Marathon's state in {self.site.marathon.zk_path}. When Marathon starts, all apps are as in the "
