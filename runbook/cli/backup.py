@@ -16,6 +16,7 @@ from runbook.cli.common import (
     echo,
     mode_option,
     print_table,
+    showing_progress,
     site_argument,
 )
 from runbook.cli.gates import gate_options
@@ -188,7 +189,8 @@ def backup_verify(ctx: click.Context, /, site: Path | None, **options: Any) -> N
             signature = f"signed by {item.signer(signers)}" if signers else signature
             if store.identities.keys:
                 item.require([])
-            item.require_intact(files.values())
+            with showing_progress():
+                item.require_intact(files.values())
             intact.update(files)
         except BackupError as error:
             errors[item.id] = error
@@ -209,7 +211,7 @@ def _why_kept(item: Backup, backups: Sequence[Backup]) -> str:
         return f"it is the last complete backup of {item.manifest.site}"
     if refuted := [other for other in later if other.manifest.covers(item.manifest)]:
         return f"the proof of {refuted[-1].id}, which would replace it, failed"
-    return "no later complete backup has all its parts, data of apps, and images"
+    return "no later complete backup has all its parts, data of apps, and images, or a part has become empty"
 
 
 @backup.command("prune")
@@ -243,7 +245,9 @@ def backup_prune(directory: Path, keep: datetime, damaged: bool, yes: bool) -> N
     if not names:
         echo("nothing to remove")
     elif yes or click.confirm(f"Remove {plural(len(names), 'backup')}?", err=True):
-        echo(f"{size(store.remove(names))} freed")
+        with showing_progress():
+            freed = store.remove(names)
+        echo(f"{size(freed)} freed")
 
 
 @backup.command("extract")
@@ -263,7 +267,9 @@ def backup_extract(
     chosen = _open(directory, identities).find(backup or "last", parts=[part])
     if signers:
         chosen.signer(AllowedSigners.load(signers))
-    echo(f"{plural(extract(chosen, part, target), 'file')} of {chosen.id} written to {target}")
+    with showing_progress():
+        count = extract(chosen, part, target)
+    echo(f"{plural(count, 'file')} of {chosen.id} written to {target}")
 
 
 @click.command()

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
@@ -46,6 +47,25 @@ def table_console() -> SafeConsole:
 def echo(text: object, *, err: bool = False) -> None:
     """Print a line that may contain text from a host or a record, with its control characters as symbols."""
     click.echo(str(text).translate(VISIBLE), err=err)
+
+
+@contextmanager
+def showing_progress() -> Iterator[None]:
+    """Show the latest progress of the block in one line on standard error, if that is a terminal."""
+    from rich.text import Text
+
+    from runbook.events import Event, subscribe
+
+    def show(event: Event) -> None:
+        if event["event"] == "progress":
+            status.update(Text(event["step"]))
+
+    with SafeConsole(stderr=True).status("") as status:
+        unsubscribe = subscribe(show)
+        try:
+            yield
+        finally:
+            unsubscribe()
 
 
 UNITS = {"m": "minutes", "h": "hours", "d": "days", "w": "weeks", "min": "minutes", "mo": "months", "y": "years"}

@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import os
 import tempfile
+import time
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
@@ -14,13 +15,17 @@ from pathlib import Path
 import msgspec
 
 from runbook.errors import BackupError
-from runbook.hashing import stream_sha256
+from runbook.events import emit
 from runbook.paths import open_regular, read_regular
 from runbook.records.files import sync_directory
 from runbook.store.encryption import Identities, Recipients
 from runbook.store.manifest import Digest, Entry
+from runbook.wording import size
 
 CHUNK = 1 << 20
+REPORT_INTERVAL = 1.0
+"""Seconds between two progress events while a file is read."""
+_SMALL = 1 << 16
 
 
 @dataclass(frozen=True)
@@ -54,13 +59,13 @@ class Blobs:
 
         Raises BackupError if it cannot be written, or if its SHA-256 is not `expected`.
         """
-        content, stored, size = hashlib.sha256(), hashlib.sha256(), 0
+        content, stored, length = hashlib.sha256(), hashlib.sha256(), 0
 
         def measured() -> Iterator[bytes]:
-            nonlocal size
-            for chunk in chunks:
+            nonlocal length
+            for chunk in _gathered(chunks):
                 content.update(chunk)
-                size += len(chunk)
+                length += len(chunk)
                 yield chunk
 
         def write(data: bytes) -> None:
@@ -76,22 +81,23 @@ class Blobs:
                 raise BackupError(f"a content arrived with SHA-256 {sha256}, not {expected}", "examine its source")
             if known := self.find(sha256, recipients):
                 return known, False
-            entry = Entry(sha256, size, stored.hexdigest() if recipients.keys else sha256)
+            entry = Entry(sha256, length, stored.hexdigest() if recipients.keys else sha256)
             self._publish(handle, name, self.path(entry.stored))
         with self._staged() as (handle, name), writing(self.root):
             _write_all(handle, msgspec.json.encode(entry))
             self._publish(handle, name, self._index(sha256, recipients), durable=False)  # it is checked when it is used
         return entry, True
 
-    def read(self, entry: Entry, identities: Identities | None) -> Iterator[bytes]:
-        """Yield a content; with `identities`, the file is decrypted.
+    def read(self, entry: Entry, identities: Identities | None, name: str = "") -> Iterator[bytes]:
+        """Yield a content; with `identities`, the file is decrypted. `name` is shown with the progress.
 
         Raises BackupError if it is damaged, at the latest in place of the last chunk.
         """
         path, content, previous = self.path(entry.stored), hashlib.sha256(), b""
         try:
             with open_regular(path) as file:
-                for chunk in identities.decrypt(file) if identities else iter(partial(file.read, CHUNK), b""):
+                chunks = identities.decrypt(file) if identities else iter(partial(file.read, CHUNK), b"")
+                for chunk in _reported(chunks, f"read {name or entry.stored[:12]}", entry.size):
                     content.update(chunk)
                     if previous:
                         yield previous
@@ -107,13 +113,17 @@ class Blobs:
         if previous:
             yield previous
 
-    def fault(self, stored: str) -> str | None:
-        """Read a file, and return what is wrong with it; None if it has its digest."""
+    def fault(self, stored: str, name: str = "") -> str | None:
+        """Read a file, and return what is wrong with it; None if it has its digest. `name` as in `read`."""
+        digest = hashlib.sha256()
         try:
             with open_regular(self.path(stored)) as file:
-                return None if stream_sha256(file) == stored else "damaged: it has another SHA-256"
+                chunks, total = iter(partial(file.read, CHUNK // 4), b""), os.fstat(file.fileno()).st_size
+                for chunk in _reported(chunks, f"check {name or stored[:12]}", total):
+                    digest.update(chunk)
         except OSError as error:
             return str(error.strerror)
+        return None if digest.hexdigest() == stored else "damaged: it has another SHA-256"
 
     def unused(self, used: Iterable[str]) -> list[Path]:
         """Return the files whose digests are not among `used`."""
@@ -149,6 +159,29 @@ class Blobs:
             os.replace(name, path)
             if durable:
                 sync_directory(path.parent)
+
+
+def _reported(chunks: Iterable[bytes], step: str, total: int) -> Iterator[bytes]:
+    """Yield the chunks, and emit progress meanwhile, so that a large file does not count as silence."""
+    done, last = 0, time.monotonic()
+    for chunk in chunks:
+        done += len(chunk)
+        if time.monotonic() - last >= REPORT_INTERVAL:
+            emit(event="progress", host="", step=f"{step}: {size(done)}", done=done, total=total, unit="bytes")
+            last = time.monotonic()
+        yield chunk
+
+
+def _gathered(chunks: Iterable[bytes]) -> Iterator[bytes]:
+    """Yield the chunks with small ones joined, such as lines: each costs a system call."""
+    pending, length = [], 0
+    for chunk in chunks:
+        pending.append(chunk)
+        length += len(chunk)
+        if length >= _SMALL:
+            yield b"".join(pending)
+            pending, length = [], 0
+    yield b"".join(pending)
 
 
 def _write_all(handle: int, data: bytes) -> None:

@@ -16,6 +16,9 @@ Digest = Annotated[str, msgspec.Meta(pattern=r"\A[0-9a-f]{64}\Z")]
 EntryName = Annotated[str, msgspec.Meta(pattern=r"\A(?!(.*/)?\.\.?(/|\Z))[^/\x00-\x1f]+(/[^/\x00-\x1f]+)*\Z")]
 """A relative path without `.` and `..`, which therefore stays below any directory."""
 
+_CONTENTS = ("database/dump.sql", "registry/manifests/", "znodes/")
+"""The entries that are missing or empty if their server is."""
+
 
 class Entry(msgspec.Struct, frozen=True, omit_defaults=True):
     """One file of a backup: `sha256` and `size` of its content, and the digest under which it is `stored`.
@@ -78,10 +81,18 @@ class BackupManifest(msgspec.Struct, frozen=True):
         return {text for text in self.uncovered if text.startswith(("image ", "images "))}
 
     def covers(self, other: BackupManifest) -> bool:
-        """Return whether it is of the same site as `other`, has its parts and data, and misses no further image."""
+        """Return whether it is of the same site as `other`, has its parts and data, and misses no further image.
+
+        A part that is empty does not cover one that is not: a server that has lost its data is saved without an error.
+        """
+        if any(other._has(prefix) and not self._has(prefix) for prefix in _CONTENTS):
+            return False
         if "registry" in other.parts and self.missed_images - other.missed_images:
             return False
         return self.site == other.site and self.parts.keys() >= other.parts.keys() and self.data_apps >= other.data_apps
+
+    def _has(self, prefix: str) -> bool:
+        return any(entry.size and name.startswith(prefix) for name, entry in self.entries.items())
 
     def serialize(self) -> bytes:
         """Return the content of manifest.json."""

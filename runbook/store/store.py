@@ -70,7 +70,7 @@ class Backup:
 
     def chunks(self, name: str) -> Iterator[bytes]:
         """Yield the content of an entry. Raises BackupError; for damage, at the latest in place of the last chunk."""
-        return self.blobs.read(self.entry(name), self.identities if self.manifest.recipients else None)
+        return self.blobs.read(self.entry(name), self.identities if self.manifest.recipients else None, name)
 
     def read(self, name: str) -> bytes:
         """Return the content of a small entry. Raises BackupError."""
@@ -89,7 +89,7 @@ class Backup:
         def fault(name: str) -> str | None:
             emit(event="progress", host="", step=f"check {name}", done=0, total=0)
             if not self.identities.keys:
-                return self.blobs.fault(self.entry(name).stored)
+                return self.blobs.fault(self.entry(name).stored, name)
             try:
                 for _ in self.chunks(name):
                     continue
@@ -191,6 +191,7 @@ class BackupWriter:
             for file, data in {MANIFEST: content, **signed}.items():
                 files.create(staged / file, data)
             files.sync_directory(root / "files")
+            files.sync_directory(root)  # the names `files` and `backups`
             staged.rename(root / "backups" / name)
             files.sync_directory(root / "backups")
         return self.store.backup(name)
@@ -223,7 +224,10 @@ class Store:
         """Return the store at `root`, which is created if the directory is missing or empty. Raises BackupError."""
         with writing(root):
             if not (root / MARKER).exists():
+                missing = [path for path in (root, *root.parents) if not path.exists()]
                 root.mkdir(parents=True, exist_ok=True)
+                for path in missing:
+                    files.sync_directory(path.parent)
                 if any(not name.startswith((files.TEMPORARY, "lost+found")) for name in os.listdir(root)):
                     raise BackupError(f"{root}: has other files than backups", "name a new or an empty directory")
                 root.chmod(0o700)

@@ -56,3 +56,15 @@ def test_a_backup_of_a_damaged_registry_does_not_replace_that_of_the_whole_one(t
             writer.uncovered += uncovered
             names.append(writer.finish().id)
     assert store.protected() == {names[0], names[2]}
+
+
+@pytest.mark.parametrize("entry", ["database/dump.sql", "registry/manifests/sha256/0", "znodes/znodes.jsonl"])
+def test_a_backup_of_an_empty_server_does_not_replace_that_of_its_data(tmp_path: Path, entry: str) -> None:
+    store, names = Store.create(tmp_path / "backups"), []
+    for day, content in enumerate([b"old", b"new", b"", b""], 1):
+        with store.writer("site", Recipients()) as writer:
+            writer.started = datetime(2016, 5, day, tzinfo=UTC)
+            writer.add(entry, [content])
+            writer.parts[entry.partition("/")[0]] = {}
+            names.append(writer.finish().id)
+    assert store.protected() == {names[1], names[3]}

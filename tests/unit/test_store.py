@@ -14,8 +14,10 @@ from pathlib import Path
 import pyrage
 import pytest
 
+from runbook.cli.common import showing_progress
 from runbook.errors import BackupError, ConnectionCut
 from runbook.store import Backup, Identities, Recipients, Store, blobs
+from runbook.wording import size
 
 CONTENT = b"a row of the database\n" * 200_000
 DIGEST = hashlib.sha256(CONTENT).hexdigest()
@@ -192,3 +194,32 @@ def test_directories_that_are_not_safe_are_refused(store: Store, tmp_path: Path)
     (store.root / "store.json").write_text('{"format": 2}')
     with pytest.raises(BackupError, match="format 2"):
         Store.open(store.root)
+
+
+def test_every_directory_on_the_way_to_a_backup_is_synced(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A name lasts through a power cut only if its directory is synced after it has appeared."""
+    durable: set[Path] = set()
+
+    def sync(handle: int) -> None:
+        path = Path(f"/proc/self/fd/{handle}").readlink()
+        durable.update(path.iterdir() if path.is_dir() else ())
+
+    monkeypatch.setattr(os, "fsync", sync)
+    backup = save(Store.create(tmp_path / "new" / "backups"), Recipients())
+    needed = backup.directory, backup.blobs.path(DIGEST)
+    assert {path for end in needed for path in (end, *end.parents) if tmp_path in path.parents} <= durable
+
+
+@pytest.mark.parametrize("is_terminal", [True, False])
+def test_a_long_check_shows_its_progress_in_a_terminal(
+    store: Store, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], is_terminal: bool
+) -> None:
+    backup = save(store, Recipients())
+    monkeypatch.setattr(blobs, "REPORT_INTERVAL", 0)
+    monkeypatch.setenv("TTY_COMPATIBLE", str(int(is_terminal)))
+    monkeypatch.setenv("TERM", "xterm")
+    for verb, checked in (("read", backup), ("check", Store.open(store.root).find())):
+        with showing_progress():
+            checked.require_intact(["mysql/dump.sql"])
+        shown = capsys.readouterr().err
+        assert f"{verb} mysql/dump.sql: {size(len(CONTENT))}" in shown if is_terminal else not shown
