@@ -148,11 +148,14 @@ lock: environment ## write requirements.lock from pyproject.toml, and check that
 
 .PHONY: bench
 bench: environment .venv-bench/.ready ## benchmarks against other tools (their own environment in .venv-bench)
-	$(call need,sshd:openssh-server jq)
+	$(call need,sshd:openssh-server jq skopeo java:default-jre-headless)
+	@[ -e /usr/share/java/zookeeper.jar ] || { echo "install libzookeeper-java and run make again" >&2; exit 1; }
 	$(BIN)/python -m benchmarks.converge
 	$(BIN)/python -m benchmarks.wan
 	$(BIN)/python -m benchmarks.mesos_tables
 	$(BIN)/python -m benchmarks.registry_catalog
+	$(BIN)/python -m benchmarks.backup_znodes
+	$(BIN)/python -m benchmarks.backup_registry
 	$(BIN)/python -m benchmarks.records
 
 .PHONY: down

@@ -1,8 +1,8 @@
-"""Time the backup of MySQL against plain mysqldump: `python -m benchmarks.backup_database --megabytes 100`.
+"""Time the backup of MySQL against plain mysqldump: `python -m benchmarks.backup_database`.
 
 The lab's server gets a database with rows of about 1 kB, which is dropped at the end. The runbook saves it into an
 empty store. Plain mysqldump runs in the same container with the same options, and OpenSSH's `ssh` writes its output to
-a file. Both dumps must have the same SHA-256.
+a file. All dumps must have the same SHA-256.
 """
 
 from __future__ import annotations
@@ -13,13 +13,16 @@ import shlex
 import shutil
 import tempfile
 from collections import defaultdict
+from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 
 import click
 
 from benchmarks import backups, lab, report
-from benchmarks.backups import RECIPIENTS, Timing
+from benchmarks.backups import Timing
 from benchmarks.fleet import BenchmarkError
+from benchmarks.report import Sheet
 from runbook.hashing import file_sha256
 from runbook.operations.backup.database import DUMP
 from runbook.remote.hosts import Hosts
@@ -28,8 +31,8 @@ from runbook.services.mysql.client import Account, MySqlSession
 from runbook.services.mysql.dumps import ContainedServer
 from runbook.services.mysql.steps import data_host
 from runbook.site import Site
-from runbook.store import Store
 
+USUAL = 100
 DATABASE = "runbook_benchmark"
 PLAIN = "ssh mysqldump"
 
@@ -52,38 +55,46 @@ def dump(tool: str, site: Site, directory: Path) -> tuple[Timing, str]:
     store = directory / "store"
     shutil.rmtree(store, ignore_errors=True)
     timing = Timing.of_part(tool, site.file, "database", store)
-    return timing, Store.open(store).find().entry(DUMP).sha256
+    return timing, backups.saved(store).entry(DUMP).sha256
 
 
-@click.command()
-@click.option("--megabytes", type=click.IntRange(min=1), default=100, help="The size of the dump.")
-@backups.ROUNDS
-@report.SAVE
-def main(megabytes: int, rounds: int, save: bool) -> None:
-    """Measure the backup of the lab's database."""
-    site, digests = lab.site(), set()
+def measured(site: Site, megabytes: int, tools: Sequence[str]) -> tuple[Sheet, str]:
+    """Return the table of the runs, and the version of the server. Raises BenchmarkError."""
     runs: dict[str, list[Timing]] = defaultdict(list)
-    with (
-        tempfile.TemporaryDirectory() as temporary,
-        Hosts.of(site) as hosts,
-        Placement.find(site).server(site).session(Account.root(site)) as session,
-    ):
-        session.rows(f"CREATE DATABASE {DATABASE}")
+    digests = set()
+    with tempfile.TemporaryDirectory() as temporary, Hosts.of(site) as hosts:
+        root = partial(Placement.find(site).server(site).session, Account.root(site))
+        with root() as session:
+            version = session.catalog().version
+            session.rows(f"CREATE DATABASE {DATABASE}")
         try:
-            fill(session, megabytes)
+            with root() as session:
+                fill(session, megabytes)
             server = ContainedServer.of(hosts)
             Path(temporary, "dump.sh").write_text(server.dump_script(server.tables(), lock=False))
-            for tool in (*RECIPIENTS, PLAIN) * rounds:
+            dump(PLAIN, site, Path(temporary))  # not counted: the server still writes the new rows to its disk
+            for tool in tools:
                 timing, digest = dump(tool, site, Path(temporary))
                 runs[tool].append(timing)
                 digests.add(digest)
         finally:
-            session.rows(f"DROP DATABASE {DATABASE}")
-        version = session.catalog().version
+            with root() as session:
+                session.rows(f"DROP DATABASE {DATABASE}")
     if len(digests) != 1:
         raise BenchmarkError("the dumps differ")
-    sheets = [backups.sheet(f"a dump of {megabytes} MB", runs)]
-    report.publish(f"backup-database-{megabytes}mb", "The backup of MySQL", {"server": version}, sheets, save=save)
+    return backups.sheet(f"Database: {megabytes:,} MB", runs), version
+
+
+@click.command()
+@backups.sizes("--megabytes", USUAL, "The size of the dump")
+@backups.ROUNDS
+@report.SAVE
+def main(sizes: Sequence[int], rounds: int | None, save: bool) -> None:
+    """Measure the backup of the lab's database."""
+    for megabytes in sizes:
+        tools = backups.turns((*backups.ROWS, PLAIN), rounds, megabytes > USUAL)
+        sheet, version = measured(lab.site(), megabytes, tools)
+        backups.publish({"server": version}, [sheet], save=save)
 
 
 if __name__ == "__main__":

@@ -1,96 +1,122 @@
-"""Time the backup of a registry against skopeo: `python -m benchmarks.backup_registry --megabytes 200`.
+"""Time the backup of a registry against skopeo: `python -m benchmarks.backup_registry`.
 
 A real registry (Debian's docker-registry 2.8.2) on the loopback has 5 repositories with 4 tags each. A fifth of its
 bytes is a layer that all images share; the rest are their own layers, all random. Each tool copies it into an empty
-directory, and then again into the same one. skopeo runs `sync`, whose directories share no layers and which refuses a
-directory that exists: its second copy goes to a new one. Each copy must have every layer.
+directory, and then again into the same one. Each copy must have every layer, by the SHA-256 of its bytes.
 """
 
 from __future__ import annotations
 
 import os
 import shutil
-import subprocess
 import tempfile
 from collections import defaultdict
+from collections.abc import Sequence
 from pathlib import Path
 
 import click
 import yaml
 
-from benchmarks import backups, report
-from benchmarks.backups import RECIPIENTS, Timing
+from benchmarks import backups, measure, report
+from benchmarks.backups import Timing
 from benchmarks.fleet import BenchmarkError
-from runbook.store import Store
-from tests.registry_daemon import Pusher, digest, program, running
+from benchmarks.report import Sheet
+from runbook.hashing import file_sha256
+from tests.registry_daemon import OCI_MANIFEST, Json, Pusher, digest, program, running
 
+USUAL = 200
 REPOSITORIES = tuple(f"team/app{number}" for number in range(5))
 TAGS = ("1", "2", "3", "4")
-SKOPEO = "skopeo sync"
+SYNC = "skopeo sync"
+"""A directory for each image. They share no layers, and one that exists is refused: each copy is a first one."""
+LAYOUT = "skopeo copy, to one OCI layout"
+"""A process for each image. Layers that the directory has are skipped, without being read."""
+_SKOPEO = ("skopeo", "--insecure-policy")
+
+
+class _SparingPusher(Pusher):
+    """Uploads no blob that the repository has, as Docker does."""
+
+    def blob(self, repository: str, content: bytes) -> Json:
+        name = digest(content)
+        if self.session.head(f"{self.url}/v2/{repository}/blobs/{name}", timeout=30).status_code == 200:
+            return {"size": len(content), "digest": name}
+        return super().blob(repository, content)
 
 
 def fill(url: str, megabytes: int) -> set[str]:
     """Push the images, and return the SHA-256 of each layer."""
-    pusher, shared = Pusher(url), os.urandom(megabytes * 200_000)
+    pusher, shared = _SparingPusher(url), os.urandom(megabytes * 200_000)
     layers = {digest(shared)}
-    for repository in REPOSITORIES:
-        for tag in TAGS:
-            own = os.urandom(megabytes * 800_000 // (len(REPOSITORIES) * len(TAGS)))
-            pusher.image(repository, tag, (shared, own))
-            layers.add(digest(own))
+    with pusher.session:
+        for repository in REPOSITORIES:
+            for tag in TAGS:
+                own = os.urandom(megabytes * 800_000 // (len(REPOSITORIES) * len(TAGS)))
+                pusher.image(repository, tag, (shared, own), kind=OCI_MANIFEST)
+                layers.add(digest(own))
     return {name.removeprefix("sha256:") for name in layers}
 
 
-def copy(tool: str, directory: Path, layers: set[str]) -> Timing:
+def copy(tool: str, directory: Path, address: str, layers: set[str]) -> Timing:
     """Copy the registry into `copy` below a directory that has the tools' settings. Raises BenchmarkError."""
     target = directory / "copy"
-    if tool == SKOPEO:
-        shutil.rmtree(target, ignore_errors=True)
-        options = ("--all", "--src", "yaml", "--dest", "dir", str(directory / "skopeo.yml"), str(target))
-        timing = Timing.of(tool, ["skopeo", "--insecure-policy", "sync", *options])
-        copied = {path.name for path in target.rglob("*")}
-    else:
+    if tool in backups.ROWS:
         timing = Timing.of_part(tool, directory / "site.yml", "registry", target)
-        copied = {entry.sha256 for entry in Store.open(target).find().manifest.entries.values()}
+        copied = {entry.sha256 for entry in backups.saved(target).manifest.entries.values()}
+    else:
+        sync = [*_SKOPEO, "sync", "--all", "--src", "yaml", "--dest", "dir", str(directory / "skopeo.yml"), str(target)]
+        each = (*_SKOPEO, "copy", "--all", "--preserve-digests", "--src-tls-verify=false")
+        images = [f"{repository}:{tag}" for repository in REPOSITORIES for tag in TAGS]
+        layout = [[*each, f"docker://{address}/{image}", f"oci:{target}:{image}"] for image in images]
+        timing = Timing.of(tool, *([sync] if tool == SYNC else layout))
+        copied = set(map(file_sha256, {path.name: path for path in target.rglob("*") if path.is_file()}.values()))
     if not layers <= copied:
         raise BenchmarkError(f"{tool} left out {len(layers - copied)} layers")
     return timing
 
 
-def write_settings(directory: Path, address: str) -> None:
+def write_settings(directory: Path, address: str, closed: int) -> None:
     """Write the files by which the tools find the registry."""
     host, _, port = address.partition(":")
     site = {"name": "benchmark", "hosts": [{"name": "a", "address": host, "roles": ["docker", "registry"]}]}
-    ports = {"open_ports": "1024-65535", "registry": {"port": int(port)}}
+    ports = {"open_ports": "1024-65535", "registry": {"port": int(port)}, "ssh": {"port": closed}}
     (directory / "site.yml").write_text(yaml.safe_dump(site | ports))
     source = {"tls-verify": False, "images": {repository: [] for repository in REPOSITORIES}}
     (directory / "skopeo.yml").write_text(yaml.safe_dump({address: source}))
 
 
-@click.command()
-@click.option("--megabytes", type=click.IntRange(min=1), default=200, help="The size of the registry.")
-@backups.ROUNDS
-@report.SAVE
-def main(megabytes: int, rounds: int, save: bool) -> None:
-    """Measure the first and the second backup of a registry."""
-    if not shutil.which("skopeo"):
-        raise click.ClickException("install skopeo")
+def measured(megabytes: int, tools: Sequence[str]) -> list[Sheet]:
+    """Return the tables of the first and the second copy of a new registry. Raises BenchmarkError."""
     first: dict[str, list[Timing]] = defaultdict(list)
     again: dict[str, list[Timing]] = defaultdict(list)
-    with tempfile.TemporaryDirectory() as temporary:
+    with tempfile.TemporaryDirectory() as temporary, backups.closed_ports(1) as (closed,):
         directory = Path(temporary)
         with running(program(directory / "program"), directory / "registry") as registry:
-            layers = fill(registry.url, megabytes)
-            write_settings(directory, registry.url.removeprefix("http://"))
-            for tool in (*RECIPIENTS, SKOPEO) * rounds:
-                first[tool].append(copy(tool, directory, layers))
-                again[tool].append(copy(tool, directory, layers))
+            layers, address = fill(registry.url, megabytes), registry.url.removeprefix("http://")
+            write_settings(directory, address, closed)
+            for tool in tools:
+                first[tool].append(copy(tool, directory, address, layers))
+                again[tool].append(first[tool][-1] if tool == SYNC else copy(tool, directory, address, layers))
                 shutil.rmtree(directory / "copy")
-    content = f"{megabytes} MB in {len(REPOSITORIES) * len(TAGS)} images"
-    sheets = [backups.sheet(f"{content}, first copy", first), backups.sheet(f"{content}, unchanged", again)]
-    version = subprocess.run(["skopeo", "--version"], capture_output=True, text=True, check=True).stdout.split()[2]
-    versions = {"registry": "2.8.2", "skopeo": version}
-    report.publish(f"backup-registry-{megabytes}mb", "The backup of a registry", versions, sheets, save=save)
+    title = f"Registry: {megabytes:,} MB"
+    return [backups.sheet(f"{title}, first copy", first), backups.sheet(f"{title}, unchanged", again)]
+
+
+@click.command()
+@backups.sizes("--megabytes", USUAL, "The size of the registry")
+@backups.ROUNDS
+@click.option("--skopeo/--no-skopeo", default=True, help="Compare with skopeo.")
+@report.SAVE
+def main(sizes: Sequence[int], rounds: int | None, skopeo: bool, save: bool) -> None:
+    """Measure the first and the second backup of a registry."""
+    versions, tools = {"registry": "2.8.2"}, [*backups.ROWS]
+    if skopeo:
+        if not shutil.which("skopeo"):
+            raise click.ClickException("install skopeo")
+        versions["skopeo"] = measure.execute("skopeo", ["skopeo", "--version"], {}).output.split()[2]
+        tools += [SYNC, LAYOUT]
+    for megabytes in sizes:
+        backups.publish(versions, measured(megabytes, backups.turns(tools, rounds, megabytes > USUAL)), save=save)
 
 
 if __name__ == "__main__":

@@ -1,59 +1,165 @@
-"""What the benchmarks of backups share: timed runs of one part, and their table."""
+"""What the benchmarks of backups share: the runbook's rows, timed runs, and the page results/backup.md."""
 
 from __future__ import annotations
 
+import os
+import re
+import resource
+import socket
 import statistics
 import sys
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+import threading
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import Any
 
 import click
+import psutil
 import pyrage
+from rich.console import Console
 
 from benchmarks import measure, report
 from benchmarks.report import Sheet
 from runbook.remote.shell import facts
+from runbook.store import Backup, Identities, Store
 
-ROUNDS = click.option("--rounds", type=click.IntRange(min=1), default=3, help="Runs of each tool.")
+ROUNDS = click.option(
+    "--rounds", type=click.IntRange(min=1), help="Runs of each tool.  [default: 3 up to the usual size, else 1]"
+)
 ENCRYPTED = f"{report.CORE}, encrypted"
-RECIPIENTS = {report.CORE: (), ENCRYPTED: (str(pyrage.x25519.Identity.generate().to_public()),)}
-"""The recipients of each row of the runbook. The other tools do not encrypt."""
+COMMAND = "`runbook backup`, encrypted"
+ROWS = (report.CORE, ENCRYPTED, COMMAND)
+"""One part in a process of its own, as the other tools are; and the command, with its notebook and its record."""
+
+PAGE = "backup.md"
+_HEAD = "# Backups\n\n[The method](../README.md#backups) explains the rows and columns.\n"
+_KEY = pyrage.x25519.Identity.generate()
+
+
+def sizes(option: str, usual: int, text: str) -> Callable[[Any], Any]:
+    """Return the option `sizes` of a benchmark: by default the usual size, and ten times that."""
+    kind, default = click.IntRange(min=1), (usual, 10 * usual)
+    text = f"{text}; may be repeated."
+    return click.option(option, "sizes", type=kind, multiple=True, default=default, show_default=True, help=text)
+
+
+def turns(tools: Sequence[str], rounds: int | None, is_large: bool) -> list[str]:
+    """Return the tools in the order of their runs. They take turns, so that other load affects all alike."""
+    return [*tools] * (rounds or (1 if is_large else 3))
 
 
 @dataclass(frozen=True)
 class Timing:
-    """One run: the seconds of the whole process, those of its `work` without Python's start, and its peak in MB."""
+    """One run: the seconds of the whole process, of its `work` without Python's start, and of `cpu`; its peak in MB."""
 
     wall: float
     work: float
+    cpu: float
     memory: float
 
     @classmethod
-    def of(cls, title: str, command: Sequence[str]) -> Timing:
-        """Run a command. Raises BenchmarkError."""
-        done = measure.execute(title, command, {})
-        return cls(done.wall, float(facts(done.output).get("seconds", done.wall)), done.memory)
+    def of(cls, title: str, *commands: Sequence[str]) -> Timing:
+        """Run commands one after another. Raises BenchmarkError."""
+        before = _children_cpu()
+        runs = [measure.execute(title, command, {"PYTHONDONTWRITEBYTECODE": ""}) for command in commands]
+        work = sum(float(facts(run.output).get("seconds", run.wall)) for run in runs)
+        return cls(sum(run.wall for run in runs), work, _children_cpu() - before, max(run.memory for run in runs))
 
     @classmethod
-    def of_part(cls, tool: str, site_file: Path, part: str, store: Path) -> Timing:
-        """Save a part as the row `tool` of RECIPIENTS does."""
-        arguments = (str(site_file), part, str(store), *RECIPIENTS[tool])
-        return cls.of(tool, [sys.executable, "-m", "benchmarks.run_part", *arguments])
+    def of_part(cls, row: str, site_file: Path, part: str, store: Path) -> Timing:
+        """Save a part as one of ROWS does. The command's record is written beside the store."""
+        recipient = str(_KEY.to_public())
+        if row != COMMAND:
+            arguments = (str(site_file), part, str(store), *([recipient] if row == ENCRYPTED else []))
+            return cls.of(row, [sys.executable, "-m", "benchmarks.run_part", *arguments])
+        options = ("--only", part, "--to", store, "--recipient", recipient, "--outputs", store.with_name("outputs"))
+        notebooks = ("--notebooks", report.RESULTS.parents[1] / "notebooks")
+        words = (Path(sys.executable).with_name("runbook"), "backup", site_file, *options, *notebooks)
+        with _family_memory() as samples:
+            timing = cls.of(row, [str(word) for word in words])
+        return replace(timing, memory=max([timing.memory, *samples]))
 
     @classmethod
     def summary(cls, runs: Sequence[Timing]) -> Timing:
         """Return the medians of the times, and the largest peak."""
-        wall, work = statistics.median(run.wall for run in runs), statistics.median(run.work for run in runs)
-        return cls(wall, work, max(run.memory for run in runs))
+        wall, work, cpu = (statistics.median(getattr(run, name) for run in runs) for name in ("wall", "work", "cpu"))
+        return cls(wall, work, cpu, max(run.memory for run in runs))
+
+
+def _children_cpu() -> float:
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return usage.ru_utime + usage.ru_stime
+
+
+@contextmanager
+def _family_memory() -> Iterator[list[float]]:
+    """Yield samples of the MB of all processes that begin in the block. Pages that they share count once (PSS)."""
+    servers, ended = set(psutil.Process().children(recursive=True)), threading.Event()
+    samples: list[float] = []
+
+    def sample() -> None:
+        while not ended.wait(0.25):
+            with suppress(psutil.Error):  # a process has ended meanwhile
+                family = set(psutil.Process().children(recursive=True)) - servers
+                samples.append(sum(process.memory_full_info().pss for process in family) / 1e6)
+
+    thread = threading.Thread(target=sample)
+    thread.start()
+    try:
+        yield samples
+    finally:
+        ended.set()
+        thread.join()
+
+
+def saved(store: Path) -> Backup:
+    """Return the last backup of a store, after decrypting and checking all of it. Raises BackupError."""
+    backup = Store.open(store, Identities((_KEY,))).find()
+    backup.require()
+    return backup
+
+
+@contextmanager
+def closed_ports(count: int) -> Iterator[list[int]]:
+    """Yield ports of the loopback that refuse connections: for the services of a site that do not run."""
+    with ExitStack() as stack:
+        sockets = [stack.enter_context(socket.socket()) for _ in range(count)]
+        for reserved in sockets:
+            reserved.bind(("127.0.0.1", 0))
+        yield [reserved.getsockname()[1] for reserved in sockets]
 
 
 def sheet(title: str, runs: Mapping[str, Sequence[Timing]]) -> Sheet:
-    """Return the table of the runs of each tool. `work` is the time without the start of Python."""
+    """Return the table of the runs of each tool."""
     rows, core = [], Timing.summary(runs[report.CORE])
     for tool, own in runs.items():
         usual = Timing.summary(own)
-        times = (usual.wall, usual.wall / core.wall, usual.work, usual.work / core.work)
-        rows.append((tool, str(len(own)), *(f"{number:.2f}" for number in times), f"{usual.memory:.0f}"))
-    ratio = f"÷ {report.CORE}"
-    return Sheet(title, ("tool", "rounds", "seconds", ratio, "work", ratio, "peak MB"), rows)
+        times = (usual.wall, usual.wall / core.wall, usual.work / core.work, usual.cpu)
+        wall, ratio, of_work, cpu = (f"{number:.2f}" for number in times)
+        work = ("", "") if tool == COMMAND else (f"{usual.work:.2f}", of_work)
+        rows.append((tool, str(len(own)), wall, ratio, *work, cpu, f"{usual.memory:.0f}"))
+    columns = ("tool", "rounds", "seconds", f"÷ {report.CORE}", "work", f"÷ {report.CORE}", "CPU", "peak MB")
+    return Sheet(title, columns, rows)
+
+
+def publish(versions: Mapping[str, str], sheets: Sequence[Sheet], *, save: bool) -> None:
+    """Print the tables, and with `save` put them on the page, in place of those with the same titles."""
+    console = Console()
+    for table in sheets:
+        console.print(table)
+    if not save:
+        return
+    path, machine = report.RESULTS / PAGE, report.machine(versions)
+    machine["load average"] = f"{os.getloadavg()[0]:.1f}"
+    shown = ("date", "commit", "processor", "load average", "Python", *versions)
+    origin = "; ".join(f"{name}: {machine[name]}" for name in shown)
+    earlier = re.split(r"\n(?=## )", path.read_text())[1:] if path.exists() else []
+    parts = {text.splitlines()[0]: text for text in (*earlier, *(f"{item.markdown()}\n{origin}\n" for item in sheets))}
+    path.write_text("\n".join([_HEAD, *(parts[title] for title in sorted(parts, key=_by_number))]))
+    console.print(f"saved {path}")
+
+
+def _by_number(title: str) -> str:
+    return re.sub(r"\d[\d,]*", lambda number: number[0].replace(",", "").zfill(12), title)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import subprocess
 import sys
 from pathlib import Path
@@ -10,7 +11,7 @@ import pytest
 from asking import Ask
 from chapters import CHECKOUT, Operate
 
-from benchmarks import images, rollout
+from benchmarks import backup_database, images, rollout
 from rehearsal import Lab
 
 pytestmark = pytest.mark.operations
@@ -35,3 +36,12 @@ def test_rollout(
     monkeypatch.setenv("RUNBOOK_LAB_SITE", str(site_file))
     rollout.main(ALONE, standalone_mode=False)
     assert "9 chapters, " in capsys.readouterr().out
+
+
+def test_backup_database(operate: Operate, site_file: Path) -> None:
+    """In a process of its own, like `test_images`. It fails unless all dumps are equal."""
+    command = [sys.executable, "-m", "benchmarks.backup_database", "--megabytes", "2", "--rounds", "1", "--no-save"]
+    environment = os.environ | {"RUNBOOK_LAB_SITE": str(site_file), "COLUMNS": "200"}
+    done = subprocess.run(command, cwd=CHECKOUT, env=environment, capture_output=True, text=True)
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert backup_database.PLAIN in done.stdout

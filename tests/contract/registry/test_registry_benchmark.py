@@ -1,4 +1,4 @@
-"""The benchmark of the catalog works with every client."""
+"""The benchmarks of the catalog and of the backup work with every client."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from benchmarks import registry_catalog
+from benchmarks import backup_registry, backups, registry_catalog, report
 
 
 def test_all_clients_return_the_same_catalog(
@@ -22,3 +22,13 @@ def test_all_clients_return_the_same_catalog(
     curl = ("curl, the same pages", "curl, 8 at once") if shutil.which("curl") else ()
     for client in ("runbook", "requests, pages of 100", *curl):
         assert client in output
+
+
+def test_each_tool_copies_all_layers(binary: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The test of the benchmark of znodes has the other rows of the runbook."""
+    monkeypatch.setenv("PATH", f"{binary.parent}:{os.environ['PATH']}")
+    monkeypatch.setattr(backup_registry, "REPOSITORIES", ("team/a", "team/b"))
+    monkeypatch.setattr(backup_registry, "TAGS", ("1",))
+    skopeo = [backup_registry.SYNC, backup_registry.LAYOUT] if shutil.which("skopeo") else []
+    tools = [report.CORE, backups.ENCRYPTED, *skopeo]
+    assert [[row[0] for row in sheet.rows] for sheet in backup_registry.measured(1, tools)] == [tools, tools]
