@@ -156,6 +156,7 @@ bench: environment .venv-bench/.ready ## benchmarks against other tools (their o
 	$(BIN)/python -m benchmarks.registry_catalog
 	$(BIN)/python -m benchmarks.backup_znodes
 	$(BIN)/python -m benchmarks.backup_registry
+	$(BIN)/python -m benchmarks.many_sites
 	$(BIN)/python -m benchmarks.records
 
 .PHONY: down

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from runbook.operations.export_apps import ExportApps as ExportApps
     from runbook.operations.members import ChangeMembers as ChangeMembers
     from runbook.operations.move_registry import MoveRegistry as MoveRegistry
+    from runbook.rollout.notebooks import Notebook
     from runbook.services.docker.chapter import DockerHosts as DockerHosts
     from runbook.services.marathon.chapter import MarathonChapter as MarathonChapter
     from runbook.services.mesos.chapter import MesosMasters as MesosMasters
@@ -33,6 +34,7 @@ if TYPE_CHECKING:
     from runbook.services.registry.chapter import RegistryChapter as RegistryChapter
     from runbook.services.registry_web.chapter import RegistryWeb as RegistryWeb
     from runbook.services.zookeeper.chapter import ZooKeeper as ZooKeeper
+    from runbook.site import Site
 
 MODULES: Mapping[str, str] = {
     "Overview": "runbook.services.overview.chapter",
@@ -67,6 +69,21 @@ def operation(name: str) -> type[Chapter] | None:
     """Return the class behind the notebook `operations/NAME.ipynb`; None for a notebook of the user's own."""
     kinds = (__getattr__(kind) for kind, module in MODULES.items() if module.startswith("runbook.operations."))
     return next((kind for kind in kinds if kind.number == name), None)
+
+
+def validate_arguments(notebook: Notebook, site: Site, given: Mapping[str, Any]) -> None:
+    """Raise ParameterError if the operation of a notebook refuses these parameters on a site. No host is contacted.
+
+    An operation of the user's own is left to `rollout.own_code`.
+    """
+    from runbook.rollout.notebooks import Notebook
+    from runbook.workspace.layout import FILES
+
+    if (kind := operation(notebook.number)) is not None:
+        # A customised notebook may have further parameters, which only its own cells use.
+        shipped = Notebook(FILES / "notebooks" / "operations" / notebook.path.name)
+        known = shipped.defaults.keys() - {"site_file", "mode", "yes"}
+        kind(site).configure(**{name: value for name, value in {**notebook.defaults, **given}.items() if name in known})
 
 
 def __getattr__(name: str) -> Any:

@@ -370,9 +370,9 @@ class LockUnavailable(RunbookError):
     """The lock of a cluster cannot be taken although it is free: ZooKeeper refuses. The message has the ACL."""
 
 
-def install_hint(requirement: str) -> str:
-    """Return the hint that installs a requirement for the running Python.
+def install_hint(requirement: str, *more: str) -> str:
+    """Return the hint that installs requirements for the running Python.
 
     Never name an extra of the runbook: on the package index, `runbook` is another project.
     """
-    return f"run: {shlex.join([sys.executable, '-m', 'pip', 'install', requirement])}"
+    return f"run: {shlex.join([sys.executable, '-m', 'pip', 'install', requirement, *more])}"

@@ -37,6 +37,7 @@ COMMANDS: Mapping[str, str] = {
     "check": "rollout",
     "console": "pages",
     "export": "export",
+    "fleet": "fleet",
     "images": "images",
     "init": "workspace",
     "new": "new",

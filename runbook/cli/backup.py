@@ -12,6 +12,7 @@ import click
 from runbook.cli.common import (
     DIRECTORY,
     FILE,
+    combined,
     cut_off,
     echo,
     mode_option,
@@ -40,11 +41,24 @@ signers_option = click.option(
 )
 of_site_option = click.option("--of-site", metavar="NAME", help="The site that was backed up, if it has another name.")
 without_option = click.option("--without", metavar="PARTS", help="Leave out these parts.")
+saving_options = combined(
+    click.option(
+        "--recipient",
+        "recipients",
+        metavar="KEY",
+        multiple=True,
+        help="Encrypt to this public key of age or SSH, or to those in this file; may be repeated.",
+    ),
+    click.option("--unencrypted", is_flag=True, help="Do not encrypt the backup, although it contains secrets."),
+    click.option("--only", metavar="PARTS", help="Save only these parts, for instance apps,database."),
+    without_option,
+    click.option("--data", metavar="APPS", help="Also save the data directories of these apps."),
+    click.option("--lock-tables", is_flag=True, help="Let writers wait during the dump: for tables other than InnoDB."),
+)
 
 
-def _operate(ctx: click.Context, name: str, site: Path, mode: str, options: Mapping[str, Any]) -> None:
-    """Run an operation as `runbook operate` does, and exit. The options that it has as arguments become its `-p`."""
-    from runbook import chapters
+def texts_of(ctx: click.Context, operation: str) -> dict[str, str]:
+    """Return the options on the command line that are arguments of an operation, as its `-p` would have them."""
 
     def text(option: str, value: object) -> str:
         if not str(value).strip(", "):  # an empty variable must not select everything
@@ -53,11 +67,22 @@ def _operate(ctx: click.Context, name: str, site: Path, mode: str, options: Mapp
             return ",".join(text(option, item) for item in value)
         return str(value.absolute() if isinstance(value, Path) else value)
 
-    kind = chapters.operation(name)
+    own = sorted(ctx.params.keys() & _arguments(operation))
+    return {option: text(option, value) for option, value in given_options(ctx, own).items()}
+
+
+def _arguments(operation: str) -> set[str]:
+    from runbook import chapters
+
+    kind = chapters.operation(operation)
     assert kind is not None
-    own = options.keys() & kind.Arguments.model_fields.keys()
-    texts = {option: text(option, value) for option, value in given_options(ctx, sorted(own)).items()}
-    invocation = Invocation.of(ctx, options.keys() - own)
+    return set(kind.Arguments.model_fields)
+
+
+def _operate(ctx: click.Context, name: str, site: Path, mode: str, options: Mapping[str, Any]) -> None:
+    """Run an operation as `runbook operate` does, and exit. The options that it has as arguments become its `-p`."""
+    texts = texts_of(ctx, name)
+    invocation = Invocation.of(ctx, options.keys() - _arguments(name))
     is_planned = "plan" in invocation.given and not texts  # the parameters are then those of the plan
     values = {} if is_planned else validated_parameters(name, site, options["notebooks"] or Path("notebooks"), texts)
     ctx.exit(invocation.run(site, operation=name, parameters=values, mode=mode))
@@ -82,18 +107,7 @@ def backup() -> None:
 @backup.command("make")
 @site_argument
 @click.option("--to", "directory", type=DIRECTORY, required=True, help="The directory of the backups.")
-@click.option(
-    "--recipient",
-    "recipients",
-    metavar="KEY",
-    multiple=True,
-    help="Encrypt to this public key of age or SSH, or to those in this file; may be repeated.",
-)
-@click.option("--unencrypted", is_flag=True, help="Do not encrypt the backup, although it contains secrets.")
-@click.option("--only", metavar="PARTS", help="Save only these parts, for instance apps,database.")
-@without_option
-@click.option("--data", metavar="APPS", help="Also save the data directories of these apps.")
-@click.option("--lock-tables", is_flag=True, help="Let writers wait during the dump: for tables other than InnoDB.")
+@saving_options
 @click.option(
     "--mode",
     type=click.Choice(["plan", "apply", "verify"]),

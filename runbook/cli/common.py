@@ -128,6 +128,17 @@ cell_timeout_option = click.option(
 )
 
 
+def combined(*options: Decorator) -> Decorator:
+    """Return a decorator that adds these options to a command, in this order."""
+
+    def decorate(command: Callable[..., None]) -> Callable[..., None]:
+        for option in reversed(options):
+            command = option(command)
+        return command
+
+    return decorate
+
+
 def mode_option(help: str, *modes: str) -> Decorator:
     """Return the option `--mode` of a command that supports `plan` and other modes."""
     return click.option("--mode", type=click.Choice(["plan", *modes]), default="plan", show_default=True, help=help)

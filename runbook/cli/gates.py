@@ -8,7 +8,7 @@ from typing import Any
 import click
 
 from runbook.cli import completion
-from runbook.cli.common import record_path
+from runbook.cli.common import combined, record_path
 
 _OPTIONS = (
     click.option(
@@ -33,9 +33,7 @@ _OPTIONS = (
 
 def gate_options(command: Callable[..., None]) -> Callable[..., None]:
     """Add the options to a command."""
-    for option in reversed(_OPTIONS):
-        command = option(command)
-    return command
+    return combined(*_OPTIONS)(command)
 
 
 def with_plan(options: Mapping[str, Any], *, resumed: bool = False) -> dict[str, Any]:

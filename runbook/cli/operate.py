@@ -30,6 +30,16 @@ def _parameters(ctx: click.Context, option: click.Parameter, given: Iterable[str
     return values
 
 
+parameters_option = click.option(
+    "-p",
+    "parameters",
+    metavar="NAME=VALUE",
+    multiple=True,
+    callback=_parameters,
+    help="A parameter of the operation, for instance -p hosts=node3 or -p disk_days=30; may be repeated.",
+)
+
+
 def _value(name: str, text: str, default: object) -> Any:
     """Read a value as YAML. If the notebook's default is a string, keep it as written, unless it is a `[list]`."""
     from ruamel.yaml import YAML
@@ -50,19 +60,15 @@ def validated_parameters(name: str, site_file: Path | None, notebooks: Path, tex
     Without `site_file`, only their names are validated.
     """
     from runbook import chapters
-    from runbook.rollout.notebooks import Notebook, notebook_of
+    from runbook.rollout.notebooks import notebook_of
     from runbook.site import Site
-    from runbook.workspace.layout import FILES
 
     notebook = notebook_of(upwards(notebooks), name)
     defaults = notebook.defaults
     given = {key: _value(key, text, defaults.get(key)) for key, text in texts.items()}
     notebook.prepare(given, {})
-    if site_file is not None and (kind := chapters.operation(name)) is not None:
-        # A customised notebook may have further parameters, which only its own cells use.
-        known = Notebook(FILES / "notebooks" / "operations" / notebook.path.name).defaults.keys() - OPTIONS
-        values = {key: value for key, value in (defaults | given).items() if key in known}
-        kind(Site.load(upwards(site_file))).configure(**values)
+    if site_file is not None and chapters.operation(name) is not None:
+        chapters.validate_arguments(notebook, Site.load(upwards(site_file)), given)
     return given
 
 
@@ -101,14 +107,7 @@ class OperateCommand(click.Command):
 @click.command(cls=OperateCommand)
 @click.argument("name", required=False, shell_complete=completion.operations)
 @click.argument("site", type=FILE, required=False)
-@click.option(
-    "-p",
-    "parameters",
-    metavar="NAME=VALUE",
-    multiple=True,
-    callback=_parameters,
-    help="A parameter of the operation, for instance -p hosts=node3 or -p disk_days=30; may be repeated.",
-)
+@parameters_option
 @mode_option("plan shows what would happen; apply does it; verify reports problems.", "apply", "verify")
 @gate_options
 @run_options

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import shutil
 import sys
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -14,7 +14,7 @@ import click
 from click.core import ParameterSource
 
 from runbook.cli import completion
-from runbook.cli.common import DIRECTORY, WIDE, Decorator, cell_timeout_option, echo, record_path
+from runbook.cli.common import DIRECTORY, WIDE, cell_timeout_option, combined, echo, record_path
 from runbook.cli.gates import with_plan
 
 if TYPE_CHECKING:
@@ -72,18 +72,12 @@ _RECORD_OPTIONS = (
 
 def run_options(command: Callable[..., None]) -> Callable[..., None]:
     """Add the options to a command."""
-    return _with(_SCOPE_OPTIONS, record_options(command))
+    return combined(*_SCOPE_OPTIONS, *_RECORD_OPTIONS)(command)
 
 
 def record_options(command: Callable[..., None]) -> Callable[..., None]:
     """Add only the options for the record and the output, to a command that is run again instead of resumed."""
-    return _with(_RECORD_OPTIONS, command)
-
-
-def _with(options: Sequence[Decorator], command: Callable[..., None]) -> Callable[..., None]:
-    for option in reversed(options):
-        command = option(command)
-    return command
+    return combined(*_RECORD_OPTIONS)(command)
 
 
 def given_options(ctx: click.Context, names: Collection[str]) -> dict[str, Any]:

@@ -559,6 +559,8 @@ class SiteParameters(Parameters):
     approvers: Annotated[dict[GateName, Literal[1, 2]], BeforeValidator(_for_each_gate)] = dict.fromkeys(GATES, 1)
     allowed_signers: LocalPath | None = None  # the keys of the second approvers, in the format of ssh-keygen
     notify: str | None = None  # a command that is run when a record closes
+    # the resource of the fleet's workers that reach this site (`runbook fleet worker --reaches`); null: none
+    worker: Slug | None = None
     # the gates of your own chapters and operations, so that `approvals` and `approvers` may name them
     own_gates: Annotated[tuple[OwnGate, ...], AfterValidator(_unique)] = ()
     own: dict[Slug, OwnValues] = {}  # a section for each of your own chapters, which validates it

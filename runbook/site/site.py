@@ -150,6 +150,10 @@ class Site(SiteParameters):
         """The parameter file."""
         return self._file.path
 
+    def problem(self, field: str, message: str, hint: str) -> Problem:
+        """Return a problem with a field of the parameter file, at its line."""
+        return self._file.problem(field, message, hint)
+
     def lacking(self, chapter: str, roles: Iterable[Role]) -> list[Problem]:
         """Return a problem for each role that a chapter needs and that no host has."""
         hint = "give the role to a host, or leave the chapter out (--chapters)"

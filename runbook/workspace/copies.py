@@ -91,7 +91,7 @@ def with_values(source: str, values: Mapping[str, Any]) -> str:
 
 def _notebooks(directory: Path) -> Iterator[Path]:
     """Yield the notebooks of one language: those in other subdirectories are translations."""
-    yield from directory.glob("*.ipynb")
+    yield from (path for path in directory.glob("*.ipynb") if path.stem != "fleet")  # it is not about one site
     yield from directory.glob("operations/*.ipynb")
 
 

@@ -235,6 +235,7 @@ def test_a_run_rewrites_the_page_of_its_subject(tmp_path: Path, monkeypatch: pyt
             marks=NEEDS_SSHD,
         ),
         pytest.param("wan --hosts 1 --rtt 2 --tool core --rounds 1 --no-save", "round trip 2 ms", marks=NEEDS_SSHD),
+        pytest.param("many_sites --sites 1 --no-save", "Sites of 3 hosts", marks=NEEDS_SSHD),
         ("mesos_tables 2 10 --no-save", "2 slaves, 10 tasks"),
         pytest.param(
             "records 2 --rounds 1 --no-save",

@@ -24,6 +24,8 @@ from pydantic import BaseModel
 from scripts_sent import steps_of
 
 from runbook.errors import GateRefused, ParameterError
+from runbook.fleet import sites as fleet_sites
+from runbook.fleet.order import FleetOrder
 from runbook.records import notification
 from runbook.remote import routes
 from runbook.remote.gates import Approval
@@ -101,6 +103,11 @@ def plain(value: object) -> object:
 
 def of_site(observe: Callable[[Site], object]) -> Observer:
     return lambda file: observe(Site.load(file))
+
+
+def fleet(path: Path) -> object:
+    """The workers to which a fleet run sends the site."""
+    return [site.worker for site in fleet_sites.load([path], FleetOrder(command="status"), lambda site: None).sites]
 
 
 def loading(file: Path) -> object:
@@ -332,6 +339,7 @@ CASES: dict[str, Case] = {
     "allowed_signers": Case("other_signers", record, SIGNERS),
     "own_gates": Case(["flush-cache"], loading, {"approvals": ["flush-cache"]}),
     "own": Case({"cache": {"size": 2}}, own_section),
+    "worker": Case("north", fleet),
     "notify": Case("page-operator", record, DOCKER_ONLY),
 }
 KEYS = {"hosts": "0", "approvals": "0", "images": "other", "artifacts": "marathon"}

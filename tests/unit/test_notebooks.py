@@ -14,7 +14,10 @@ from notebook_lint import lint
 from runbook import chapters
 
 ROOT = Path(__file__).parents[2] / "notebooks"
-NOTEBOOKS = sorted(path for path in ROOT.rglob("*.ipynb") if ".ipynb_checkpoints" not in path.parts)
+NOTEBOOKS = sorted(
+    path for path in ROOT.rglob("*.ipynb") if ".ipynb_checkpoints" not in path.parts and path.stem != "fleet"
+)
+"""Those that open a chapter. test_fleet.py runs the one that reads a fleet run."""
 OPENING = re.compile(
     r"from runbook\.chapters import (?P<kind>\w+)\n\n"
     r"(?P<name>\w+) = (?P=kind)\.open\(\s*site_file,\s+mode=mode,\s+yes=yes(,\s+(?P<key>\w+)=(?P=key))*,?\s*\)\n"

@@ -1,0 +1,340 @@
+"""`runbook fleet`: the commands for many sites, and the scheduler and workers that carry them."""
+
+from __future__ import annotations
+
+import importlib.util
+import json
+import os
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from runbook.cli import completion
+from runbook.cli.backup import saving_options, texts_of
+from runbook.cli.common import DIRECTORY, cell_timeout_option, combined, echo, mode_option, print_table
+from runbook.cli.operate import parameters_option, validated_parameters
+from runbook.cli.running import given_options
+from runbook.errors import RunbookError, install_hint
+from runbook.paths import upwards
+from runbook.views.terminal import SafeConsole
+
+if TYPE_CHECKING:
+    from runbook.fleet.history import FleetHistory
+    from runbook.fleet.order import FleetOrder
+
+ACCESS = ("scheduler", "tls_ca", "tls_cert", "tls_key", "store", "parallel", "worker_timeout")
+"""The options that are fields of `FleetAccess`."""
+RESUMING = (*ACCESS, "max_errors", "approve_wave", "resume", "outputs", "as_json")
+"""The options that `--resume` accepts. All others are those of the run."""
+OF_ROLLOUTS = ("chapters", "from", "to", "active_checks", "cell_timeout", "notebooks", "reason")
+"""The options that are passed on to the rollout of each site."""
+
+
+outputs_option = click.option("--outputs", type=DIRECTORY, help="Directory for the records.  [default: outputs]")
+json_option = click.option("--json", "as_json", is_flag=True, help="Print the result as one JSON object.")
+tls_options = combined(
+    click.option("--tls-ca", metavar="FILE", help="The CA that signed the certificates of scheduler and workers."),
+    click.option("--tls-cert", metavar="FILE", help="The certificate of this machine."),
+    click.option("--tls-key", metavar="FILE", help="Its private key."),
+)
+site_options = combined(
+    click.argument("sites", nargs=-1, type=click.Path(path_type=Path)),
+    click.option(
+        "--waves",
+        metavar="LIST",
+        help="The sizes of the waves, in the order of SITES; the last one repeats.  [default: 1,10%,rest for changes, "
+        "otherwise rest]",
+    ),
+    click.option(
+        "--max-errors",
+        metavar="N|P%",
+        help="How many sites may fail. A wave begins only if those before it stay within their share of this.  "
+        "[default: 0; no limit within a wave that changes nothing]",
+    ),
+    click.option("--ask-waves", is_flag=True, help="Ask before each wave but the first; without a terminal, stop."),
+    click.option("--resume", metavar="RUN", help="Continue this run with the sites that have not ended well."),
+    click.option("--approve-wave", type=click.IntRange(2), metavar="N", help="With --resume: begin the waiting wave."),
+    click.option(
+        "--parallel",
+        type=click.IntRange(1),
+        metavar="N",
+        help="How many sites run at once.  [default: two per processor, or as many as the workers take]",
+    ),
+    click.option("--scheduler", metavar="ADDRESS", help="Run the sites on the workers of tls://HOST:PORT."),
+    tls_options,
+    click.option(
+        "--worker-timeout",
+        type=click.IntRange(0),
+        metavar="SECONDS",
+        help="How long a site waits for a worker that reaches it.  [default: 60]",
+    ),
+    outputs_option,
+    json_option,
+)
+record_options = combined(
+    click.option("--store", metavar="URL", help="The directory or s3://BUCKET/PREFIX through which records come home."),
+    click.option("--notebooks", metavar="DIRECTORY", help="Directory of the notebooks.  [default: notebooks]"),
+    cell_timeout_option,
+)
+chapter_options = combined(
+    click.option("--chapters", metavar="LIST", help="Chapters to run, for instance 1 or 0-3 or 0,2-4."),
+    click.option("--from", metavar="NUMBER", help="First chapter or section to run."),
+    click.option("--to", metavar="NUMBER", help="Last chapter or section to run."),
+)
+plan_options = combined(
+    click.option(
+        "--plan",
+        metavar="RUN",
+        help="Apply what this fleet plan showed, and approve exactly its gates. SITES are by default all of its sites.",
+    ),
+    click.option("--reason", metavar="TEXT", help="The reason that is recorded with --plan."),
+)
+
+
+@click.group()
+def fleet() -> None:
+    """Run a command on many sites, in waves, here or on workers near them.
+
+    SITES are parameter files, or directories with such files. All are validated before the first site starts. The last
+    two lines printed are the outcome and the directory of the run's record. The exit status is that of the worst site,
+    and 4 if a site is unknown or the run stopped early without an error. Gates are approved only by --plan or by the
+    parameters.
+    """
+
+
+@fleet.command("check")
+@site_options
+@click.pass_context
+def fleet_check(ctx: click.Context, /, **_: Any) -> None:
+    """Check the files and hosts of each site. Changes nothing."""
+    _run(ctx, dict)
+
+
+@fleet.command("status")
+@site_options
+@click.pass_context
+def fleet_status(ctx: click.Context, /, **_: Any) -> None:
+    """Show whether the services of each site work. Changes nothing."""
+    _run(ctx, dict)
+
+
+@fleet.command("plan")
+@chapter_options
+@site_options
+@record_options
+@click.pass_context
+def fleet_plan(ctx: click.Context, /, **_: Any) -> None:
+    """Show what an apply would change on each site, and the gates that it would meet."""
+    _run(ctx, lambda: {"mode": "plan"})
+
+
+@fleet.command("verify")
+@chapter_options
+@click.option("--active-checks", is_flag=True, help="Allow checks that write something temporary, such as a znode.")
+@site_options
+@record_options
+@click.pass_context
+def fleet_verify(ctx: click.Context, /, **_: Any) -> None:
+    """Report the drift of each site, grouped by cause."""
+    _run(ctx, lambda: {"mode": "verify"})
+
+
+@fleet.command("apply")
+@chapter_options
+@plan_options
+@site_options
+@record_options
+@click.pass_context
+def fleet_apply(ctx: click.Context, /, **_: Any) -> None:
+    """Roll the chapters out on each site. A site that works worse afterwards counts as an error."""
+    _run(ctx, lambda: {"mode": "apply"})
+
+
+@fleet.command("operate")
+@click.argument("name", required=False, shell_complete=completion.operations)
+@parameters_option
+@mode_option("plan shows what would happen; apply does it; verify reports problems.", "apply", "verify")
+@plan_options
+@site_options
+@record_options
+@click.pass_context
+def fleet_operate(ctx: click.Context, /, name: str | None, parameters: dict[str, str], mode: str, **_: Any) -> None:
+    """Run the operation NAME on each site. In a value of -p, {site} stands for the name of the site."""
+
+    def options() -> dict[str, Any]:
+        if name is None:
+            raise click.UsageError("Missing argument 'NAME'.")
+        return _operation(ctx, name, mode, parameters)
+
+    _run(ctx, options)
+
+
+@fleet.command("backup")
+@click.option("--to", "directory", metavar="DIR", help="Save each site to DIR/SITE, on the machine that runs it.")
+@saving_options
+@site_options
+@record_options
+@click.pass_context
+def fleet_backup(ctx: click.Context, /, directory: str | None, **_: Any) -> None:
+    """Back up each site. Nothing changes on the clusters."""
+
+    def options() -> dict[str, Any]:
+        if directory is None:
+            raise click.UsageError("Missing option '--to'.")
+        texts = texts_of(ctx, "backup") | {"directory": os.path.join(directory, "{site}")}
+        return _operation(ctx, "backup", "apply", texts)
+
+    _run(ctx, options)
+
+
+def _operation(ctx: click.Context, name: str, mode: str, texts: dict[str, str]) -> dict[str, Any]:
+    """Return the options that run an operation. Its arguments are validated later, for each site."""
+    values = validated_parameters(name, None, Path(ctx.params["notebooks"] or "notebooks"), texts)
+    return {"mode": mode, "operation": name, **({"parameters": values} if values else {})}
+
+
+def _run(ctx: click.Context, options: Callable[[], Mapping[str, Any]]) -> None:
+    """Begin or resume the run of this command, print its result, and exit. `options` are those of its rollouts."""
+    _require_extra()
+    from runbook.fleet import FleetRun, run
+    from runbook.fleet.order import FleetAccess
+    from runbook.fleet.reviewed import FleetPlan
+
+    given = _given(ctx)
+    outputs, console = given.get("outputs") or upwards("outputs"), SafeConsole(stderr=True)
+    access = {name: given[name] for name in ACCESS if name in given}
+    if "://" not in access.get("store", "://"):  # a worker has another working directory
+        access["store"] = os.path.abspath(access["store"])
+    if "resume" in given:
+        if fixed := _spelled(ctx, [name for name in given if name not in RESUMING]):
+            raise click.UsageError(f"--resume continues with the options of the run: remove {fixed}")
+        earlier = FleetRun.find(given["resume"], outputs)
+        if (command := earlier.history().order.command) != ctx.command.name:
+            raise click.UsageError(f"{earlier.directory} is a run of `runbook fleet {command}`: use that command")
+        end = run.resume(earlier, access, console, given.get("max_errors", ""), given.get("approve_wave", 0))
+    else:
+        order = _order(ctx, given, options())
+        plan = FleetPlan.of(FleetRun.find(given["plan"], outputs)) if "plan" in given else None
+        end = run.start(given.get("sites", ()), order, FleetAccess(**access), outputs, console, plan)
+    _print(end.history, end.directory, as_json="as_json" in given)
+    ctx.exit(end.status)
+
+
+def _given(ctx: click.Context) -> dict[str, Any]:
+    """Return the options and arguments on the command line. Raises UsageError for an empty one."""
+    given = {name: value for name, value in given_options(ctx, ctx.params).items() if value != ()}
+    if empty := _spelled(ctx, [name for name, value in given.items() if isinstance(value, str) and not value.strip()]):
+        raise click.UsageError(f"{empty} is empty")  # an empty variable must not select a default
+    return given
+
+
+def _spelled(ctx: click.Context, names: Sequence[str]) -> str:
+    """Return these parameters of the command as they are written."""
+    chosen = (parameter for parameter in ctx.command.params if parameter.name in names)
+    return ", ".join(item.opts[0] if isinstance(item, click.Option) else item.human_readable_name for item in chosen)
+
+
+def _order(ctx: click.Context, given: Mapping[str, Any], options: Mapping[str, Any]) -> FleetOrder:
+    """Return the order of a new run. Raises UsageError for options that contradict each other."""
+    from runbook.fleet.order import FleetOrder
+
+    for name, needed in (("approve_wave", "resume"), ("reason", "plan"), ("worker_timeout", "scheduler")):
+        if name in given and needed not in given:
+            raise click.UsageError(f"{_spelled(ctx, [name])} needs --{needed}")
+    if "plan" in given and options["mode"] != "apply":
+        raise click.UsageError("--plan needs --mode apply")
+    if "sites" not in given and "plan" not in given:
+        raise click.UsageError("Missing argument 'SITES...'.")
+    return FleetOrder(
+        command=ctx.command.name or "",
+        options={**options, **{name: given[name] for name in OF_ROLLOUTS if name in given}},
+        waves=given.get("waves", ""),
+        max_errors=given.get("max_errors", ""),
+        ask="ask_waves" in given,
+    )
+
+
+def _print(history: FleetHistory, directory: Path, *, as_json: bool) -> None:
+    from runbook.fleet import record, tables
+
+    if as_json:
+        click.echo(json.dumps({"record": str(directory), **record.summary(history)}, indent=2))
+        return
+    print_table(tables.of_sites(history))
+    for line in tables.lines(history, directory):
+        echo(line)
+
+
+def _require_extra() -> None:
+    if missing := [name for name in ("distributed", "fsspec") if importlib.util.find_spec(name) is None]:
+        raise RunbookError(f"a fleet needs the extra `fleet`: {missing[0]} is not installed", install_hint(*missing))
+
+
+@fleet.command("show")
+@click.argument("reference", metavar="[RUN]", default="last")
+@outputs_option
+@json_option
+@click.pass_context
+def fleet_show(ctx: click.Context, reference: str, outputs: Path | None, as_json: bool) -> None:
+    """Show a run, by default the last one, and verify its record and those of its sites.
+
+    It may still be running. The exit status is 1 if a record was modified, otherwise 0.
+    """
+    from runbook.fleet import FleetRun
+
+    run = FleetRun.find(reference, outputs or "outputs")
+    _print(run.history(), run.directory, as_json=as_json)
+    faults = run.faults()
+    for line in faults or ["the records are intact"]:
+        echo(line, err=True)
+    ctx.exit(1 if faults else 0)
+
+
+@fleet.command("scheduler")
+@click.argument("address")
+@tls_options
+@click.pass_context
+def fleet_scheduler(ctx: click.Context, /, address: str, **_: Any) -> None:
+    """Run a Dask scheduler at ADDRESS, such as tls://0.0.0.0:8786, until it is ended. It keeps no state."""
+    _require_extra()
+    from runbook.fleet import cluster
+    from runbook.fleet.order import FleetAccess
+
+    access = FleetAccess(scheduler=address, **{name: value for name, value in _given(ctx).items() if name in ACCESS})
+    cluster.serve_scheduler(access, lambda where: echo(f"listening at {where}"))
+
+
+@fleet.command("worker")
+@click.argument("address")
+@click.option(
+    "--reaches",
+    metavar="RESOURCE",
+    multiple=True,
+    help="Take the sites whose parameter `worker` is RESOURCE; may be repeated.  [default: the sites without it]",
+)
+@click.option(
+    "--parallel", type=click.IntRange(1), metavar="N", help="How many sites run at once.  [default: two per processor]"
+)
+@click.option(
+    "--listen",
+    metavar="HOST:PORT",
+    default="",
+    help="Where the scheduler connects to this worker.  [default: any port, on the address that leads to it]",
+)
+@tls_options
+@outputs_option
+@click.pass_context
+def fleet_worker(ctx: click.Context, /, address: str, reaches: tuple[str, ...], listen: str, **_: Any) -> None:
+    """Run sites for the scheduler at ADDRESS, until it is ended.
+
+    Start it in a copy of the working directory, with the keys and secrets of its sites.
+    """
+    _require_extra()
+    from runbook.fleet import cluster
+    from runbook.fleet.order import FleetAccess
+
+    given = _given(ctx)
+    access = FleetAccess(scheduler=address, **{name: value for name, value in given.items() if name in ACCESS})
+    cluster.serve_worker(access, given.get("outputs") or upwards("outputs"), reaches, listen, echo)

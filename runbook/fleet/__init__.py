@@ -1,0 +1,14 @@
+"""One command on many sites. Dask carries the work; what happened is in the records of the sites.
+
+    the command     order, sites, waves → run → dispatch, roster → results; history, record; display, page
+    the scheduler   cluster
+    a worker        station → site_process (one process per site), health
+    between them    job (through the scheduler), transfer (records, through a store)
+
+Reading a run (`FleetRun`) needs neither Dask nor fsspec. Source of the facts about Dask: docs/source/limitations.rst,
+resilience.rst and distributed.yaml of dask/distributed.
+"""
+
+from runbook.fleet.reading import FleetRun
+
+__all__ = ["FleetRun"]

@@ -1,0 +1,213 @@
+"""Dask's scheduler, workers and client, with settings that suit machines which hold root keys."""
+
+from __future__ import annotations
+
+import asyncio
+import ipaddress
+import logging
+import os
+import secrets
+import socket
+import ssl
+import tempfile
+from collections.abc import Callable, Collection, Iterator
+from contextlib import ExitStack, closing, contextmanager
+from pathlib import Path
+from typing import Any
+from urllib.parse import urlsplit
+
+import dask.config
+import msgspec
+from distributed import Client, LocalCluster, Scheduler, Security, Worker
+
+from runbook.errors import RunbookError
+from runbook.fleet.order import FleetAccess, refusal
+from runbook.fleet.station import Station, stations
+from runbook.wording import plural
+
+SETTINGS = {
+    "distributed.scheduler.http.routes": [],  # Dask always serves HTTP, and without TLS: so nothing, and on loopback
+    "distributed.worker.http.routes": [],
+    "distributed.scheduler.work-stealing": False,
+    "distributed.scheduler.allowed-failures": 0,
+    "distributed.scheduler.worker-ttl": "1 minute",
+    "distributed.worker.profile.enabled": False,  # the threads of a worker only wait
+    "distributed.admin.tick.interval": "500ms",
+    "distributed.admin.system-monitor.interval": "5s",
+    "distributed.admin.system-monitor.gil.enabled": False,
+    "distributed.diagnostics.nvml": False,
+    "distributed.diagnostics.computations.max-history": 0,
+}
+"""No guarantee rests on these: each task is bound to one worker, and the command watches the workers itself."""
+NO_HTTP: dict[str, Any] = {"dashboard": False, "dashboard_address": "127.0.0.1:0"}
+ANSWER = 30.0
+"""Seconds in which the scheduler must answer."""
+
+
+class SchedulerLost(RunbookError):
+    """The scheduler cannot be reached."""
+
+
+def at_once() -> int:
+    """Return how many sites a worker runs at the same time by default. A site mostly waits for its hosts."""
+    return 2 * (os.cpu_count() or 1)
+
+
+def is_protected(address: str) -> bool:
+    """Return whether an address of Dask has TLS, or is on loopback."""
+    parts = urlsplit(address)
+    try:
+        return (
+            parts.scheme == "tls"
+            or parts.hostname == "localhost"
+            or ipaddress.ip_address(parts.hostname or "").is_loopback
+        )
+    except ValueError:
+        return False
+
+
+def security_of(access: FleetAccess, option: str = "--scheduler") -> Security:
+    """Return the TLS settings for the scheduler of `access`. Raises ParameterError, with `option` for its address."""
+    address, hint = access.scheduler, "write tls://HOST:PORT, with --tls-ca, --tls-cert and --tls-key"
+    try:
+        parts = urlsplit(address)
+        is_address = parts.scheme in ("tcp", "tls") and parts.hostname and parts.port is not None
+    except ValueError:
+        is_address = False
+    if not is_address:
+        raise refusal(option, f"{address!r} is not the address of a scheduler", hint)
+    if not is_protected(address):
+        raise refusal(option, f"{address} has no TLS, and whoever reaches it could run code on the workers", hint)
+    given = {"--tls-ca": access.tls_ca, "--tls-cert": access.tls_cert, "--tls-key": access.tls_key}
+    if parts.scheme == "tcp":
+        if unused := [name for name, path in given.items() if path]:
+            raise refusal(unused[0], f"no effect with {address}", hint)
+        return Security(require_encryption=False)
+    if missing := [name for name, path in given.items() if not os.path.isfile(path)]:
+        problem = f"{given[missing[0]]} is no file" if given[missing[0]] else f"needed for {address}"
+        raise refusal(missing[0], problem, "name a PEM file")
+    try:
+        ssl.create_default_context(cafile=access.tls_ca).load_cert_chain(access.tls_cert, access.tls_key, password="")
+    except OSError as error:
+        hint = "give a CA, a certificate, and its key without a passphrase, all in PEM"
+        raise refusal("--tls-cert", f"the files for TLS cannot be used: {error}", hint) from None
+    own = {"cert": access.tls_cert, "key": access.tls_key}
+    roles = {f"tls_{role}_{kind}": path for role in ("client", "scheduler", "worker") for kind, path in own.items()}
+    return Security(require_encryption=True, tls_ca_file=access.tls_ca, **roles)
+
+
+@contextmanager
+def _configured() -> Iterator[str]:
+    """Apply the settings, and keep Dask's log off the terminal. Yield a directory for a worker's scratch files."""
+    log = logging.getLogger("distributed")
+    with ExitStack() as stack:
+        stack.enter_context(dask.config.set(SETTINGS))
+        stack.callback(log.setLevel, log.level)
+        log.setLevel(logging.CRITICAL + 1)
+        yield stack.enter_context(tempfile.TemporaryDirectory(prefix="runbook-dask-", ignore_cleanup_errors=True))
+
+
+@contextmanager
+def connected(access: FleetAccess, directory: Path, outputs: Path) -> Iterator[Client]:
+    """Yield a client of the scheduler. Raises ParameterError and SchedulerLost.
+
+    Without a scheduler in `access`, this process is scheduler and worker, and its sites run in `directory` and write
+    to `outputs`. They use TLS with a key of their own, since other users of the machine can reach loopback.
+    """
+    with _configured() as scratch, ExitStack() as stack:
+        if access.scheduler:
+            address, security = access.scheduler, security_of(access)
+        else:
+            station, security = stack.enter_context(closing(Station(directory, outputs))), Security.temporary()
+            cluster = LocalCluster(
+                processes=False,
+                n_workers=1,
+                threads_per_worker=access.parallel or at_once(),
+                host="127.0.0.1",
+                security=security,
+                scheduler_kwargs=NO_HTTP,
+                name=socket.gethostname(),
+                memory_limit=0,
+                local_directory=scratch,
+                silence_logs=False,
+            )
+            address = stack.enter_context(cluster).scheduler_address
+            stations[cluster.workers[0]] = station
+        try:
+            client = Client(address, security=security, timeout=ANSWER, set_as_default=False, direct_to_workers=False)
+        except (OSError, RuntimeError) as error:
+            hint = "start it with `runbook fleet scheduler`, and check the certificates"
+            raise SchedulerLost(
+                f"{address}: no connection to the scheduler: {error.__cause__ or error}", hint
+            ) from None
+        stack.callback(client.close, timeout=5)
+        yield client
+
+
+def serve_scheduler(access: FleetAccess, ready: Callable[[str], None]) -> None:
+    """Run a scheduler at the address of `access` until the process is ended. `ready` is called with its address.
+
+    Raises ParameterError, and RunbookError if it cannot listen there.
+    """
+    security, parts = security_of(access, "ADDRESS"), urlsplit(access.scheduler)
+
+    async def serve() -> None:
+        where: dict[str, Any] = {"protocol": parts.scheme, "host": parts.hostname, "port": parts.port}
+        async with Scheduler(security=security, **where, **NO_HTTP) as scheduler:
+            ready(scheduler.listen_address)
+            await scheduler.finished()
+
+    with _configured(), _listening(access.scheduler):
+        asyncio.run(serve())
+
+
+def serve_worker(
+    access: FleetAccess, outputs: Path, reaches: Collection[str], listen: str, report: Callable[[str], None]
+) -> None:
+    """Run a worker in the working directory until the process is ended. It joins again if the scheduler is restarted.
+
+    `reaches` has its resources, `listen` the `HOST:PORT` at which the scheduler reaches it, or nothing. Raises
+    ParameterError, and RunbookError if it cannot listen there.
+    """
+    security, slots = security_of(access, "ADDRESS"), access.parallel or at_once()
+    where: dict[str, Any] = {}
+    if listen:
+        address = f"{urlsplit(access.scheduler).scheme}://{listen}"
+        security_of(msgspec.structs.replace(access, scheduler=address), "--listen")
+        where = {
+            "protocol": urlsplit(address).scheme,
+            "host": urlsplit(address).hostname,
+            "port": urlsplit(address).port,
+        }
+
+    async def serve(station: Station, scratch: str) -> None:
+        while True:
+            name = f"{socket.gethostname()}-{secrets.token_hex(2)}"
+            worker = Worker(
+                access.scheduler,
+                name=name,
+                security=security,
+                nthreads=slots,
+                resources=dict.fromkeys(reaches, slots),
+                memory_limit=0,
+                local_directory=scratch,
+                **where,
+                **NO_HTTP,
+            )
+            stations[worker] = station
+            report(f"waiting for {access.scheduler}")
+            async with worker:
+                report(f"{name} has joined at {worker.address}, for {plural(slots, 'site')} at once")
+                await worker.finished()
+
+    with _configured() as scratch, closing(Station(Path.cwd(), outputs)) as station, _listening(listen or "worker"):
+        asyncio.run(serve(station, scratch))
+
+
+@contextmanager
+def _listening(address: str) -> Iterator[None]:
+    try:
+        yield
+    except (OSError, RuntimeError) as error:  # Dask wraps the error of a start
+        hint = "check the address, the port and the certificates"
+        raise RunbookError(f"{address}: cannot start: {error.__cause__ or error}", hint) from error

@@ -1,0 +1,249 @@
+"""Send the sites of a wave to workers, and record how each ends.
+
+Dask may run a task again, and cannot tell a dead worker from one that is cut off. So Dask chooses nothing here. The
+journal names a site's record and its station before the first job is sent, and all jobs of the site go to that station,
+which looks for the record before it does anything.
+"""
+
+from __future__ import annotations
+
+import queue
+import time
+from asyncio import CancelledError
+from collections import Counter, deque
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+import msgspec
+from distributed import Client, Future
+
+from runbook.errors import RecordError
+from runbook.fleet import station, transfer
+from runbook.fleet.cluster import ANSWER
+from runbook.fleet.history import SiteState
+from runbook.fleet.job import SiteAnswer, SiteJob, records_of
+from runbook.fleet.order import QUESTIONS
+from runbook.fleet.record import FleetRecord
+from runbook.fleet.results import UNHEALTHY, SiteResult
+from runbook.fleet.roster import FleetWorker, Roster
+from runbook.fleet.stopping import StopRequest
+from runbook.fleet.waves import ErrorBudget
+from runbook.outcomes import Outcome
+from runbook.records import record
+
+LOOK = 0.5
+"""Seconds between two looks at the workers."""
+MOST_LOSSES = 2
+"""How often a site is sent again after it was lost: the site itself may be what kills its process."""
+
+
+@dataclass(frozen=True)
+class Destination:
+    """The workers that may take a site: those with a `resource`, and of them those of one `station` if it is set."""
+
+    resource: str
+    station: str
+
+
+@dataclass(frozen=True)
+class SentJob:
+    state: SiteState
+    worker: FleetWorker
+    future: Future[bytes]
+
+
+class Dispatcher:
+    """Runs the waves of one attempt of a fleet run. `errors` has the sites that have ended with one in this attempt.
+
+    `outputs` is where records come home. `addresses` has, for each site that is to run, what its rollout locks.
+    """
+
+    def __init__(
+        self,
+        client: Client,
+        fleet: FleetRecord,
+        store: transfer.RecordStore | None,
+        outputs: Path,
+        addresses: Mapping[str, set[tuple[str, int]]],
+        stop: StopRequest,
+    ) -> None:
+        self._client, self._fleet, self._store, self._outputs = client, fleet, store, outputs
+        self._addresses, self._stop = addresses, stop
+        self._history, self._roster = fleet.history, Roster(client, fleet.note)
+        self.budget = ErrorBudget.of(fleet.history.order, len(fleet.history.states))
+        self.errors: set[str] = set()
+        self._waiting: dict[Destination, deque[SiteState]] = {}
+        self._unserved: dict[Destination, float] = {}  # since when there is no worker
+        self._sent: dict[str, SentJob] = {}
+        self._ended: queue.SimpleQueue[SentJob] = queue.SimpleQueue()
+        self._losses: Counter[str] = Counter()
+        self._looked = -LOOK
+        self._is_interrupted = False
+        client.subscribe_topic(self._history.name, self._announced)
+
+    def run(self, sites: Iterable[SiteState]) -> None:
+        """Run sites until all have ended, or no further one may start. Raises SchedulerLost and RecordError."""
+        self._waiting = {}
+        for state in sites:
+            self._queue_of(state).append(state)
+        while self._sent or any(sites and self._may_start(sites[0]) for sites in self._waiting.values()):
+            self._look()
+            for destination, waiting in self._waiting.items():
+                self._start(destination, waiting)
+            with suppress(queue.Empty):
+                self._conclude(self._ended.get(timeout=LOOK))
+                while True:  # all errors count before the next site starts
+                    self._conclude(self._ended.get_nowait())
+
+    def give_up(self, reason: str) -> None:
+        """Record the sites that run as unknown."""
+        for sent in list(self._sent.values()):
+            self._finish(sent.state, SiteResult.unknown(reason))
+
+    # starting
+
+    def _queue_of(self, state: SiteState) -> deque[SiteState]:
+        bound = state.station or (state.site.plan.station if state.site.plan else "")
+        is_question = self._history.order.command in QUESTIONS  # may be asked again anywhere
+        return self._waiting.setdefault(Destination(state.site.worker, "" if is_question else bound), deque())
+
+    def _may_start(self, state: SiteState) -> bool:
+        """Return whether a site may be sent. One that was lost counts as an error, but is sent to find out."""
+        return not self._stop.signal and (state.site.name in self._losses or not self.budget.exceeded(len(self.errors)))
+
+    def _start(self, destination: Destination, waiting: deque[SiteState]) -> None:
+        reaching = self._roster.reaching(destination.resource)
+        workers = [worker for worker in reaching if not worker.refusal and destination.station in ("", worker.station)]
+        if workers or not waiting:
+            self._unserved.pop(destination, None)
+        elif time.monotonic() - self._unserved.setdefault(destination, time.monotonic()) >= self._timeout:
+            while waiting and self._may_start(waiting[0]):
+                self._fail_without_worker(waiting.popleft(), destination, reaching)
+        while workers and waiting and self._may_start(waiting[0]):
+            if 0 < self._history.access.parallel <= len(self._sent) or not (worker := self._free(workers, waiting[0])):
+                break
+            self._send(waiting.popleft(), worker)
+
+    @property
+    def _timeout(self) -> int:
+        return self._history.access.worker_timeout
+
+    def _free(self, workers: list[FleetWorker], state: SiteState) -> FleetWorker | None:
+        """Return the least busy worker that can start a site now.
+
+        Closed networks often have the same addresses, and on one machine the applies of such sites lock each other out.
+        """
+        busy = Counter(sent.worker for sent in self._sent.values())
+        locked: set[str] = set()
+        if self._history.order.options.get("mode") == "apply":
+            own = self._addresses[state.site.name]
+            locked = {sent.worker.machine for name, sent in self._sent.items() if own & self._addresses[name]}
+        free = (worker for worker in workers if busy[worker] < worker.slots and worker.machine not in locked)
+        return min(free, key=lambda worker: busy[worker] / worker.slots, default=None)
+
+    def _fail_without_worker(self, state: SiteState, destination: Destination, reaching: list[FleetWorker]) -> None:
+        wanted = f"with the resource {destination.resource}" if destination.resource else "without a resource"
+        missing = f"no worker {wanted} joined"
+        if destination.station:
+            missing = f"the worker that has its {'record' if state.jobs else 'plan'} did not come back"
+        refusals = dict.fromkeys(
+            f"; {worker.name} is refused: {worker.refusal}" for worker in reaching if worker.refusal
+        )
+        reason = f"{missing} within {self._timeout} s{''.join(refusals)}"
+        if state.jobs and state.result is not None:  # what is known of its earlier jobs stays true
+            self._finish(state, msgspec.structs.replace(state.result, reason=f"{state.result.reason}; {reason}"))
+        else:
+            self._finish(state, SiteResult.refused(reason))
+
+    def _send(self, state: SiteState, worker: FleetWorker) -> None:
+        name, order = state.site.name, self._history.order
+        job = SiteJob(
+            run=self._history.name,
+            number=state.jobs + 1,
+            station=worker.station,
+            order=order,
+            site=state.site,
+            record="" if order.command in QUESTIONS else state.record or record.new_name(name),
+            resumes=(Outcome.DIED,) if name in self._losses else (Outcome.DIED, Outcome.FAILED),
+            store=self._history.access.store,
+        )
+        self._fleet.add(
+            "site_started", site=name, job=job.number, record=job.record, station=job.station, worker=worker.name
+        )
+        future = self._client.submit(
+            station.carry_out,
+            msgspec.json.encode(job),
+            key=("site", job.run, name, job.number),
+            workers=[worker.address],
+            allow_other_workers=False,
+            resources={state.site.worker: 1} if state.site.worker else None,
+            retries=0,
+        )
+        sent = self._sent[name] = SentJob(state, worker, future)
+        future.add_done_callback(lambda _: self._ended.put(sent))
+
+    # ending
+
+    def _look(self) -> None:
+        """Notice workers that joined or were lost, and a request to interrupt."""
+        if time.monotonic() - self._looked < LOOK:
+            return
+        self._roster.refresh()
+        self._looked = time.monotonic()
+        for sent in [sent for sent in self._sent.values() if not sent.worker.is_alive]:
+            self._lose(sent, f"the worker {sent.worker.name} was lost")
+        if self._stop.is_urgent and self._sent and not self._is_interrupted:
+            self._is_interrupted = True
+            workers = list({sent.worker.address for sent in self._sent.values()})
+            with suppress(OSError):  # a worker or scheduler that does not answer is noticed at the next look
+                self._client.run(
+                    station.interrupt, self._history.name, workers=workers, on_error="ignore", callback_timeout=ANSWER
+                )
+
+    def _announced(self, event: tuple[float, list[str]]) -> None:
+        name, chapter = event[1]
+        if name in self._sent:
+            self._history.states[name].doing = chapter
+
+    def _conclude(self, sent: SentJob) -> None:
+        if self._sent.get(sent.state.site.name) is not sent:  # it was given up
+            return
+        try:
+            answer = msgspec.json.decode(sent.future.result(timeout=ANSWER), type=SiteAnswer)
+        except (Exception, CancelledError) as error:  # noqa: BLE001 (Dask's errors, and whatever the task raised)
+            self._lose(sent, f"no answer from the worker {sent.worker.name}: {str(error) or type(error).__name__}")
+        else:
+            self._finish(sent.state, self._result(sent.state, answer))
+
+    def _lose(self, sent: SentJob, reason: str) -> None:
+        """Record a site as unknown, and send it again: its station continues it, or reports how it ended."""
+        self._finish(sent.state, SiteResult.unknown(reason))
+        self._losses[sent.state.site.name] += 1
+        if self._losses[sent.state.site.name] <= MOST_LOSSES:
+            self._queue_of(sent.state).appendleft(sent.state)
+
+    def _result(self, state: SiteState, answer: SiteAnswer) -> SiteResult:
+        if answer.result is not None:
+            return answer.result
+        if not answer.sha256:
+            return SiteResult.unknown(answer.error) if answer.begun else SiteResult.refused(answer.error)
+        directory = records_of(state.site.name, self._outputs)
+        try:
+            if self._store is None:
+                transfer.require_intact(directory / state.record, answer.sha256)
+            else:
+                self._store.fetch(directory, state.record, answer.sha256)
+            result = SiteResult.of(record.history_of(directory / state.record), answer.sha256)
+        except RecordError as error:
+            return SiteResult.unknown(f"its record did not come home: {error}")
+        if answer.worsened:
+            return msgspec.structs.replace(result, outcome=UNHEALTHY, status=1, reason="; ".join(answer.worsened))
+        return msgspec.structs.replace(result, reason=answer.error) if answer.error else result
+
+    def _finish(self, state: SiteState, result: SiteResult) -> None:
+        if sent := self._sent.pop(state.site.name, None):
+            sent.future.release()  # Dask forgets the task, and does not start it if it has not yet
+        self._fleet.add("site_finished", site=state.site.name, result=result)
+        (self.errors.add if result.is_error else self.errors.discard)(state.site.name)

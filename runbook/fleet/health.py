@@ -1,0 +1,60 @@
+"""The state of a cluster: as the answer to `check` and `status`, and before and after a change."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from runbook.concurrency import poll
+from runbook.findings import Severity
+from runbook.fleet.results import SiteResult
+from runbook.operations.status import ClusterStatus
+from runbook.services.overview import preflight
+from runbook.site import Site
+
+SETTLING = 60.0
+"""Seconds in which a cluster must work as well as before a change: a leader is elected, or an app deployed."""
+_RANKS: Mapping[str, int] = {Severity.OK: 0, Severity.WARNING: 1, Severity.UNKNOWN: 2, Severity.PROBLEM: 2}
+
+
+def status(site: Site) -> SiteResult:
+    """Return what `runbook status` finds. Raises SecretError."""
+    result = ClusterStatus.ask(site)
+    ill = [part for part in result.parts if part.state is not Severity.OK]
+    reason = "; ".join(f"{part.part}: {part.summary}" for part in ill) if result.parts else "it has no service to ask"
+    causes = tuple(f"{part.part}: {part.state}" for part in ill)
+    return SiteResult(result.state.value, result.exit_status, reason, causes=causes)
+
+
+def check(site: Site) -> SiteResult:
+    """Return what `runbook check` finds."""
+    result = preflight.run(site)
+    found = [(problem.field, f"{problem.place}: {problem.field}: {problem.message}") for problem in result.problems]
+    for severity in (Severity.PROBLEM, Severity.WARNING):
+        for name, findings in result.checks.items():
+            found += [(f"{name}: {severity}", item.summary) for item in findings if item.severity is severity]
+    found += [(f"{problem.field}: no effect", f"{problem.field}: {problem.message}") for problem in result.unused]
+    outcome = Severity.PROBLEM if not result.ok else Severity.WARNING if found else Severity.OK
+    reason = found[0][1] + f" (and {len(found) - 1:,} more)" * (len(found) > 1) if found else ""
+    return SiteResult(outcome.value, int(not result.ok), reason, causes=tuple(dict(found)))
+
+
+def states(site: Site) -> dict[str, str]:
+    """Return the state of each part of the cluster. Raises SecretError."""
+    return {part.part: part.state.value for part in ClusterStatus.ask(site).parts}
+
+
+def worsened(site: Site, before: Mapping[str, str], *, may_reduce: bool) -> tuple[str, ...]:
+    """Return a line for each part that stays worse than `before` for `SETTLING` seconds.
+
+    So a member that was down already, or a chapter that was never rolled out, does not count. `may_reduce` accepts a
+    part that works with less than it should have: that is the purpose of an operation such as a drain.
+    """
+
+    def lines() -> tuple[str, ...]:
+        return tuple(
+            f"{part.part}: {part.state}, was {before[part.part]}: {part.summary}"
+            for part in ClusterStatus.ask(site).parts
+            if _RANKS[part.state] > max(_RANKS[before.get(part.part, Severity.UNKNOWN)], may_reduce)
+        )
+
+    return poll(lines, until=lambda worse: not worse, seconds=SETTLING, interval=2.0)

@@ -1,0 +1,167 @@
+"""The state of a fleet run, reconstructed from its journal. docs/record-format.md describes the events."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field
+from datetime import datetime
+
+import msgspec
+
+from runbook.fleet import results
+from runbook.fleet.order import FleetAccess, FleetOrder, FleetSite
+from runbook.fleet.results import NOT_STARTED, RUNNING, UNHEALTHY, UNKNOWN, SiteResult
+from runbook.outcomes import Outcome
+from runbook.records.journal import Entry
+
+ORDER = (NOT_STARTED, RUNNING, *list(Outcome)[:6], "warning", "drift", "problem", UNHEALTHY, "failed", "died", UNKNOWN)
+"""The states of sites, from the least to the most urgent."""
+
+
+@dataclass
+class SiteState:
+    """A site in a run. `jobs` counts those that were sent for it; `station` got the first, and gets all others.
+
+    `result` is None before the first job, and while one runs. `doing` is the chapter that its worker last announced.
+    """
+
+    site: FleetSite
+    wave: int
+    jobs: int = 0
+    record: str = ""
+    station: str = ""
+    worker: str = ""
+    started: str = ""
+    seconds: float | None = None
+    result: SiteResult | None = None
+    doing: str = ""
+
+    @property
+    def outcome(self) -> str:
+        return self.result.outcome if self.result else RUNNING if self.jobs else NOT_STARTED
+
+    @property
+    def is_done(self) -> bool:
+        """Whether the site ended without an error: a resumed run leaves it alone."""
+        return self.result is not None and not self.result.is_error
+
+
+@dataclass
+class FleetHistory:
+    """One fleet run.
+
+    `stopped` is why its last attempt left sites out. `waiting` is the number of the wave that it left for lack of an
+    approval, and `approved` has the waves that got one.
+    """
+
+    opened: Entry = field(default_factory=dict)
+    order: FleetOrder = field(default_factory=lambda: FleetOrder(command=""))
+    access: FleetAccess = field(default_factory=FleetAccess)
+    states: dict[str, SiteState] = field(default_factory=dict)
+    notes: list[str] = field(default_factory=list)
+    approved: set[int] = field(default_factory=set)
+    attempts: int = 1
+    stopped: str = ""
+    waiting: int = 0
+    finished: str = ""
+    closed: bool = False
+
+    @classmethod
+    def of(cls, entries: Iterable[Entry]) -> FleetHistory:
+        """Return the run that these entries describe. Raises one of `journal.MALFORMED` if they do not."""
+        history = cls()
+        for entry in entries:
+            history.add(entry)
+        return history
+
+    def add(self, entry: Entry) -> None:
+        """Add the entry that follows in the journal."""
+        self.finished = entry["time"]
+        match entry["event"]:
+            case "run_opened":
+                self.opened = entry
+                self.order = msgspec.convert(entry["order"], FleetOrder)
+                self.access = msgspec.convert(entry["access"], FleetAccess)
+                for number, wave in enumerate(msgspec.convert(entry["waves"], list[list[FleetSite]]), 1):
+                    self.states |= {site.name: SiteState(site, number) for site in wave}
+            case "run_resumed":
+                self.abandon()
+                self.access = msgspec.convert(entry["access"], FleetAccess)
+                self.order = msgspec.structs.replace(self.order, max_errors=entry["max_errors"])
+                self.attempts, self.stopped, self.waiting, self.closed = self.attempts + 1, "", 0, False
+            case "wave_approved":
+                self.approved.add(entry["wave"])
+            case "site_started":
+                state = self.states[entry["site"]]
+                state.jobs, state.record, state.station = entry["job"], entry["record"], entry["station"]
+                state.worker, state.started, state.seconds, state.result = entry["worker"], entry["time"], None, None
+            case "site_finished":
+                state = self.states[entry["site"]]
+                if state.outcome == RUNNING:
+                    began, ended = map(datetime.fromisoformat, (state.started, entry["time"]))
+                    state.seconds = (ended - began).total_seconds()
+                state.result, state.doing = msgspec.convert(entry["result"], SiteResult), ""
+            case "note":
+                self.notes.append(entry["text"])
+            case "run_closed":
+                self.abandon()
+                self.stopped, self.waiting, self.closed = entry["stopped"], entry["waiting"], True
+
+    def abandon(self) -> None:
+        """Take it that the command has ended: a site without a result is unknown, not running."""
+        for state in self.having(RUNNING):
+            state.result = SiteResult.unknown("the fleet command ended before it had the result")
+
+    def having(self, outcome: str) -> Iterator[SiteState]:
+        return (state for state in self.states.values() if state.outcome == outcome)
+
+    @property
+    def name(self) -> str:
+        return str(self.opened["run"])
+
+    @property
+    def waves(self) -> list[list[SiteState]]:
+        waves: dict[int, list[SiteState]] = {}
+        for state in self.states.values():
+            waves.setdefault(state.wave, []).append(state)
+        return list(waves.values())
+
+    @property
+    def counts(self) -> dict[str, int]:
+        """The number of sites in each state, the most urgent first."""
+        counts = Counter(state.outcome for state in self.states.values())
+        return {outcome: counts[outcome] for outcome in sorted(counts, key=ORDER.index, reverse=True)}
+
+    @property
+    def status(self) -> int:
+        """The exit status of the worst site; 4 if none has an error, but some have no result."""
+        ended = [state.result for state in self.states.values() if state.result]
+        if len(ended) < len(self.states) and not any(result.is_error for result in ended):
+            return 4
+        return results.worst(result.status for result in ended)
+
+    @property
+    def outcome(self) -> str:
+        """The outcome of the worst site; `stopped` or `running` if none has an error, but some have no result."""
+        worst = [state.outcome for state in self.states.values() if state.result and state.result.status == self.status]
+        return max(worst, key=ORDER.index, default=RUNNING if RUNNING in self.counts else "stopped")
+
+    @property
+    def causes(self) -> dict[str, list[str]]:
+        """The sites that have each cause of drift, the most frequent cause first."""
+        sites: dict[str, list[str]] = {}
+        for name, state in self.states.items():
+            for cause in state.result.causes if state.result else ():
+                sites.setdefault(cause, []).append(name)
+        return dict(sorted(sites.items(), key=lambda item: -len(item[1])))
+
+    @property
+    def versions(self) -> dict[tuple[str, str], list[str]]:
+        """The sites that have each program and version."""
+        sites: dict[tuple[str, str], list[str]] = {}
+        for name, state in self.states.items():
+            for program, versions in state.result.versions.items() if state.result else ():
+                for version in versions:
+                    sites.setdefault((program, version), []).append(name)
+        return dict(sorted(sites.items()))

@@ -1,0 +1,125 @@
+"""A fleet run as others read it, while it runs or later: in `runbook fleet show` and in notebooks/fleet.ipynb."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Self
+
+from runbook.concurrency import poll
+from runbook.errors import RecordError
+from runbook.fleet import record as fleet_record
+from runbook.fleet import tables
+from runbook.fleet.history import FleetHistory
+from runbook.fleet.job import records_of
+from runbook.paths import upwards
+from runbook.records import attempts, files, record, verification
+
+if TYPE_CHECKING:
+    from runbook.views.tables import Table
+
+
+@dataclass(frozen=True)
+class FleetRun:
+    """The record of a fleet run. Each method reads it anew, and raises RecordError if it cannot be read.
+
+    run = FleetRun.find("last")
+    run.sites().frame.query("outcome == 'drift'")
+    """
+
+    directory: Path
+
+    @classmethod
+    def find(cls, reference: str = "last", outputs: str | Path = "outputs") -> Self:
+        """Return a run by its path, its name in `outputs`, the beginning of that name, or `last`.
+
+        Raises RecordError if there is none, or several.
+        """
+        runs = fleet_record.runs_in(upwards(outputs))
+        try:
+            directory = record.find(reference, runs)
+        except RecordError as error:
+            raise RecordError(error.message, f"name one of the directories in {runs}") from None
+        fleet_record.read(directory)
+        return cls(directory)
+
+    @property
+    def outputs(self) -> Path:
+        """The directory that has the fleet runs and the records of their sites."""
+        return record.parent_of(self.directory).parent
+
+    def is_running(self) -> bool:
+        """Return whether a command is writing the record."""
+        if not record.claim(self.directory):
+            return True
+        record.release(self.directory)
+        return False
+
+    def history(self) -> FleetHistory:
+        """Return the state of the run. If its command has died, no site is `running`."""
+        is_running, history = self.is_running(), fleet_record.read(self.directory)
+        if not is_running and not history.closed:
+            history.abandon()
+            history.stopped = "the fleet command ended without closing its record"
+        return history
+
+    def sites(self) -> Table:
+        """Return a row for each site: its wave, outcome, changed and differing steps, seconds, worker, details, record."""
+        return tables.of_sites(self.history())
+
+    def follow(self) -> Table:
+        """Show `sites` in a notebook until the run ends, and return its last state."""
+        from IPython.display import clear_output, display
+
+        def show(_: bool) -> None:
+            clear_output(wait=True)
+            display(self.sites())
+
+        poll(self.is_running, until=lambda running: not running, seconds=math.inf, interval=2.0, waiting=show)
+        clear_output(wait=True)
+        return self.sites()
+
+    def causes(self) -> Table:
+        """Return a row for each cause of drift, with the number and the names of its sites."""
+        rows = [(cause, len(names), ", ".join(names)) for cause, names in self.history().causes.items()]
+        return _table(rows, ["cause", "count", "sites"], "differences by cause")
+
+    def versions(self) -> Table:
+        """Return a row for each program and version, with the number and the names of its sites."""
+        rows = [(*key, len(names), ", ".join(names)) for key, names in self.history().versions.items()]
+        return _table(rows, ["program", "version", "count", "sites"], "versions")
+
+    def faults(self) -> list[str]:
+        """Return a line for each modification of this record and of the records of its sites. Every byte is read."""
+        history, faults = self.history(), list(map(str, fleet_record.verify(self.directory)))
+        if history.closed and not (summary := self.directory / fleet_record.SUMMARY).exists() and not self.is_running():
+            faults.append(f"{summary}: {verification.UNFINISHED}")
+        for name, state in history.states.items():
+            if state.result and state.result.record:
+                faults += _faults(records_of(name, self.outputs) / state.result.record, state.result.sha256)
+        return faults
+
+    def __repr__(self) -> str:
+        history = self.history()
+        return f"{history.name}: {history.outcome}: {tables.counts(history)}"
+
+
+def _faults(directory: Path, sha256: str) -> Iterator[str]:
+    if not directory.exists():
+        yield f"{directory}: removed"
+        return
+    verified = verification.verify(directory)
+    yield from (*map(str, verified.faults), *verified.unverified)
+    places = (place / record.RECORD for place in (directory, *attempts.directories(directory)))  # it may be resumed
+    if verified.ok and sha256 not in (files.digest(path) for path in places if path.exists()):
+        yield f"{directory}: not the record that the fleet run received"
+
+
+def _table(rows: Sequence[tuple[object, ...]], columns: list[str], caption: str) -> Table:
+    import pandas as pd
+
+    from runbook.views.tables import Table
+
+    return Table(pd.DataFrame(rows, columns=columns), caption)

@@ -1,0 +1,101 @@
+"""How a site ended: from its verified record, or from the answer to a question that leaves none."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+import msgspec
+
+from runbook import outcomes
+from runbook.outcomes import Outcome
+from runbook.records.coverage import Coverage
+from runbook.records.history import History, expected_gates
+
+NOT_STARTED, RUNNING, UNKNOWN, UNHEALTHY = "not started", "running", "unknown", "unhealthy"
+"""The states of a site besides the outcomes of records. `unhealthy`: the run ended well, the cluster works worse."""
+STATUSES = (0, 3, 1, 4)
+"""Exit statuses from best to worst: none, drift, failed, died or unknown."""
+_OF_OUTCOME = {Outcome.DRIFT: 3, Outcome.FAILED: 1, Outcome.DIED: 4}
+
+
+class SiteResult(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The end of one site.
+
+    status: the exit status that the command has for this site alone.
+    record, sha256: the name of its record and the SHA-256 of its `record.json`, if that came home intact.
+    changed, differing: the number of steps that changed something, and of those that found a difference and left it.
+    causes: what differs or does not hold, without the names of hosts, so that sites can be grouped by it.
+    gates: those that a plan foresees.
+    limits: what qualifies the outcome: skipped sections, a scope, changes without a result.
+    versions: the versions of each program on its hosts.
+    """
+
+    outcome: str
+    status: int
+    reason: str = ""
+    record: str = ""
+    sha256: str = ""
+    changed: int = 0
+    differing: int = 0
+    causes: tuple[str, ...] = ()
+    gates: tuple[str, ...] = ()
+    limits: tuple[str, ...] = ()
+    versions: dict[str, list[str]] = {}
+
+    @classmethod
+    def unknown(cls, reason: str) -> SiteResult:
+        """Return the result of a site that may have been changed, or may still be."""
+        return cls(UNKNOWN, 4, reason)
+
+    @classmethod
+    def refused(cls, reason: str) -> SiteResult:
+        """Return the result of a site on which nothing was done."""
+        return cls(Outcome.FAILED.value, 1, f"nothing was done: {reason}")
+
+    @classmethod
+    def of(cls, history: History, sha256: str) -> SiteResult:
+        """Return the result in a closed record."""
+        counts = history.counts
+        failures = [f"{chapter.number} {chapter.outcome}: {reason}" for chapter, reason in history.failures]
+        versions: dict[str, set[str]] = {}
+        for program, version in (item for of_host in history.versions.values() for item in of_host.items()):
+            versions.setdefault(program, set()).add(version)
+        return cls(
+            history.outcome.value,
+            _OF_OUTCOME.get(history.outcome, 0),
+            history.stopped or next(iter(failures), ""),
+            history.opened["record"],
+            sha256,
+            changed=counts["changed"],
+            differing=counts["would_change"],
+            causes=tuple(dict.fromkeys(_causes(history))),
+            gates=tuple(
+                f"{gate['name']} in {gate['section']}{', OUTAGE' if gate['outage'] else ''}: {gate['question']}"
+                for gate in expected_gates(history.sections)
+            ),
+            limits=(*history.unknown, *Coverage.of(history).lines()),
+            versions={program: sorted(values) for program, values in versions.items()},
+        )
+
+    @property
+    def is_error(self) -> bool:
+        """Whether the site counts for `--max-errors`, and runs again if the fleet run is resumed. Drift does not."""
+        return self.status not in (0, 3)
+
+
+def worst(statuses: Iterable[int]) -> int:
+    """Return the worst exit status; 0 if there is none."""
+    return max(statuses, key=STATUSES.index, default=0)
+
+
+def _causes(history: History) -> Iterator[str]:
+    for section in (section for chapter in history.last_runs for section in chapter.counted):
+        place = f"{section.number} {section.title}".strip()
+        for event in (*section.steps, *section.checks):
+            outcome = outcomes.of_event(event, section.mode)
+            if outcome in (Outcome.DRIFT, Outcome.WOULD_CHANGE):
+                yield f"{place}: {event['step']}"
+            elif outcome is Outcome.FAILED and event["event"] == "check":
+                yield f"{place}: does not hold: {event['name']}"
+        if section.drift:
+            yield place

@@ -1,0 +1,72 @@
+"""A fleet run of mode `plan` as the approval of its apply: `--plan RUN`."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Self
+
+import msgspec
+
+from runbook.errors import ParameterError, Problem
+from runbook.fleet.history import FleetHistory
+from runbook.fleet.order import FleetOrder, FleetSite, SitePlan, refusal
+from runbook.fleet.reading import FleetRun
+from runbook.rollout.reviewed_plan import AGAIN, FIXED
+
+
+@dataclass(frozen=True)
+class FleetPlan:
+    """An intact, closed fleet run of mode `plan`. Each site applies its own plan, and approves only what that shows."""
+
+    history: FleetHistory
+
+    @classmethod
+    def of(cls, run: FleetRun) -> Self:
+        """Read a run. Raises ParameterError if it cannot approve an apply, and RecordError."""
+        history = run.history()
+        if history.order.options.get("mode") != "plan":
+            raise refusal("--plan", f"{history.name} is no plan", "make one with `runbook fleet plan` or --mode plan")
+        if not history.closed:
+            raise refusal("--plan", f"{history.name} has not ended", "wait for it, or resume it")
+        if faults := run.faults():
+            raise refusal("--plan", faults[0], AGAIN)
+        return cls(history)
+
+    @property
+    def files(self) -> list[Path]:
+        """The parameter files of its sites."""
+        return [Path(state.site.file) for state in self.history.states.values()]
+
+    def order(self, given: FleetOrder) -> FleetOrder:
+        """Return the order of the apply, with what the plan selected. Raises ParameterError for a conflict."""
+        planned = self.history.order.options
+        if given.options.get("operation") != planned.get("operation"):
+            command = f"operate {planned['operation']} --mode apply" if "operation" in planned else "apply"
+            raise refusal("--plan", f"{self.history.name} is for `runbook fleet {command}`", "use that command")
+        for name in FIXED:
+            if name in given.options and given.options[name] != planned.get(name):
+                option = "-p" if name == "parameters" else f"--{name}"
+                raise refusal(option, f"differs from the plan {self.history.name}", f"remove it, or {AGAIN}")
+        kept = {name: planned[name] for name in (*FIXED, "notebooks") if name in planned}
+        return msgspec.structs.replace(given, options=kept | given.options, plan=self.history.name)
+
+    def approve(self, sites: Sequence[FleetSite]) -> list[FleetSite]:
+        """Return the sites with their plans. Raises ParameterError for all that have none, or have changed since."""
+        approved, problems = [], []
+        for site in sites:
+            state = self.history.states.get(site.name)
+            if state is None or state.result is None or not state.is_done:
+                cause = f"the site is {state.outcome} there" if state else "the site is not in it"
+                message = f"{self.history.name} does not show its changes: {cause}"
+                problems.append(Problem(Path(site.file), 0, "", message, f"name only the other sites, or {AGAIN}"))
+            elif (site.parameters, site.notebooks) != (state.site.parameters, state.site.notebooks):
+                what = "changed" if site.parameters != state.site.parameters else "the notebooks changed"
+                problems.append(Problem(Path(site.file), 0, "", f"{what} since {self.history.name}", AGAIN))
+            else:
+                plan = SitePlan(state.result.record, state.result.sha256, state.station)
+                approved.append(msgspec.structs.replace(site, plan=plan))
+        if problems:
+            raise ParameterError(problems)
+        return approved

@@ -1,0 +1,110 @@
+"""The workers of a scheduler: which sites each reaches, and whether it is alive and may be used."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from distributed import Client
+
+from runbook.fleet import station
+from runbook.fleet.cluster import ANSWER, SchedulerLost, is_protected
+
+SILENCE = 30.0
+"""Seconds without a heartbeat after which a worker is lost. Dask's default is five minutes."""
+
+
+@dataclass(eq=False)
+class FleetWorker:
+    """A worker, for as long as it stays with the scheduler. `refusal` is why it gets no site.
+
+    `heartbeat` is its last one by the scheduler's clock, `heard` when that changed by this machine's.
+    """
+
+    address: str
+    name: str
+    resources: frozenset[str]
+    slots: int
+    station: str = ""
+    machine: str = ""
+    refusal: str = ""
+    heartbeat: float = 0.0
+    heard: float = 0.0
+    is_present: bool = True
+
+    @property
+    def is_alive(self) -> bool:
+        return self.is_present and time.monotonic() - self.heard < SILENCE
+
+
+class Roster:
+    """The workers as they were at the last `refresh`. `note` is called for each worker that is refused."""
+
+    def __init__(self, client: Client, note: Callable[[str], None]) -> None:
+        self._client, self._note = client, note
+        self._software = station.software()
+        self._workers: dict[tuple[str, str], FleetWorker] = {}
+        self._reaching: dict[str, list[FleetWorker]] = {}
+
+    def reaching(self, resource: str) -> list[FleetWorker]:
+        """Return the living workers with a resource, refused ones too; for an empty one, those without any."""
+        return [worker for worker in self._reaching.get(resource, ()) if worker.is_alive]
+
+    def refresh(self) -> None:
+        """Ask the scheduler for its workers, and examine new ones. Raises SchedulerLost."""
+        try:
+            if (scheduler := self._client.scheduler) is None or self._client.status != "running":
+                raise ConnectionError("the connection was closed")
+            listed = self._client.sync(scheduler.identity, n_workers=-1, callback_timeout=ANSWER)["workers"]
+        except (OSError, RuntimeError) as error:
+            raise SchedulerLost(f"the scheduler is lost: {str(error) or 'no answer'}") from error
+        present = {(address, str(data["name"])): data for address, data in listed.items()}
+        for key in self._workers.keys() - present:
+            self._workers.pop(key).is_present = False
+        joined = {
+            key: data for key, data in present.items() if key not in self._workers and data["status"] == "running"
+        }
+        self._workers |= self._examined(joined)
+        self._reaching = {}
+        for key, worker in self._workers.items():
+            if worker.heartbeat != present[key]["last_seen"]:
+                worker.heartbeat, worker.heard = present[key]["last_seen"], time.monotonic()
+            for resource in worker.resources or [""]:
+                self._reaching.setdefault(resource, []).append(worker)
+
+    def _examined(self, joined: Mapping[tuple[str, str], Mapping[str, Any]]) -> dict[tuple[str, str], FleetWorker]:
+        """Return the workers that answer. The others are asked again at the next `refresh`."""
+        if not joined:
+            return {}
+        addresses = [address for address, _ in joined]
+        try:
+            answers = self._client.run(station.describe, workers=addresses, on_error="return", callback_timeout=ANSWER)
+        except OSError:
+            return {}
+        workers = {}
+        for (address, name), data in joined.items():
+            label = address if name.isdecimal() else name
+            worker = FleetWorker(address, label, frozenset(data["resources"]), data["nthreads"])
+            answer = answers.get(address)
+            worker.refusal = self._refusal(address, answer)
+            if worker.refusal:
+                self._note(f"the worker {worker.name} is refused: {worker.refusal}")
+            else:
+                worker.station, worker.machine = answer["station"], answer["machine"]
+            workers[address, name] = worker
+        return workers
+
+    def _refusal(self, address: str, answer: object) -> str:
+        if not is_protected(address):
+            return f"it listens at {address}, without TLS"
+        if isinstance(answer, OSError):
+            return f"the scheduler cannot reach it at {address}: {answer}"
+        if not isinstance(answer, dict):
+            return f"it lacks runbook {self._software}, or cannot start it: {answer!r}"
+        if answer.get("installed") != self._software:
+            return f"it has runbook {answer.get('installed')}, and this command {self._software}"
+        if answer["loaded"] != self._software:
+            return "its runbook was updated after it started: restart it"
+        return ""

@@ -1,0 +1,227 @@
+"""Begin or continue a fleet run: validate everything, then run wave after wave."""
+
+from __future__ import annotations
+
+import signal
+import sys
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, nullcontext
+from dataclasses import dataclass
+from itertools import islice
+from pathlib import Path
+from typing import Any
+
+import msgspec
+from distributed import Client
+from rich.console import Console
+
+from runbook import chapters
+from runbook.errors import ParameterError, Problem, RecordError
+from runbook.fleet import cluster, display, sites, stopping, tables, waves
+from runbook.fleet.dispatch import Dispatcher
+from runbook.fleet.history import FleetHistory
+from runbook.fleet.order import QUESTIONS, FleetAccess, FleetOrder, refusal
+from runbook.fleet.reading import FleetRun
+from runbook.fleet.record import FleetRecord
+from runbook.fleet.reviewed import FleetPlan
+from runbook.fleet.transfer import RecordStore
+from runbook.interactive import operator
+from runbook.records import record
+from runbook.rollout import terminal
+from runbook.site import Site
+from runbook.wording import first
+
+
+@dataclass(frozen=True)
+class FleetEnd:
+    """The end of an attempt: the directory of the run's record, its history, and the exit status of the command."""
+
+    directory: Path
+    history: FleetHistory
+    status: int
+
+
+def start(
+    files: Sequence[Path],
+    order: FleetOrder,
+    access: FleetAccess,
+    outputs: Path,
+    console: Console,
+    plan: FleetPlan | None = None,
+) -> FleetEnd:
+    """Carry out an order on the sites of these parameter files, and leave a record. Call it in the main thread.
+
+    Progress is shown on `console`. `plan` approves gates; without `files`, all its sites are applied.
+    Raises ParameterError and SchedulerLost before any site starts, and RecordError.
+    """
+    order = plan.order(order) if plan else order
+    store = _store(order, access)
+    loaded = _load(files or (plan.files if plan else ()), order, access)
+    waves.ErrorBudget.of(order, len(loaded.sites))
+    sizes = waves.sizes(order, len(loaded.sites))
+    if order.ask and not order.waves and not order.changes:
+        raise refusal("--ask-waves", "no effect, because all sites run in one wave", "add --waves")
+    chosen = iter(plan.approve(loaded.sites) if plan else loaded.sites)
+    name = record.new_name(order.command)
+    with _connected(access, store, name, Path.cwd(), outputs) as client, stopping.requested() as stop:
+        fleet = FleetRecord.begin(outputs, name, order, access, [list(islice(chosen, size)) for size in sizes])
+        try:
+            dispatcher = Dispatcher(client, fleet, store, outputs, loaded.addresses, stop)
+            return FleetAttempt(fleet, dispatcher, stop, console).run()
+        finally:
+            fleet.release()
+
+
+def resume(
+    run: FleetRun,
+    access: Mapping[str, Any],
+    console: Console,
+    max_errors: str = "",
+    approved_wave: int = 0,
+) -> FleetEnd:
+    """Continue a run with the sites that were not started, ended with an error, or are unknown.
+
+    `access` has the fields of `FleetAccess` that change, and `max_errors` replaces the run's. `approved_wave` is the
+    wave that awaits its approval. Raises the errors of `start`.
+    """
+    fleet = FleetRecord.claim(run.directory)
+    try:
+        history = fleet.history
+        changed = msgspec.structs.replace(history.access, **access)
+        order = msgspec.structs.replace(history.order, max_errors=max_errors or history.order.max_errors)
+        waves.ErrorBudget.of(order, len(history.states))
+        if approved_wave not in (0, history.waiting):
+            awaited = f"wave {history.waiting} does" if history.waiting else "no wave does"
+            raise refusal(
+                "--approve-wave", f"wave {approved_wave} awaits no approval: {awaited}", "correct or remove it"
+            )
+        store, loaded = _store(order, changed), _unfinished(history, changed)
+        directory = Path(history.opened["directory"])
+        with _connected(changed, store, history.name, directory, run.outputs) as client, stopping.requested() as stop:
+            fleet.resume(changed, order.max_errors)
+            if approved_wave:
+                fleet.add("wave_approved", wave=approved_wave, by=operator(), how="--approve-wave")
+            dispatcher = Dispatcher(client, fleet, store, run.outputs, loaded.addresses, stop)
+            return FleetAttempt(fleet, dispatcher, stop, console).run()
+    finally:
+        fleet.release()
+
+
+def _store(order: FleetOrder, access: FleetAccess) -> RecordStore | None:
+    """Return the store of a run. Raises ParameterError for anything in `access` that is missing or has no effect."""
+    if access.scheduler:
+        cluster.security_of(access)
+    elif access.tls_ca or access.tls_cert or access.tls_key:
+        raise refusal("--scheduler", "the options for TLS have no effect without it", "add it, or remove them")
+    if not access.store:
+        if access.scheduler and order.command not in QUESTIONS:
+            hint = "name a directory that the workers have at the same path, or s3://BUCKET/PREFIX"
+            raise refusal("--store", "needed with --scheduler: the records come home through it", hint)
+        return None
+    return RecordStore(access.store)
+
+
+def _load(files: Sequence[Path], order: FleetOrder, access: FleetAccess) -> sites.LoadedSites:
+    chosen = sites.notebooks_of(order)
+
+    def examine(site: Site) -> None:
+        if access.scheduler:  # the arguments of an operation may name files that only the worker has
+            return
+        if site.worker:  # from here, its addresses may lead to another cluster
+            raise ParameterError([site.problem("worker", "only a worker reaches this site", "add --scheduler")])
+        if "operation" in order.options:
+            chapters.validate_arguments(chosen[0], site, order.options_of(site.name).get("parameters", {}))
+
+    return sites.load(sites.files_in(files), order, examine)
+
+
+def _unfinished(history: FleetHistory, access: FleetAccess) -> sites.LoadedSites:
+    """Load the sites that are left to do. Raises ParameterError if their files changed, and RecordError for none."""
+    left = [state.site for state in history.states.values() if not state.is_done]
+    if not left and history.closed:
+        raise RecordError(f"{history.name}: nothing to resume: its outcome is {history.outcome}", "start a new run")
+    loaded = _load([Path(site.file) for site in left], history.order, access)
+    hint = "restore the files, or start a new run"
+    if problems := [
+        Problem(Path(then.file), 0, "", f"it or the notebooks changed since {history.name} began", hint)
+        for then, now in zip(left, loaded.sites, strict=True)
+        if (then.parameters, then.notebooks) != (now.parameters, now.notebooks)
+    ]:
+        raise ParameterError(problems)
+    return loaded
+
+
+@contextmanager
+def _connected(
+    access: FleetAccess, store: RecordStore | None, run: str, directory: Path, outputs: Path
+) -> Iterator[Client]:
+    if store is not None:
+        store.announce(run)
+    with cluster.connected(access, directory, outputs) as client:
+        yield client
+
+
+@dataclass(frozen=True)
+class FleetAttempt:
+    """The waves of an open record."""
+
+    fleet: FleetRecord
+    dispatcher: Dispatcher
+    stop: stopping.StopRequest
+    console: Console
+
+    def run(self) -> FleetEnd:
+        """Run what is left of each wave, and close the record whatever happens."""
+        history = self.fleet.history
+        stopped, waiting = "", 0
+        with display.lines_shown(self.fleet, self.console):
+            try:
+                stopped, waiting = self._waves()
+            except cluster.SchedulerLost as error:
+                self.dispatcher.give_up(stopped := error.message)
+            except BaseException as error:  # unexpected: recorded, and shown with its traceback
+                stopped = f"{type(error).__name__}: {error}"
+                raise
+            finally:
+                self.fleet.close(stopped, waiting)
+        return FleetEnd(self.fleet.directory, history, 128 + self.stop.signal if self.stop.signal else history.status)
+
+    def _waves(self) -> tuple[str, int]:
+        """Return why sites were left out, and the number of the wave that lacks its approval."""
+        history, budget, errors = self.fleet.history, self.dispatcher.budget, self.dispatcher.errors
+        done = 0
+        for number, wave in enumerate(history.waves, 1):
+            if left := [state for state in wave if not state.is_done]:
+                if reason := budget.unhealthy(len(errors), done):
+                    return f"wave {number} does not begin: {reason}: {first(sorted(errors), 5)}", 0
+                if not self._is_approved(number, [state.site.name for state in wave]):
+                    return self._interruption() or f"wave {number} is not approved", number
+                self.fleet.add("wave_started", wave=number)
+                with display.table_shown(history, self.console):
+                    self.dispatcher.run(left)
+                reason = self._interruption() or budget.exceeded(len(errors))
+                if reason and any(state.result is None for state in history.states.values()):
+                    return reason, 0
+            done += len(wave)
+        return self._interruption(), 0
+
+    def _is_approved(self, number: int, names: Sequence[str]) -> bool:
+        history = self.fleet.history
+        if not history.order.ask or number == 1 or number in history.approved:
+            return True
+        if not terminal.is_present():
+            return False
+
+        def waiting() -> None:
+            if self.stop.signal:
+                person.close()
+
+        person = terminal.Terminal(self.console, sys.stdin.fileno(), nullcontext, waiting)
+        question = f"So far: {tables.counts(history)}.\nBegin {history.order.title} on {first(names, 20)}?"
+        if not person.ask(f"wave {number}", question, require_reason=False).approved:
+            return False
+        self.fleet.add("wave_approved", wave=number, by=operator(), how=terminal.HOW)
+        return True
+
+    def _interruption(self) -> str:
+        return f"interrupted by {signal.Signals(self.stop.signal).name}" if self.stop.signal else ""

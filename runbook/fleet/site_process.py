@@ -1,0 +1,195 @@
+"""The process of one site on a worker, and the server that forks it with everything imported.
+
+The process does not depend on its worker: if the worker or the scheduler dies, the site runs to its end and closes its
+record, which the next job for the site reports. It is the only process of the fleet that resolves secrets.
+"""
+
+from __future__ import annotations
+
+import atexit
+import gc
+import os
+import pkgutil
+import sys
+import traceback
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+import msgspec
+import nbformat
+from filelock import FileLock
+
+from runbook import chapters
+from runbook.concurrency import poll
+from runbook.errors import RecordError, RunbookError
+from runbook.fleet import health, sites
+from runbook.fleet.job import SiteAnswer, SiteJob, records_of
+from runbook.fleet.order import QUESTIONS
+from runbook.fleet.transfer import RecordStore
+from runbook.paths import upwards
+from runbook.records import closing, files, record, signatures, templates
+from runbook.rollout import fork_server, own_code, start
+from runbook.rollout.reviewed_plan import ReviewedPlan
+from runbook.secrets import mask, redact, redact_data
+from runbook.site import Site
+
+LOG = "last.log"
+"""The file beside a site's records with what its last rollout printed."""
+PRELOADED = (
+    "runbook.rollout.run",
+    "runbook.rollout.execution",
+    "runbook.records.report",
+    "runbook.records.results",
+    "runbook.remote.hosts",
+    *(module for module in chapters.MODULES.values() if module not in ("runbook.board", "runbook.console")),
+)
+"""What rollouts and their kernels import, besides what this module does."""
+
+
+class JobRefused(RunbookError):
+    """The files of a worker are not those that the command validated."""
+
+
+class SiteProcess:
+    """Carries out a job. `server` forks the kernels."""
+
+    def __init__(self, job: SiteJob, outputs: Path, server: fork_server.ForkServer) -> None:
+        self._job, self._server = job, server
+        self._options = job.order.options_of(job.site.name)
+        self._file = Path(job.site.file)
+        self._directory = records_of(job.site.name, outputs)
+        self._record = self._directory / job.record
+
+    def answer(self) -> SiteAnswer:
+        """Do what is left of the job, and return what the command needs to know."""
+        is_question = self._job.order.command in QUESTIONS
+        try:
+            return self._ask() if is_question else self._run_once()
+        except RunbookError as error:
+            text = str(error)
+        except Exception as error:  # noqa: BLE001 (only masked text may leave this process)
+            print(redact(traceback.format_exc()), file=sys.stderr)
+            text = f"{type(error).__name__}: {error}"
+        return SiteAnswer(begun=not is_question and self._record.exists(), error=mask(text))
+
+    def _ask(self) -> SiteAnswer:
+        site = self._site()
+        if self._job.order.command == "status":
+            return SiteAnswer(result=health.status(site))
+        own_code.validate_sections(site, upwards("notebooks"))
+        return SiteAnswer(result=health.check(site))
+
+    def _run_once(self) -> SiteAnswer:
+        self._directory.mkdir(parents=True, exist_ok=True)
+        with FileLock(self._directory / ".lock"):  # an earlier job may still run
+            store = RecordStore(self._job.store) if self._job.store else None
+            if store is not None:
+                store.require(self._job.run)
+            refusal = ""
+            if not self._record.exists():
+                self._begin()
+            elif self._is_to_resume():
+                try:
+                    self._resume()
+                except RunbookError as error:  # the earlier attempt is still to be reported
+                    refusal = mask(f"not resumed: {error}")
+            if not record.is_closed(self._record):
+                raise RecordError(
+                    f"{self._record}: not closed", f"on the worker, run: runbook record close {self._record}"
+                )
+            if store is not None:
+                store.send(self._directory)
+            digest = files.digest(self._record / record.RECORD)
+            return SiteAnswer(begun=True, sha256=digest, error=refusal, worsened=self._worsened())
+
+    def _site(self) -> Site:
+        """Return the site. Raises JobRefused unless this worker has the files that the command validated."""
+        site, expected = Site.load(upwards(self._file)), self._job.site
+        own, shared = sites.digests(site, sites.notebooks_of(self._job.order), self._options.get("parameters", {}))
+        if (own, shared) != (expected.parameters, expected.notebooks):
+            what = f"{self._file} or its apps" if own != expected.parameters else "the notebooks or own/"
+            raise JobRefused(f"the worker has another version of {what}", f"update its copy in {Path.cwd()}")
+        return site
+
+    def _begin(self) -> None:
+        site = self._site()
+        options = self._options | self._given(health.states(site) if self._job.order.changes else {})
+        self._log()
+        with signatures.signing_with(None):
+            start.start(self._file, options | {"outputs": self._directory})
+
+    def _is_to_resume(self) -> bool:
+        """Close the record if its process was killed, and return whether this job continues it."""
+
+        def is_closed() -> bool:
+            return record.is_closed(self._record) or self._record in dict(closing.close_dead(self._directory))
+
+        if not poll(is_closed, seconds=closing.KERNELS_END):
+            return False
+        history = record.history_of(self._record)
+        return history.inputs["fleet"]["job"] < self._job.number and history.outcome in self._job.resumes
+
+    def _resume(self) -> None:
+        self._site()
+        given = self._given(record.history_of(self._record).inputs["fleet"]["before"])
+        self._log()
+        with signatures.signing_with(None):
+            start.resume(self._record, self._file, given)
+
+    def _given(self, before: Mapping[str, str]) -> dict[str, Any]:
+        """Return the options that each attempt is given anew. `before` has the states before the first one."""
+        job = self._job
+        mark = {"run": job.run, "job": job.number, "record": job.record, "before": before}
+        given: dict[str, Any] = {"fleet": mark, "server": self._server, "no_input": True}
+        given["sequential"] = True  # the sites run side by side already, and `--parallel` is to bound the memory
+        if (planned := job.site.plan) is not None:
+            plan = ReviewedPlan.of(self._directory / planned.record)
+            if plan.link()["sha256"] != planned.sha256:
+                raise JobRefused(f"{plan.directory} is not the plan that was reviewed", "make a new plan")
+            given |= {"plan": plan, "reason": self._options.get("reason")}
+        return given
+
+    def _worsened(self) -> tuple[str, ...]:
+        if not self._job.order.changes or (history := record.history_of(self._record)).outcome.is_failure:
+            return ()
+        is_operation = "operation" in self._options
+        return health.worsened(
+            Site.load(upwards(self._file)), history.inputs["fleet"]["before"], may_reduce=is_operation
+        )
+
+    def _log(self) -> None:
+        with (self._directory / LOG).open("wb") as file:
+            os.dup2(file.fileno(), sys.stderr.fileno())
+
+
+def _warm_up() -> None:
+    """Import and compile what each site would, and what depends on nothing but this package."""
+    for name in (*fork_server.LIBRARIES, *PRELOADED):
+        pkgutil.resolve_name(name)
+    for name in templates.environment().list_templates(extensions=["j2"]):
+        templates.environment().get_template(name)
+    nbformat.validate(nbformat.v4.new_notebook())
+
+
+def main() -> None:
+    """Run the server on the socket whose descriptor is the first argument, and in each forked process its job."""
+    with fork_server.prepare() as control:
+        _warm_up()
+        atexit.register(gc.freeze)  # a final garbage collection would delay each exit
+        request = fork_server.serve(control)
+    if request is None:
+        return
+    with fork_server.CopiedServer(request) as server:  # before this process gets its environment
+        job, outputs = request.accept()
+        request.ready()
+        pipe = os.dup(sys.stdout.fileno())
+        os.dup2(sys.stderr.fileno(), sys.stdout.fileno())  # kernels and other programs must not write to the pipe
+        answer = SiteProcess(msgspec.json.decode(job, type=SiteJob), Path(outputs), server).answer()
+        with suppress(BrokenPipeError), open(pipe, "wb") as file:  # without its worker, the record is the answer
+            file.write(msgspec.json.encode(redact_data(msgspec.to_builtins(answer))))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,101 @@
+"""The parameter files of a fleet run: all are validated before the first site starts."""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Any
+
+from runbook.errors import ParameterError, Problem
+from runbook.fleet.order import QUESTIONS, FleetOrder, FleetSite
+from runbook.hashing import sha256
+from runbook.paths import upwards
+from runbook.rollout import lock_files, notebooks
+from runbook.rollout.notebooks import Notebook
+from runbook.rollout.scope import Scope
+from runbook.site import Site
+
+SUFFIXES = (".yml", ".yaml")
+
+
+def files_in(paths: Iterable[Path]) -> list[Path]:
+    """Return the parameter files, with each directory replaced by its YAML files in alphabetical order.
+
+    Raises ParameterError for a directory without any.
+    """
+    files: list[Path] = []
+    for path in paths:
+        if not os.path.isdir(path):
+            files.append(path)
+        elif inside := sorted(file for file in path.iterdir() if file.suffix in SUFFIXES and file.name[0] != "."):
+            files += inside
+        else:
+            raise ParameterError([Problem(path, 0, "", "has no file *.yml or *.yaml", "name the parameter files")])
+    return files
+
+
+def notebooks_of(order: FleetOrder) -> Sequence[Notebook]:
+    """Return the notebooks that an order runs. Raises ParameterError if it selects none, or one that is missing."""
+    if order.command in QUESTIONS:
+        return ()
+    options = order.options
+    directory = upwards(options.get("notebooks") or "notebooks")
+    if operation := options.get("operation"):
+        return (notebooks.notebook_of(directory, operation),)
+    present = notebooks.notebooks_in(directory)
+    return tuple(Scope.of_options(options).spans(present, notebooks.choose(present, options.get("chapters"))))
+
+
+def digests(site: Site, chosen: Sequence[Notebook], parameters: Mapping[str, Any]) -> tuple[str, str]:
+    """Return one digest for the parameter file with the files that it names, and one for the notebooks with `own/`."""
+    own = notebooks.sources(site.file, (), parameters, site.app_paths)
+    shared = {name: path for name, path in notebooks.sources(site.file, chosen, {}).items() if name not in own}
+    return _digest(own), _digest(shared)
+
+
+def _digest(paths: Mapping[str, Path]) -> str:
+    return sha256(json.dumps(notebooks.hashes(paths), sort_keys=True).encode())
+
+
+@dataclass
+class LoadedSites:
+    """The sites of a run in their order, and for each name the addresses that a rollout of the site locks."""
+
+    sites: list[FleetSite] = field(default_factory=list)
+    addresses: dict[str, set[tuple[str, int]]] = field(default_factory=dict)
+
+
+def load(files: Iterable[Path], order: FleetOrder, examine: Callable[[Site], None]) -> LoadedSites:
+    """Validate parameter files, and return their sites. No host is contacted and no secret is resolved.
+
+    `examine` may raise ParameterError for a site. Raises ParameterError with the problems of all files.
+    """
+    chosen, loaded = notebooks_of(order), LoadedSites()
+    first: dict[str, Path] = {}
+    problems: set[Problem] = set()
+    for file in files:
+        try:
+            site = Site.load(upwards(file))
+            if site.name in first:
+                message = f"{site.name} is also the name in {first[site.name]}"
+                raise ParameterError([site.problem("name", message, "list each site once, under a name of its own")])
+            first[site.name] = file
+            examine(site)
+        except ParameterError as error:
+            problems.update(_naming(file, problem) for problem in error.problems)
+            continue
+        own, shared = digests(site, chosen, order.options_of(site.name).get("parameters", {}))
+        worker = site.worker or ""
+        loaded.sites.append(FleetSite(name=site.name, file=str(file), worker=worker, parameters=own, notebooks=shared))
+        loaded.addresses[site.name] = lock_files.addresses(site)
+    if problems:
+        raise ParameterError(problems)
+    return loaded
+
+
+def _naming(file: Path, problem: Problem) -> Problem:
+    """Return a problem that names its site: one with an option or a notebook may concern only some sites."""
+    return problem if os.path.isfile(problem.file) or problem.file == file else replace(problem, file=file)

@@ -1,0 +1,100 @@
+"""A fleet run as a table, and as the lines with which its command ends."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from runbook.fleet.history import FleetHistory, SiteState
+from runbook.fleet.order import QUESTIONS
+from runbook.fleet.results import NOT_STARTED, RUNNING, UNHEALTHY, UNKNOWN
+from runbook.views import marks
+from runbook.views.marks import MARKS, PENDING, UNFINISHED, Mark, Tone
+from runbook.wording import first, plural
+
+if TYPE_CHECKING:
+    from runbook.views.tables import Table
+
+COLUMNS = ("site", "wave", "outcome", "changed", "differing", "seconds", "worker", "details", "record")
+NAMED, MOST_CAUSES = 4, 20
+"""How many sites the line of a cause names, and how many causes are printed. The page has all."""
+_MARKS = {NOT_STARTED: PENDING, RUNNING: UNFINISHED, UNKNOWN: Mark("?", Tone.BAD), UNHEALTHY: MARKS["failed"]}
+
+
+def mark_of(outcome: str) -> Mark:
+    """Return the mark of a site's state, or of a run's outcome."""
+    return _MARKS.get(outcome) or marks.mark_of(outcome)
+
+
+def details(state: SiteState) -> str:
+    """Return one line about a site: what it does, or what went wrong, differs or was left out."""
+    if state.result is None:
+        return state.doing
+    return state.result.reason.partition("\n")[0] or first(state.result.causes, 1) or first(state.result.limits, 1)
+
+
+def seconds(state: SiteState) -> float | None:
+    """Return how long a site took, or has been running."""
+    if state.outcome == RUNNING:
+        return (datetime.now(UTC) - datetime.fromisoformat(state.started)).total_seconds()
+    return state.seconds
+
+
+def counts(history: FleetHistory) -> str:
+    """Return the number of sites in each state: `2 drift, 28 ok`."""
+    return ", ".join(f"{count:,} {outcome}" for outcome, count in history.counts.items())
+
+
+def of_sites(history: FleetHistory) -> Table:
+    """Return the table with a row for each site. Its frame also has the name of each record that came home."""
+    import pandas as pd
+
+    from runbook.views.tables import Table
+
+    def row(state: SiteState) -> tuple[object, ...]:
+        result, time = state.result, seconds(state)
+        steps = (result.changed, result.differing) if result and result.record else (None, None)
+        rest = None if time is None else round(time, 1), state.worker, details(state), result.record if result else ""
+        return state.site.name, state.wave, state.outcome, *steps, *rest
+
+    frame = pd.DataFrame(map(row, history.states.values()), columns=list(COLUMNS))
+    frame = frame.astype({"changed": "Int64", "differing": "Int64", "seconds": "Float64"}).set_index("site")
+    unused = {
+        "wave": len(history.waves) == 1,
+        "changed": history.order.options.get("mode") != "apply",
+        "differing": history.order.command in QUESTIONS,
+        "worker": not history.access.scheduler,
+    }
+    hidden = ("record", *(name for name, is_unused in unused.items() if is_unused))
+    return Table(frame, f"{history.order.title}: {counts(history)}", states=("outcome",), hidden=hidden)
+
+
+def lines(history: FleetHistory, directory: Path) -> Iterator[str]:
+    """Yield what follows the table: causes, errors, gates and the way on, then outcome and directory for scripts."""
+    causes = list(history.causes.items())
+    for cause, names in causes[:MOST_CAUSES]:
+        yield f"{plural(len(names), 'site')}: {cause} ({first(names, NAMED)})"
+    if len(causes) > MOST_CAUSES:
+        yield f"and {len(causes) - MOST_CAUSES:,} more causes: see {directory / 'report.html'}"
+    ended = {name: state.result for name, state in history.states.items() if state.result}
+    yield from _grouped((name, result.reason) for name, result in ended.items() if result.is_error)
+    if gates := [(name, gate) for name, result in ended.items() for gate in result.gates]:
+        yield f"gates that the apply will meet (--plan {directory} approves exactly these):"
+        yield from (f"  {line}" for line in _grouped(gates))
+    if history.stopped:
+        yield f"stopped: {history.stopped}"
+    if not all(state.is_done for state in history.states.values()) and RUNNING not in history.counts:
+        approval = f" --approve-wave {history.waiting}" if history.waiting else ""
+        yield f"to continue, run: runbook fleet {history.order.command} --resume {directory}{approval}"
+    yield f"{history.outcome}: {counts(history)}"
+    yield str(directory)
+
+
+def _grouped(texts: Iterable[tuple[str, str]]) -> Iterator[str]:
+    """Yield each text once, after the names of all sites that have it."""
+    sites: dict[str, list[str]] = {}
+    for name, text in texts:
+        sites.setdefault(text, []).append(name)
+    return (f"{', '.join(names)}: {text}" for text, names in sites.items())

@@ -1,0 +1,172 @@
+"""How records come home: through a directory or an object store that the workers and the command can reach.
+
+    runs/RUN                      written by the command; a worker that does not see it has another store
+    sites/SITE/RECORD.N.tar       a closed record after its attempt N; never changed
+
+The store is not trusted. A record is verified before it gets its place at home, and its digest comes by the scheduler.
+"""
+
+from __future__ import annotations
+
+import os
+import posixpath
+import re
+import secrets
+import shutil
+import tarfile
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path, PurePosixPath
+from typing import IO
+
+import fsspec
+
+from runbook.errors import RecordError, install_hint
+from runbook.fleet.order import refusal
+from runbook.records import attempts, files, journal, record, verification
+from runbook.secrets import mask
+
+ARRIVING = ".arriving-"
+"""Prefix of the directories in which records wait for their verification."""
+_ARCHIVE = re.compile(rf"({record.NAME.pattern})\.(\d+)\.tar")
+
+
+class RecordStore:
+    """A store by its URL in fsspec's notation: a path, or `s3://BUCKET/PREFIX`.
+
+    Raises ParameterError for a URL that cannot be used. Its methods raise RecordError.
+    """
+
+    def __init__(self, url: str) -> None:
+        if re.match(r"[\w+]+://([^/]*@|.*\?)", url):  # the URL is recorded, and passes the scheduler
+            hint = "put credentials into the environment or fsspec's configuration, here and on the workers"
+            raise refusal("--store", "the URL has a login or a query", hint)
+        self.url = url
+        try:
+            self._files, self._root = fsspec.core.url_to_fs(url, use_listings_cache=False)
+        except ImportError as error:
+            hint = install_hint("s3fs") if url.startswith("s3") else "install the package that it needs"
+            raise refusal("--store", f"{url} needs a further package: {error}", hint) from None
+        except ValueError as error:
+            raise refusal("--store", str(error), "name a directory, or s3://BUCKET/PREFIX") from None
+
+    def announce(self, run: str) -> None:
+        """Leave the mark of a fleet run."""
+        with self._reached(), self._writing(f"runs/{run}") as file:
+            file.write(b"%s\n" % run.encode())
+
+    def require(self, run: str) -> None:
+        """Raise RecordError unless the store has the mark of a fleet run."""
+        with self._reached():
+            if not self._files.exists(self._path(f"runs/{run}")):
+                hint = "mount it at the same path, or correct the worker's credentials"
+                raise RecordError(f"the worker does not see the same store at {self.url}", hint)
+
+    def send(self, directory: Path) -> None:
+        """Send the closed records in a site's directory that the store lacks: each has the hash of the one before."""
+        with self._reached():
+            stored = self._attempts(directory.name)
+            for place in filter(record.is_closed, record.all_of(directory)):
+                if (attempt := _attempt(place)) > stored.get(place.name, 0):
+                    with self._writing(f"sites/{directory.name}/{place.name}.{attempt}.tar") as file:
+                        _pack(place, file)
+
+    def fetch(self, directory: Path, name: str, sha256: str) -> None:
+        """Bring the record `name` with this digest home to a site's directory, and those that its chain there lacks."""
+        with self._reached():
+            stored = self._attempts(directory.name)
+            if name not in stored:
+                raise RecordError(f"{self.url} lacks the record {name}")
+            oldest = min([name, *(place.name for place in record.all_of(directory))])  # older ones were pruned
+            for other, attempt in sorted(stored.items()):
+                if other == name or (oldest <= other < name and _attempt(directory / other) < attempt):
+                    self._receive(directory / other, attempt, sha256 if other == name else None)
+
+    def _receive(self, target: Path, attempt: int, sha256: str | None) -> None:
+        target.parent.mkdir(parents=True, exist_ok=True)
+        with tempfile.TemporaryDirectory(prefix=ARRIVING, dir=target.parent) as waiting:
+            arrived = Path(waiting, target.name)
+            with self._files.open(self._path(f"sites/{target.parent.name}/{target.name}.{attempt}.tar")) as file:
+                _unpack(file, arrived)
+            require_intact(arrived, sha256)
+            if target.exists():
+                mine, theirs = (files.read(place / journal.NAME) for place in (target, arrived))
+                if mine == theirs:
+                    return
+                if not theirs.startswith(mine):
+                    raise RecordError(f"{target} differs from the worker's record, and is kept", "move it elsewhere")
+                target.rename(Path(waiting, "earlier"))  # the new attempt contains it
+            arrived.rename(target)
+            files.sync_directory(target.parent)
+
+    def _attempts(self, site: str) -> dict[str, int]:
+        """Return the last stored attempt of each record of a site."""
+        try:
+            paths = self._files.ls(self._path(f"sites/{site}"), detail=False)
+        except FileNotFoundError:
+            return {}
+        matches = filter(None, (_ARCHIVE.fullmatch(posixpath.basename(path)) for path in paths))
+        return dict(sorted((match[1], int(match[2])) for match in matches))
+
+    def _path(self, name: str) -> str:
+        return f"{self._root.rstrip('/')}/{name}"
+
+    @contextmanager
+    def _writing(self, name: str) -> Iterator[IO[bytes]]:
+        """Yield a file that gets its name only when it is complete."""
+        path = self._path(name)
+        unfinished = posixpath.join(posixpath.dirname(path), f"{files.TEMPORARY}{secrets.token_hex(8)}")
+        self._files.makedirs(posixpath.dirname(path), exist_ok=True)
+        with self._files.open(unfinished, "wb") as file:
+            yield file
+        self._files.mv(unfinished, path)
+
+    @contextmanager
+    def _reached(self) -> Iterator[None]:
+        try:
+            yield
+        except RecordError:
+            raise
+        except Exception as error:  # each backend of fsspec has errors of its own
+            message = mask(f"{self.url}: {type(error).__name__}: {error}")
+            raise RecordError(message, "check the store, its free space and its credentials") from error
+
+
+def require_intact(directory: Path, sha256: str | None) -> None:
+    """Raise RecordError unless a record is closed and intact, and its `record.json` has this digest."""
+    verified = verification.verify(directory, chain={})
+    if not (verified.ok and verified.closed):
+        problem = next(iter((*map(str, verified.faults), *verified.unverified)), "")
+        raise RecordError(f"the record {directory.name} is {verified.verdict}: {problem}".removesuffix(": "))
+    if sha256 not in (None, files.digest(directory / record.RECORD)):
+        raise RecordError(f"the record {directory.name} is not the one that the worker closed")
+
+
+def _attempt(directory: Path) -> int:
+    """Return the number of a record's last attempt; 0 if it does not exist."""
+    return len(attempts.directories(directory)) + directory.exists()
+
+
+def _pack(directory: Path, file: IO[bytes]) -> None:
+    with tarfile.open(fileobj=file, mode="w|") as archive:
+        for name in files.names(directory):
+            archive.add(directory / name, name, recursive=False)
+
+
+def _unpack(file: IO[bytes], directory: Path) -> None:
+    """Write the regular files of an archive below `directory`, and sync them. Anything else is refused."""
+    directory.mkdir()
+    with tarfile.open(fileobj=file, mode="r|") as archive:
+        for member in archive:
+            name = PurePosixPath(member.name)
+            is_inside = not name.is_absolute() and ".." not in name.parts
+            if not (is_inside and member.isreg() and member.size <= files.LARGEST_HASHED):
+                raise RecordError(f"the archive of {directory.name} has {member.name!r}, which no record has")
+            (directory / name).parent.mkdir(parents=True, exist_ok=True)
+            content = archive.extractfile(member)
+            assert content is not None
+            with (directory / name).open("xb") as target:
+                shutil.copyfileobj(content, target)
+                target.flush()
+                os.fsync(target.fileno())

@@ -1,0 +1,180 @@
+"""`runbook fleet` with real Dask, processes and kernels, on sites without hosts."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import signal
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+import pytest
+from fleet_commands import PATIENCE, Command, Machine, machine, tls_options
+from fleet_sites import applied, working_directory
+from notebook_runs import FIXTURES
+
+from rehearsal.waiting import until
+from runbook.fleet import FleetRun
+from runbook.records import record
+from runbook.records.process import start_time
+
+pytestmark = pytest.mark.timeout(900)
+
+
+@pytest.fixture
+def home(tmp_path):
+    with machine(tmp_path / "home", PYTHONPATH=str(FIXTURES)) as started:
+        yield started
+    for order in tmp_path.glob("*/sites/*.order"):  # the process of a site outlives its worker
+        order.unlink()
+
+
+def order(where: Machine, site: str, text: str) -> None:
+    (where.directory / "sites" / f"{site}.order").write_text(text)
+
+
+def waiting(where: Machine, site: str) -> int:
+    """Wait until a site obeys the order `wait`, and return the id of its process."""
+    file = where.directory / "sites" / f"{site}.waiting"
+    until(lambda: file.exists() and file.read_text().endswith("\n"), seconds=PATIENCE)
+    process = int(file.read_text())
+    file.unlink()
+    return process
+
+
+def test_a_reviewed_plan_is_applied_in_waves_and_resumed_after_a_failure(home):
+    sites = working_directory(home.directory, a="", b="", c="") / "sites"
+    (sites / "a.task1").touch()
+    order(home, "b", "differ")
+    order(home, "c", "differ")
+    plan = home.run("plan", "sites")
+    assert "2 sites: 0.2 Obey: /etc/conf (b, c)" in plan.stdout
+    assert "  a: kill-task in 0.3, OUTAGE: end a.task*" in plan.stdout
+    assert applied(home.directory) == {}
+
+    order(home, "b", "fail")
+    order(home, "c", "")
+    (sites / "c.task1").touch()  # no plan has shown this one
+    failed = home.run("apply", "--plan", plan.directory, "--waves", "1", status=1)
+    assert home.outcomes(failed) == {"a": "changed", "b": "failed", "c": "not started"}
+    assert "stopped: 1 site with errors, and --max-errors is 0" in failed.stdout
+    assert not (sites / "a.task1").exists()
+
+    order(home, "b", "")
+    resumed = home.run("apply", "--resume", failed.directory, status=1)
+    assert home.outcomes(resumed) == {"a": "changed", "b": "changed", "c": "failed"}
+    assert "kill-task" in home.summary(resumed)["sites"]["c"]["reason"]
+    assert (sites / "c.task1").exists()
+    assert applied(home.directory) == {"a": 1, "b": 1, "c": 1}
+    run = FleetRun(home.directory / resumed.directory)
+    assert run.faults() == []
+    assert run.versions().frame.to_numpy().tolist() == [["mesos", "0.28.0", 3, "a, b, c"]]
+
+
+def test_a_first_signal_lets_sites_end_and_a_second_interrupts_them(home):
+    working_directory(home.directory, a="", b="", c="")
+    order(home, "a", "wait")
+    order(home, "b", "wait")
+    command = home.start("apply", "sites", "--waves", "rest", "--parallel", "2", "--max-errors", "3")
+    for site in "ab":
+        waiting(home, site)
+    command.process.send_signal(signal.SIGINT)
+    command.printed("no further site is started")
+    order(home, "a", "")
+    command.printed("a: changed")
+    command.process.send_signal(signal.SIGINT)
+    assert home.outcomes(command.ended(130)) == {"a": "changed", "b": "died", "c": "not started"}
+
+
+def test_a_killed_command_leaves_its_site_unknown_and_never_applies_it_twice(home):
+    working_directory(home.directory, a="", b="")
+    order(home, "a", "wait")
+    command = home.start("apply", "sites", "--ask-waves")
+    waiting(home, "a")
+    run = FleetRun.find("last", home.directory / "outputs")
+    assert run.sites().frame["outcome"].tolist() == ["running", "not started"]
+    command.kill()
+    assert run.sites().frame["outcome"].tolist() == ["unknown", "not started"]
+
+    resumed = home.start("apply", "--resume", "last")
+    resumed.printed("wave 1 of 2")
+    order(home, "a", "")
+    assert home.outcomes(resumed.ended(4)) == {"a": "changed", "b": "not started"}
+    assert f"--resume {resumed.directory} --approve-wave 2" in resumed.stdout
+    home.run("apply", "--resume", "last", "--approve-wave", "2")
+    assert applied(home.directory) == {"a": 1, "b": 1}
+    assert len(record.all_of(home.directory / "outputs/sites/a")) == 1
+
+
+@dataclass
+class Remote:
+    """A scheduler with TLS, and a worker that has its own copy of the working directory and reaches `north`."""
+
+    there: Machine
+    address: str
+    tls: list[object]
+    scheduler: Command
+    worker: Command
+    options: list[object]
+
+
+def remote(home: Machine, **sites: str) -> Remote:
+    top = working_directory(home.directory, **sites).parent
+    there = replace(home, directory=Path(shutil.copytree(home.directory, top / "there")))
+    there.variables = home.variables | {"ONLY_THERE": "a-secret-of-the-worker"}
+    tls = tls_options(top / "tls")
+    scheduler, address = home.scheduler("tls://127.0.0.1:0", *tls)
+    worker = there.worker(address, "--reaches", "north", *tls)
+    return Remote(there, address, tls, scheduler, worker, ["--scheduler", address, "--store", top / "store", *tls])
+
+
+def test_sites_run_on_the_worker_that_reaches_them_and_their_records_come_home(home):
+    north = "worker: north\n"
+    secret = north + 'mesos: {zk_digest: "env:ONLY_THERE"}\n'
+    far = remote(home, a=north, b="worker: south\n", c=north, d=secret)
+    with (far.there.directory / "sites/c.yml").open("a") as file:
+        file.write("require_reason: true\n")
+    command = home.run("verify", "sites", *far.options, "--worker-timeout", "1", status=1)
+    sites = home.summary(command)["sites"]
+    assert sites["a"]["outcome"] == "ok"
+    assert sites["b"]["reason"] == "nothing was done: no worker with the resource south joined within 1 s"
+    assert "the worker has another version of sites/c.yml" in sites["c"]["reason"]
+    assert "not of the form user:password" in sites["d"]["reason"]  # so the worker has read it
+    for place in (home.directory / "outputs", home.directory.parent / "store", far.there.directory / "outputs"):
+        assert not any(b"a-secret-of" in path.read_bytes() for path in place.rglob("*") if path.is_file())
+    assert (home.directory / "outputs/sites/a" / sites["a"]["record"] / "report.html").is_file()
+    assert FleetRun(home.directory / command.directory).faults() == []
+
+    status = json.loads(home.run("status", "sites/a.yml", *far.options[:2], *far.tls, "--json", status=1).stdout)
+    assert status["sites"]["a"]["reason"] == "it has no service to ask"
+
+
+def test_a_site_is_applied_once_although_its_worker_and_then_the_scheduler_are_killed(home):
+    far = remote(home, a="worker: north\n", b="worker: north\n")
+    for site in "ab":
+        order(far.there, site, "wait")
+    command = home.start("apply", "sites", *far.options, "--worker-timeout", PATIENCE)
+
+    process = waiting(far.there, "a")  # the machine of the worker goes down, and comes back
+    far.worker.kill()
+    os.kill(process, signal.SIGKILL)
+    command.printed("a: unknown")
+    worker = far.there.worker(far.address, "--reaches", "north", *far.tls)
+    waiting(far.there, "a")
+    order(far.there, "a", "")
+
+    process = waiting(far.there, "b")
+    far.scheduler.kill()
+    assert home.outcomes(command.ended(4)) == {"a": "changed", "b": "unknown"}
+    order(far.there, "b", "")
+    until(lambda: start_time(process) is None, seconds=PATIENCE)
+
+    home.scheduler(far.address, *far.tls)
+    worker.printed("has joined", times=2)
+    resumed = home.run("apply", "--resume", command.directory)
+    assert home.outcomes(resumed) == {"a": "changed", "b": "changed"}
+    assert applied(far.there.directory) == {"a": 1, "b": 1}
+    (first,), (second,) = (record.all_of(home.directory / "outputs/sites" / site) for site in "ab")
+    assert [len(record.history_of(directory).attempts) for directory in (first, second)] == [2, 1]
+    assert FleetRun(home.directory / resumed.directory).faults() == []

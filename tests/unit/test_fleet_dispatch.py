@@ -1,0 +1,217 @@
+"""What the command does when workers misbehave, and what a site's process does when Dask repeats its job."""
+
+from __future__ import annotations
+
+import os
+from concurrent.futures import Future
+from contextlib import closing
+from pathlib import Path
+from types import SimpleNamespace
+
+import msgspec
+import pytest
+from fleet_sites import applied, working_directory
+from notebook_runs import FIXTURES
+from rich.console import Console
+
+from runbook.errors import RunbookError
+from runbook.fleet import FleetRun, dispatch, roster, sites, station
+from runbook.fleet.dispatch import Dispatcher
+from runbook.fleet.job import SiteAnswer, SiteJob
+from runbook.fleet.order import FleetAccess, FleetOrder, FleetSite
+from runbook.fleet.record import FleetRecord
+from runbook.fleet.results import SiteResult
+from runbook.fleet.run import FleetAttempt
+from runbook.fleet.stopping import StopRequest
+from runbook.records import closing as closing_records
+from runbook.records import files, record
+from runbook.remote.modes import Mode
+from runbook.site import Site
+
+SOFTWARE = station.software()
+OK, FAILED = SiteAnswer(result=SiteResult("ok", 0)), SiteAnswer(error="refused")
+
+
+class Task(Future):
+    def release(self):
+        """Dask's futures have this."""
+
+
+class Scheduler:
+    """Stands for the client. Its workers answer each job with `answer(job)`, or not at all if that returns None."""
+
+    status = "running"
+
+    def __init__(self, answer, *workers):
+        self.answer, self.jobs, self.beat = answer, [], 0
+        self.scheduler = SimpleNamespace(identity=None)
+        self.workers = {f"tls://{worker['name']}:1": worker for worker in workers}
+
+    def subscribe_topic(self, topic, handler):
+        """No chapter is announced."""
+
+    def sync(self, identity, **_):
+        self.beat += 1
+        return {"workers": {address: {"last_seen": self.beat} | data for address, data in self.workers.items()}}
+
+    def run(self, function, workers, **_):
+        return {address: self.workers[address] for address in workers}
+
+    def submit(self, function, encoded, workers, allow_other_workers, **_):
+        assert not allow_other_workers
+        job, task = msgspec.json.decode(encoded, type=SiteJob), Task()
+        self.jobs.append((job, self.workers[workers[0]]["name"]))
+        if (answer := self.answer(job)) is not None:
+            task.set_result(msgspec.json.encode(answer))
+        return task
+
+
+def worker(name, **more):
+    described = {"station": name, "machine": name, "loaded": SOFTWARE, "installed": SOFTWARE}
+    return {"name": name, "status": "running", "nthreads": 1, "resources": {}} | described | more
+
+
+def run(outputs, scheduler, waves, addresses=None, **order):
+    """Apply waves of sites, each named by a letter, and return the history."""
+    order = FleetOrder(command="apply", options={"mode": "apply"}, **order)
+    members = [[FleetSite(name=name, file=name) for name in wave] for wave in waves]
+    fleet = FleetRecord.begin(outputs, record.new_name("apply"), order, FleetAccess(worker_timeout=0), members)
+    stop, addresses = StopRequest(), addresses or {name: {(name, 22)} for name in "".join(waves)}
+    try:
+        dispatcher = Dispatcher(scheduler, fleet, None, outputs, addresses, stop)
+        return FleetAttempt(fleet, dispatcher, stop, Console(quiet=True)).run().history
+    finally:
+        fleet.release()
+
+
+def outcomes(history):
+    return {name: state.outcome for name, state in history.states.items()}
+
+
+@pytest.fixture(autouse=True)
+def no_pauses(monkeypatch):
+    monkeypatch.setattr(dispatch, "LOOK", 0.001)
+
+
+def test_a_failed_first_wave_stops_the_run_although_errors_are_allowed(tmp_path):
+    history = run(tmp_path, Scheduler(lambda job: FAILED, worker("w")), ["a", "bcd"], max_errors="50%")
+    assert history.stopped == "wave 2 does not begin: 1 of 1 site with errors, 0 allowed: a"
+    assert history.counts == {"failed": 1, "not started": 3}
+
+
+def test_no_site_starts_after_one_error_too_many(tmp_path):
+    history = run(tmp_path, Scheduler(lambda job: FAILED, worker("w")), ["abcd"], max_errors="1")
+    assert history.counts == {"failed": 2, "not started": 2}
+
+
+@pytest.mark.parametrize(
+    ("difference", "reason"),
+    [
+        ({"installed": "0.1.0 (abc)"}, f"it has runbook 0.1.0 (abc), and this command {SOFTWARE}"),
+        ({"loaded": "0.1.0 (abc)"}, "its runbook was updated after it started: restart it"),
+    ],
+)
+def test_a_worker_with_other_code_gets_no_site(tmp_path, difference, reason):
+    scheduler = Scheduler(lambda job: OK, worker("w", **difference))
+    history = run(tmp_path, scheduler, ["a"])
+    assert scheduler.jobs == []
+    assert history.states["a"].result.reason.endswith(f"; w is refused: {reason}")
+
+
+def test_a_worker_without_tls_gets_no_site(tmp_path):
+    scheduler = Scheduler(lambda job: OK)
+    scheduler.workers["tcp://192.0.2.1:1"] = worker("w")
+    assert run(tmp_path, scheduler, ["a"]).notes == [
+        "the worker w is refused: it listens at tcp://192.0.2.1:1, without TLS"
+    ]
+    assert scheduler.jobs == []
+
+
+def test_a_site_without_the_parameter_is_kept_from_workers_of_other_networks(tmp_path):
+    scheduler = Scheduler(lambda job: OK, worker("w", resources={"north": 1}))
+    assert outcomes(run(tmp_path, scheduler, ["a"])) == {"a": "failed"}
+
+
+@pytest.mark.parametrize("fate", ["leaves", "falls silent"])
+def test_the_site_of_a_lost_worker_goes_to_no_other_and_is_unknown(tmp_path, monkeypatch, fate):
+    def vanish(job):
+        if fate == "leaves":
+            del scheduler.workers["tls://first:1"]
+        else:
+            scheduler.workers["tls://first:1"]["last_seen"] = 0
+            monkeypatch.setattr(roster, "SILENCE", 0.2)
+
+    scheduler = Scheduler(vanish, worker("first"), worker("second"))
+    history = run(tmp_path, scheduler, ["a", "b"])
+    assert {name for _, name in scheduler.jobs} == {"first"}
+    assert (outcomes(history), history.status) == ({"a": "unknown", "b": "not started"}, 4)
+
+
+def test_a_site_that_kills_its_worker_is_given_up(tmp_path):
+    def restart(job):
+        scheduler.workers = {f"tls://w:{job.number + 1}": worker("w")}
+
+    scheduler = Scheduler(restart, worker("w"))
+    assert outcomes(run(tmp_path, scheduler, ["a"])) == {"a": "unknown"}
+    assert len({job.record for job, _ in scheduler.jobs}) == 1
+    assert [job.resumes for job, _ in scheduler.jobs[1:]] == [("died",)] * dispatch.MOST_LOSSES
+
+
+def test_sites_with_the_same_addresses_take_turns_on_one_machine(tmp_path):
+    at_once = []
+
+    def count(job):
+        at_once.append(FleetRun.find("last", tmp_path).history().counts["running"])
+        return OK
+
+    run(tmp_path, Scheduler(count, worker("w", nthreads=4)), ["ab"], {name: {("192.0.2.1", 22)} for name in "ab"})
+    assert at_once == [1, 1]
+
+
+@pytest.mark.parametrize(
+    ("answer", "outcome"),
+    [
+        (SiteAnswer(begun=True, error="the store is full"), "unknown"),
+        (SiteAnswer(begun=True, sha256="0" * 64), "unknown"),
+        (SiteAnswer(error="a secret is missing"), "failed"),
+    ],
+)
+def test_a_site_without_a_verified_record_has_not_ended_well(tmp_path, answer, outcome):
+    assert outcomes(run(tmp_path, Scheduler(lambda job: answer, worker("w")), ["a"])) == {"a": outcome}
+
+
+def test_a_site_that_works_worse_stops_the_next_wave(tmp_path):
+    working_directory(tmp_path, a="")
+
+    def harm(job):
+        directory = record.begin(tmp_path / "sites/a", Site.load(tmp_path / "sites/a.yml"), Mode.APPLY, job.record)
+        with record.journal_of(directory) as journal:
+            journal.append({"event": "chapter_finished", "chapter": "0", "outcome": "changed"})
+        closing_records.close(directory)
+        return SiteAnswer(begun=True, sha256=files.digest(directory / record.RECORD), worsened=("apps: problem",))
+
+    history = run(tmp_path, Scheduler(harm, worker("w")), ["a", "b"])
+    assert outcomes(history) == {"a": "unhealthy", "b": "not started"}
+
+
+@pytest.mark.timeout(900)
+def test_a_job_that_is_carried_out_again_begins_no_further_attempt(tmp_path, monkeypatch):
+    monkeypatch.chdir(working_directory(tmp_path, a=""))
+    monkeypatch.setenv("PYTHONPATH", str(FIXTURES), prepend=os.pathsep)
+    order = FleetOrder(command="apply", options={"mode": "apply"})
+    (site,) = sites.load([Path("sites/a.yml")], order, lambda site: None).sites
+    name = record.new_name("a")
+    with closing(station.Station(tmp_path, tmp_path / "outputs")) as place:
+
+        def attempts(number, resumes=("died", "failed"), to=place.name):
+            job = SiteJob(run="run", number=number, station=to, order=order, site=site, record=name, resumes=resumes)
+            assert msgspec.json.decode(place.carry_out(job, lambda chapter: None), type=SiteAnswer).sha256
+            return len(record.history_of(tmp_path / "outputs/sites/a" / name).attempts)
+
+        (tmp_path / "sites/a.order").write_text("fail")
+        assert [attempts(1), attempts(1), attempts(2, resumes=("died",))] == [1, 1, 1]
+        (tmp_path / "sites/a.order").unlink()
+        assert [attempts(3), attempts(3), attempts(4)] == [2, 2, 2]
+        with pytest.raises(RunbookError, match="reached another worker"):
+            attempts(5, to="another")
+    assert applied(tmp_path) == {"a": 1}
