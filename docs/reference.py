@@ -185,7 +185,7 @@ def _parameters() -> str:
 
 def commands(command: click.Command = cli.main, parent: click.Context | None = None) -> Iterator[click.Context]:
     """Yield the context of a command, and of each command below it."""
-    context = click.Context(command, parent, command.name if parent else "runbook")
+    context = click.Context(command, parent, command.name if parent else "runbook", **command.context_settings)
     yield context
     if isinstance(command, click.Group):
         for name in command.list_commands(context):

@@ -53,7 +53,7 @@ def run(
 
 
 def commands(group: click.Group, before: tuple[str, ...] = ()) -> Iterator[tuple[str, ...]]:
-    context = click.Context(group)
+    context = click.Context(group, **main.context_settings)  # a command keeps the help option of its first context
     for name in group.list_commands(context):
         command = group.get_command(context, name)
         if isinstance(command, click.Group):
@@ -115,5 +115,7 @@ def test_original_standard_output_stays_usable(directory: Path) -> None:
 
 
 def test_help_explains_the_exit_statuses() -> None:
-    explained = " ".join(main.get_help(click.Context(main)).partition("Exit status:")[2].split())
+    explained = " ".join(
+        main.get_help(click.Context(main, **main.context_settings)).partition("Exit status:")[2].split()
+    )
     assert [status for status, meaning in EXIT_STATUSES.items() if f"{status} {meaning}" not in explained] == []
