@@ -66,7 +66,7 @@ class FleetRun:
         return history
 
     def sites(self) -> Table:
-        """Return a row for each site: its wave, outcome, changed and differing steps, seconds, worker, details, record."""
+        """Return a row for each site, with the columns `tables.COLUMNS`."""
         return tables.of_sites(self.history())
 
     def follow(self) -> Table:
