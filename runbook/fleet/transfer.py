@@ -117,7 +117,8 @@ class RecordStore:
         """Yield a file that gets its name only when it is complete."""
         path = self._path(name)
         unfinished = posixpath.join(posixpath.dirname(path), f"{files.TEMPORARY}{secrets.token_hex(8)}")
-        self._files.makedirs(posixpath.dirname(path), exist_ok=True)
+        if not self._files.async_impl:  # an object store has no directories, and would get a new bucket
+            self._files.makedirs(posixpath.dirname(path), exist_ok=True)
         with self._files.open(unfinished, "wb") as file:
             yield file
         self._files.mv(unfinished, path)

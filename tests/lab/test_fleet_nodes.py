@@ -115,7 +115,7 @@ def test_two_closed_networks(operate, site, lab, other_lab, ask, tmp_path, monke
         remote = ["--scheduler", address, *tls]
         stored = [*remote, "--store", tmp_path / "store"]
 
-        ask(lab.nodes[2], "echo '# by hand' >> /etc/mesos/zk")
+        ask(lab.nodes[2], "rm /etc/mesos/zk")
         command = home.start("apply", *files, *stored, "--worker-timeout", PATIENCE)
         process = running(tmp_path / "north/outputs", "north", "1")
         workers["north"].kill()
@@ -139,3 +139,10 @@ def test_two_closed_networks(operate, site, lab, other_lab, ask, tmp_path, monke
             row["count"] for _, row in FleetRun(home.directory / verified.directory).versions().frame.iterrows()
         } == {2}
         assert home.outcomes(home.run("status", *files, *remote)) == {"north": "ok", "south": "ok"}
+        assert set(home.outcomes(home.run("check", *files, *remote)).values()) <= {"ok", "warning"}
+        home.run("backup", *files, "--to", "backups", "--unencrypted", "--only", "apps,znodes", *stored)
+        assert [path.relative_to(tmp_path).parts for path in sorted(tmp_path.glob("*/backups/*"))] == [
+            (name, "backups", name) for name in sites
+        ]
+        planned = home.run("operate", "drain_slaves", *files, "-p", "hosts=node3", *stored)
+        assert "drain-slave in" in planned.stdout
