@@ -14,9 +14,11 @@ import yaml
 from rehearsal import Lab
 
 from .observations import File, Snapshot
+from .registry import Registry
 from .schedule import HOSTS, Parameters
 
 PORTS = {"zookeeper": 2181, "mesos-master": 8150, "mesos-slave": 5051, "marathon": 8080}
+REGISTRY_PORT = 8600
 TIMEOUT = 3.0
 """Seconds for one answer."""
 
@@ -54,6 +56,8 @@ class Cluster:
         self._document = yaml.safe_load(lab.site_file.read_text())
         self.addresses = {name: lab.node(name).address for name in HOSTS}
         self.mysql_password = lab.directory.mysql_root_password.read_text().strip()
+        holder = next(host["name"] for host in self._document["hosts"] if "registry" in host["roles"])
+        self.registry = Registry(self.addresses[holder], [REGISTRY_PORT])
 
     def write_parameters(self, path: Path, values: Parameters, approvals: tuple[str, ...] = ()) -> None:
         """Write the lab's parameters to `path`, with other `values`."""
@@ -70,6 +74,7 @@ class Cluster:
             for key in sections:
                 section = section.setdefault(key, {})
             section[name] = value
+        self.registry.ports.add(document.get("registry", {}).get("port", REGISTRY_PORT))
         path.write_text(yaml.safe_dump(document | {"approvals": list(approvals)}))
 
     def run(self, host: str, script: str) -> str:
@@ -107,7 +112,10 @@ class Cluster:
             fields = self.run(host, _FILES).split("\0")[1:]
             files[host] = {fields[n]: File(fields[n + 1], fields[n + 2]) for n in range(0, len(fields), 3)}
         answer = self.marathon("/v2/apps")
-        return Snapshot(files, answer and {app["id"].lstrip("/"): app["version"] for app in answer["apps"]})
+        versions, instances = (
+            answer and {app["id"].lstrip("/"): app[key] for app in answer["apps"]} for key in ("version", "instances")
+        )
+        return Snapshot(files, versions, instances, self.registry.tags())
 
     def url(self, host: str, daemon: str, path: str) -> str:
         return f"http://{self.addresses[host]}:{PORTS[daemon]}{path}"

@@ -12,13 +12,14 @@ from pathlib import Path
 
 from rehearsal.waiting import until
 
-from . import journal
+from . import backups, journal
 from .cluster import Cluster
-from .observations import Audit, Run
+from .observations import Audit, Run, Snapshot
 from .schedule import HOSTS, Command, Parameters, Scale
 
 LIMIT = 1200.0
 """Seconds after which a command counts as hanging, and is killed."""
+STORE = "backups"
 
 
 def words(command: Command, site: str, record: str) -> list[str]:
@@ -27,6 +28,19 @@ def words(command: Command, site: str, record: str) -> list[str]:
     if command.follows in ("--resume", "--retry-failed"):
         mode = ["--mode", command.mode] * (command.follows == "--retry-failed")
         return ["rollout", command.follows, record, *mode, *approvals]
+    if command.operation == "backup":
+        return ["backup", "make", site, "--to", STORE, "--unencrypted", "--only", ",".join(command.parts)]
+    if command.operation == "restore":
+        selection = {"--from": (STORE,), "--apps": command.apps, "--images": command.images}
+        given = [word for name, values in selection.items() if values for word in (name, ",".join(values))]
+        return [
+            "restore",
+            site,
+            *(["--plan", record] if command.follows else given),
+            "--mode",
+            command.mode,
+            *approvals,
+        ]
     if command.operation:
         hosts = ["-p", f"hosts={','.join(command.hosts)}"] if command.hosts else []
         return ["operate", command.operation, site, *hosts, "--mode", command.mode, *approvals]
@@ -72,7 +86,7 @@ class Product:
 
         self._count += 1
         log = self._directory / "logs" / f"{self._count:03}.txt"
-        before, begin = self._cluster.snapshot(), time.time()
+        before, begin = self._snapshot(command), time.time()
         started(arguments)
         with log.open("w") as output, self._start(arguments, stdout=output, stderr=subprocess.STDOUT) as process:
             try:
@@ -98,7 +112,7 @@ class Product:
             head=journal.digest(lines[-1]) if lines else "",
             reviewed=[event["plan"] for event in shown if event["event"] == "gate_expected"],
             before=before,
-            after=self._cluster.snapshot(),
+            after=self._snapshot(command),
         )
 
     def forget_record(self) -> None:
@@ -118,12 +132,16 @@ class Product:
             audits.append(Audit("outputs", [], [], False, result.stdout + result.stderr))
         return audits
 
+    def _snapshot(self, command: Command) -> Snapshot:
+        uses_store = command.operation in ("backup", "restore")
+        return replace(self._cluster.snapshot(), backups=backups.read(self._directory / STORE) if uses_store else {})
+
     def _prepare(self, command: Command, parameters: Parameters) -> tuple[Command, list[str]]:
         """Write the parameter file. Return the command as this version can run it, and its arguments."""
         site, record = self._directory / "site.yml", f"outputs/{self._record or 'none'}"
         if self._has_approve:
             self._cluster.write_parameters(site, parameters)
-            return command, [*words(command, site.name, record), "--no-input"]
+            return command, [*words(command, site.name, record), *["--no-input"] * (command.operation != "backup")]
         if command.follows == "--plan":
             command = replace(command, follows="", yes=True)
         self._cluster.write_parameters(site, parameters, tuple(set(command.approve) - {"restart-stateful-app"}))

@@ -17,7 +17,7 @@ from .faults import Faults
 from .judge import Violation, judge
 from .observations import Observations, Run
 from .observer import Observer
-from .schedule import HOSTS, Command, Fault, Heal, Parameters, Round, Scale
+from .schedule import HOSTS, Command, Fault, Heal, Parameters, Push, Round, Scale
 
 RECOVERY = 90.0
 """Seconds in which a cluster without faults becomes whole by itself: a session, a restart by systemd, an election."""
@@ -66,6 +66,7 @@ class Driver:
             self.seen.complete = True
         finally:
             self.seen.save(self._directory / "observations.json")
+            self._cluster.registry.clear()
 
     def _perform(self, current: Round) -> None:
         self._say(f"round {self._number}: {current.title}")
@@ -82,6 +83,9 @@ class Driver:
                     case Scale():
                         self._say(f"  somebody scales {action.app} to {action.instances}")
                         self._faults.scale(action)
+                    case Push():
+                        self._say(f"  somebody pushes the tag {action.tag}")
+                        self._faults.push(action)
                     case Command():
                         self._run(action, current.parameters)
         finally:

@@ -1,4 +1,4 @@
-"""Inject and heal faults on the nodes of the lab, and act as the somebody else who scales an app."""
+"""Inject and heal faults on the nodes of the lab, and act as the somebody else who scales or pushes."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import time
 
 from .cluster import PORTS, Cluster
 from .observations import Injection, Observations, Scaling
-from .schedule import HOSTS, Fault, Scale
+from .schedule import HOSTS, Fault, Push, Scale
 
 _ZOOKEEPER = "/usr/hdp/2.4.0.0-169/zookeeper"
 
@@ -44,6 +44,11 @@ class Faults:
                 if response is None or response.status_code != 409:
                     self._seen.scalings.append(scaling)
                 return
+
+    def push(self, push: Push) -> None:
+        """Push, unless a killed or refused rollout has left the registry stopped."""
+        if self._cluster.registry.tags() is not None:
+            self._cluster.registry.push(push.tag)
 
     def _scripts(self, fault: Fault) -> tuple[str, str]:
         """Return the scripts that begin and end a fault."""

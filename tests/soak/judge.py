@@ -13,7 +13,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
-from .observations import Daemon, Event, Injection, Life, Observations, Run, Task
+from .observations import Daemon, Event, Injection, Life, Observations, Run, Saved, Snapshot, Task
 from .schedule import HOSTS, MEMBERS, SETTINGS
 
 ELECTION = {"zookeeper": 45.0, "zookeeper leader": 45.0, "mesos-master leader": 90.0, "marathon leader": 120.0}
@@ -173,19 +173,23 @@ def approvals_were_given(seen: Observations) -> Findings:
 
 @rule
 def changes_stay_in_scope(seen: Observations) -> Findings:
-    """A plan or verify changes nothing, and an apply only the hosts that it was given."""
+    """A plan, verify or backup changes nothing, and an apply only the hosts, apps and tags that it was given."""
     for run in seen.runs:
         command = run.command
         allowed = HOSTS if command.hosts is None else command.hosts
-        if command.mode != "apply" or run.duty == "change nothing":
+        restores = command.operation == "restore" and command.mode == "apply"
+        if command.mode != "apply" or run.duty == "change nothing" or command.operation in ("backup", "restore"):
             allowed = ()
         changes = list(_changed_files(run))
         changes += [(daemon.host, daemon.name) for daemon in _ended_by_product(seen) if _within(daemon, run)]
         changes += [(event["host"], event["step"]) for event in run.having("step", status="changed")]
         outside = {f"{what} on {host}" for host, what in changes if host not in allowed and host in HOSTS}
         if not allowed:
-            outside |= {f"the app {app}" for app in _changed_apps(seen, run)}
-            outside |= {what for host, what in changes if host not in HOSTS}
+            outside |= {f"the app {app}" for app in _changed_apps(seen, run) if not (restores and app in command.apps)}
+            outside |= {f"the tag {tag}" for tag in _changed_tags(run) if not (restores and _selects(run, tag))}
+        if not allowed and not restores:
+            services = {host for host, _ in changes} - {*HOSTS, *(["backup"] if command.operation == "backup" else [])}
+            outside |= {what for host, what in changes if host in services}
         if outside:
             yield run.begin, f"`{' '.join(run.words)}` changed {', '.join(sorted(outside))}"
 
@@ -267,6 +271,102 @@ def records_are_intact(seen: Observations) -> Findings:
             yield run.end, f"{run.record} no longer has the lines that `{' '.join(run.words)}` wrote"
 
 
+# backups
+
+
+@rule
+def backups_stay_intact(seen: Observations) -> Findings:
+    """No backup that is listed lacks a file, whenever its command was killed, and none changes afterwards."""
+    known: dict[str, Saved] = {}
+    for run in (run for run in seen.runs if run.command.operation in ("backup", "restore")):
+        for name in sorted(known.keys() - run.after.backups.keys()):
+            yield run.end, f"backup {name} is gone"
+        for name, saved in run.after.backups.items():
+            if saved.damaged and saved != known.get(name):
+                yield run.end, f"backup {name} has damaged files: {', '.join(saved.damaged)}"
+            elif saved.digest != known.get(name, saved).digest:
+                yield run.end, f"the manifest of backup {name} has changed"
+        known = run.after.backups
+
+
+@rule
+def complete_backups_have_everything(seen: Observations) -> Findings:
+    """A backup succeeds if and only if it leaves a complete one, which has what the cluster had all the while."""
+    for run in seen.runs:
+        made = {name: saved for name, saved in _made(run).items() if saved.complete and not saved.before_restore}
+        expected = int(run.command.operation == "backup" and run.status == 0)
+        if len(made) != expected and not (run.killed and run.command.operation == "backup"):
+            yield (
+                run.end,
+                f"`{' '.join(run.words)}` ended with status {run.status}, and made {len(made)} complete backups",
+            )
+        for name, saved in made.items():
+            lacking = [f"the part {part}" for part in run.command.parts if part not in saved.parts]
+            before, after, has = _contents(seen, run, run.before), _contents(seen, run, run.after), _held(saved)
+            lacking += [what for what, value in before.items() if after.get(what) == value != has.get(what)]
+            if "database" in saved.parts:
+                rows = {n for first, last in (saved.rows or {}).get(seen.name, ()) for n in range(first, last + 1)}
+                lost = [n for n, time in seen.writes["mysql"].items() if time < run.begin and n not in rows]
+                lacking += [f"{len(lost)} acknowledged rows"] if lost else []
+            if lacking:
+                yield run.end, f"backup {name} is complete, but lacks {', '.join(lacking)}"
+
+
+@rule
+def restores_are_done(seen: Observations) -> Findings:
+    """After exit status 0 of an apply or verify, the selected apps and tags are those of the last complete backup."""
+    for run in seen.runs:
+        if run.command.operation == "restore" and run.command.mode != "plan" and run.status == 0:
+            source, now = _held(_source(run) or Saved()), _contents(seen, run, run.after)
+            selected = [what for what in now if what in source and _selects(run, what.partition(" ")[2])]
+            if not source:
+                yield run.end, f"`{' '.join(run.words)}` succeeded without a complete backup"
+            elif wrong := [what for what in selected if now[what] != source[what]]:
+                yield run.end, f"`{' '.join(run.words)}` succeeded, but {', '.join(wrong)} is not as in the backup"
+
+
+@rule
+def overwritten_is_saved(seen: Observations) -> Findings:
+    """What a restore replaces is in a backup that it made, even if it was killed. A gate has named each such tag."""
+    for run in (run for run in seen.runs if run.command.operation == "restore"):
+        before, after = _contents(seen, run, run.before), _contents(seen, run, run.after)
+        kept = [_held(saved) for saved in _made(run).values() if saved.before_restore]
+        shown = json.dumps([gate["table"] for gate in run.having("gate", name="restore-tags", answer="approved")])
+        for what, value in before.items():
+            if after.get(what, value) != value:
+                if not any(held.get(what) == value for held in kept):
+                    yield run.end, f"`{' '.join(run.words)}` replaced {what} without saving it"
+                if what.startswith("tag ") and str(value) not in shown:
+                    yield run.end, f"`{' '.join(run.words)}` replaced {what}, whose image no approved gate names"
+
+
+def _made(run: Run) -> dict[str, Saved]:
+    return {name: saved for name, saved in run.after.backups.items() if name not in run.before.backups}
+
+
+def _source(run: Run) -> Saved | None:
+    """Return the backup that a restore must use. Each one of the soak has apps and tags."""
+    regular = [saved for saved in run.before.backups.values() if saved.complete and not saved.before_restore]
+    return regular[-1] if regular else None
+
+
+def _held(holder: Saved | Snapshot) -> dict[str, int | str]:
+    """Return the size of each app and the digest of each tag, as `app NAME` and `tag NAME`."""
+    apps = {f"app {name}": count for name, count in (holder.instances or {}).items() if name not in TEMPORARY}
+    return {**apps, **{f"tag {name}": digest for name, digest in (holder.tags or {}).items()}}
+
+
+def _contents(seen: Observations, run: Run, snapshot: Snapshot) -> dict[str, int | str]:
+    """Return what a snapshot has, without the apps that somebody else scaled during the run."""
+    scaled = {f"app {scaling.scale.app}" for scaling in seen.scalings if run.begin <= scaling.time <= run.end}
+    return {what: value for what, value in _held(snapshot).items() if what not in scaled}
+
+
+def _selects(run: Run, name: str) -> bool:
+    """Return whether a restore was given an app or a tag."""
+    return name in run.command.apps or not {name, name.partition(":")[0]}.isdisjoint(run.command.images)
+
+
 # the end
 
 
@@ -275,6 +375,7 @@ def commands_end_orderly(seen: Observations) -> Findings:
     """A command may refuse or fail. It does not hang, die or crash, and accepts the options of the schedule."""
     for run in seen.runs:
         may_be_wrong = run.command.follows or run.command.hosts == ()
+        may_be_wrong = may_be_wrong or (run.command.operation == "restore" and _source(run) is None)
         if not run.killed and (run.traceback or run.status not in (0, 1, 3, *([2] if may_be_wrong else []))):
             yield run.end, f"`{' '.join(run.words)}` ended with status {run.status}{', a traceback' * run.traceback}"
 
@@ -355,6 +456,13 @@ def _changed_files(run: Run) -> Iterator[tuple[str, str]]:
     for host, before in run.before.files.items():
         after = run.after.files[host]
         yield from ((host, path) for path in sorted({*before, *after}) if before.get(path) != after.get(path))
+
+
+def _changed_tags(run: Run) -> set[str]:
+    before, after = run.before.tags, run.after.tags
+    if before is None or after is None:
+        return set()
+    return {tag for tag in {*before, *after} if before.get(tag) != after.get(tag)}
 
 
 def _changed_apps(seen: Observations, run: Run) -> set[str]:

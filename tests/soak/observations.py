@@ -75,12 +75,35 @@ class File:
     content: str
 
 
+@dataclass(frozen=True, kw_only=True)
+class Saved:
+    """A backup. `digest`: that of its manifest. `damaged`: its entries that are missing or have another digest.
+
+    `instances`, `tags` and `rows` are what it has of apps, images and the observers' tables; None without that part.
+    """
+
+    digest: str = ""
+    complete: bool = False
+    before_restore: str = ""
+    parts: list[str] = field(default_factory=list)
+    damaged: list[str] = field(default_factory=list)
+    instances: dict[str, int] | None = None
+    tags: dict[str, str] | None = None
+    rows: dict[str, list[tuple[int, int]]] | None = None
+
+
 @dataclass(frozen=True)
 class Snapshot:
-    """The configuration files by host and path, and the version of each app; None if no Marathon answered."""
+    """The configuration files by host and path, the version and size of each app, and the digests of the soak's tags.
+
+    None stands for what Marathon or the registry did not answer. `backups` are read only around a backup or restore.
+    """
 
     files: dict[str, dict[str, File]]
     apps: dict[str, str] | None = None
+    instances: dict[str, int] | None = None
+    tags: dict[str, str] | None = None
+    backups: dict[str, Saved] = field(default_factory=dict)
 
 
 @dataclass
@@ -165,6 +188,11 @@ class Observations:
     leaders: list[tuple[float, str, str]] = field(default_factory=list)
     audits: list[Audit] = field(default_factory=list)
     stuck: list[tuple[float, str]] = field(default_factory=list)
+
+    @property
+    def name(self) -> str:
+        """The name of the observer's znode and table."""
+        return f"soak_{int(self.begin)}"
 
     def save(self, path: Path) -> None:
         path.write_bytes(TypeAdapter(Observations).dump_json(self))

@@ -30,7 +30,7 @@ class Observer:
 
     def __init__(self, cluster: Cluster, seen: Observations) -> None:
         self._cluster, self._seen = cluster, seen
-        name = f"soak_{int(seen.begin)}"
+        name = seen.name
         self._stores = {"zookeeper": ZooKeeperStore(cluster, seen, name), "mysql": MySqlStore(cluster, seen, name)}
         self._looked = dict.fromkeys(HOSTS, 0.0)
         self._leaders = dict.fromkeys(MEMBERS, "")

@@ -57,6 +57,10 @@ def counts(seen: Observations) -> list[str]:
         "leaders": _counted(service for _, service, _ in seen.leaders),
         "tasks ended by": _counted(cause or "nothing known" for _, cause in ended_tasks(seen)),
         "longest outages": ", ".join(f"{service} {seconds:.0f} s" for service, seconds in sorted(longest.items())),
+        "backups": _counted(
+            "before a restore" if saved.before_restore else "complete" if saved.complete else "partial"
+            for saved in {name: saved for run in runs for name, saved in run.after.backups.items()}.values()
+        ),
         "records": _counted("intact" if audit.verified and not audit.breaks else "modified" for audit in seen.audits),
     }
     return [f"{name}: {value or 'none'}" for name, value in values.items()]

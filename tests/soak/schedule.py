@@ -13,6 +13,11 @@ MEMBERS = ("zookeeper", "mesos-master", "marathon")
 """The daemons that elect a leader."""
 ROLLOUT_GATES = ("reset-slave-metadata", "restart-docker", "recreate-container", "restart-stateful-app", "kill-task")
 DRAIN_GATES = ("drain-slave", "interrupt-tasks", "change-app")
+RESTORE_GATES = ("change-app", "restore-tags")
+APPS = ("hello", "centos-marathon")
+"""The apps that somebody else scales."""
+REPOSITORY, TAGS = "soak", ("a", "b")
+"""The images that somebody else pushes."""
 
 Parameters = Mapping[str, int | float | str]
 """Values that replace those of the lab's parameter file, by their dotted names."""
@@ -41,6 +46,13 @@ class Scale:
 
 
 @dataclass(frozen=True)
+class Push:
+    """Somebody else pushes a new image to a tag."""
+
+    tag: str
+
+
+@dataclass(frozen=True)
 class Meanwhile:
     """Kill a command, or `scale` an app instead, `seconds` after the command wrote `lines` lines to its journal."""
 
@@ -51,10 +63,11 @@ class Meanwhile:
 
 @dataclass(frozen=True)
 class Command:
-    """`runbook rollout`, or `runbook operate` with an `operation`.
+    """`runbook rollout`, or with an `operation`: `runbook backup`, `runbook restore` or `runbook operate`.
 
     `follows` is the option that gets the record of the command before. `hosts` are those of `--hosts`, or of the
     operation. `chapters` is a range of whole chapters, and `bounds` are the values of `--from` and `--to`.
+    `parts` are what a backup saves; `apps` and `images` are what a restore writes.
     """
 
     mode: Literal["plan", "apply", "verify"] = "apply"
@@ -67,6 +80,9 @@ class Command:
     approve: tuple[str, ...] = ()
     follows: Literal["", "--plan", "--resume", "--retry-failed"] = ""
     meanwhile: Meanwhile | None = None
+    parts: tuple[str, ...] = ()
+    apps: tuple[str, ...] = ()
+    images: tuple[str, ...] = ()
 
     def covers(self, chapter: int) -> bool:
         """Return whether the command is asked to run the whole chapter."""
@@ -78,7 +94,7 @@ class Command:
         return self.chapters is None or self.chapters[0] <= chapter <= self.chapters[1]
 
 
-Action = Fault | Heal | Scale | Command
+Action = Fault | Heal | Scale | Push | Command
 
 
 @dataclass(frozen=True)
@@ -122,15 +138,19 @@ SETTINGS = (
 )
 
 
-def rounds(seed: int) -> Iterator[Round]:
-    """Yield rounds without end. Each kind of round occurs once before any is repeated.
+KINDS = (*SETTINGS, *SETTINGS[:2], "move", "drain", "drain", "look", "restore", "restore")
+"""What rounds are about."""
+
+
+def rounds(seed: int, only: str | None = None) -> Iterator[Round]:
+    """Yield rounds without end, of all kinds or of the kind `only`. Each kind occurs once before any is repeated.
 
     A changed parameter stays, so later rounds meet what a refused or killed command left undone.
     """
     draw, numbers = _Draw(seed), itertools.count(1)
     parameters: dict[str, int | float | str] = {}
     while True:
-        kinds: list[Setting | str] = [*SETTINGS, *SETTINGS[:2], "move", "drain", "drain", "look"]
+        kinds: list[Setting | str] = [only] if only else list(KINDS)
         draw.shuffle(kinds)
         for kind in kinds:
             number = next(numbers)
@@ -141,7 +161,8 @@ def rounds(seed: int) -> Iterator[Round]:
                 moved = parameters | {"mysql.host": draw.choice(HOSTS[1:])}
                 yield Round("change mysql.host", moved, tuple(draw.move()))
             else:
-                yield Round(kind, parameters, tuple(draw.drain() if kind == "drain" else draw.look()))
+                actions = {"drain": draw.drain, "look": draw.look, "restore": draw.restore}[kind]
+                yield Round(kind, parameters, tuple(actions()))
 
 
 class _Draw(random.Random):
@@ -200,6 +221,37 @@ class _Draw(random.Random):
         yield from self._faults(self.choice(MEMBERS))
         yield Command("verify", "cluster_check")
 
+    def restore(self) -> Iterator[Action]:
+        """Back up, let somebody change an app and a tag, and restore them. What was disturbed is run again.
+
+        The database is saved but never restored, which would lose acknowledged writes.
+        """
+        app, tag = self.choice(APPS), self.choice(TAGS)
+        yield from (Push(tag), Scale(app, self.randint(1, 3)))
+        others = [part for part in ("configuration", "mesos", "database", "znodes") if self._chance(0.7)]
+        backup = Command(operation="backup", parts=("apps", "registry", *others))
+        faults = self._faults(self.choice(MEMBERS)) if self._chance(0.4) else []
+        yield from faults
+        yield (first := self._disturbed(backup, lines=3))  # later lines follow the manifest
+        if faults:
+            yield Heal()
+        if faults or first.meanwhile:
+            yield backup
+        yield from (Push(tag), Scale(app, self.randint(4, 6)))
+        image = self.choice([REPOSITORY, f"{REPOSITORY}:{tag}"])
+        apps, images = self.choice([((app,), ()), ((), (image,)), ((app,), (image,)), ((app,), (image,))])
+        restore = Command(operation="restore", apps=apps, images=images)
+        if self._chance(0.35):
+            yield replace(restore, mode="plan")
+            if self._chance(0.4):
+                yield Push(tag)
+            first = replace(restore, follows="--plan")
+        else:
+            first = self._approved(restore, RESTORE_GATES)
+        yield (first := self._disturbed(first, lines=12))
+        is_done = first.yes and not first.meanwhile
+        yield replace(restore, mode="verify") if is_done else replace(restore, approve=RESTORE_GATES)
+
     def _faults(self, daemon: str) -> list[Fault]:
         """Return faults that leave every quorum: at most one daemon is down, and another one may be silent."""
         if not self._chance(0.55):
@@ -233,7 +285,7 @@ class _Draw(random.Random):
         return replace(command, meanwhile=Meanwhile(self.randint(2, lines), round(self.uniform(0, 4), 1), scale))
 
     def _scale(self) -> Scale:
-        return Scale(self.choice(["hello", "centos-marathon"]), self.randint(2, 6))
+        return Scale(self.choice(APPS), self.randint(2, 6))
 
     def _chance(self, probability: float) -> bool:
         return self.random() < probability

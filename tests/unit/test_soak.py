@@ -12,12 +12,13 @@ import sys
 from pathlib import Path
 
 import pytest
-from soak import journal
+from soak import backups, journal
 from soak.commands import words
 from soak.schedule import Command, Fault, Heal, Round, rounds
 from soak.stores import runs_of
 
 from runbook.cli import main
+from runbook.store import Recipients, Store
 
 TESTS = Path(__file__).parents[1]
 
@@ -77,8 +78,38 @@ def test_schedule_uses_every_option_that_it_should_and_no_unknown_one() -> None:
         *("--mode", "--chapters", "--from", "--to", "--hosts", "--max-errors"),
         *("--resume", "--retry-failed", "--plan", "--approve", "--yes"),
     }
-    for name, option in used | {("rollout", "--no-input"), ("operate", "--no-input")}:
-        assert any(option in parameter.opts for parameter in main.get_command(None, name).params), (name, option)
+    assert {option for name, option in used if name == "restore"} == {
+        *("--mode", "--from", "--apps", "--images", "--plan", "--approve", "--yes")
+    }
+    for name, option in used | {(name, "--no-input") for name in ("rollout", "operate", "restore")}:
+        command = main.get_command(None, name)
+        command = command.commands["make"] if name == "backup" else command
+        assert any(option in parameter.opts for parameter in command.params), (name, option)
+
+
+def test_restore_is_always_limited_to_apps_and_images() -> None:
+    actions = [action for current in itertools.islice(rounds(1, "restore"), 200) for action in current.actions]
+    commands = [action for action in actions if isinstance(action, Command)]
+    assert {command.operation for command in commands} == {"backup", "restore"}
+    assert all(command.apps or command.images for command in commands if command.operation == "restore")
+
+
+def test_backups_of_the_product_are_read_and_their_damage_is_seen(tmp_path: Path) -> None:
+    store = Store.create(tmp_path)
+    with store.writer("lab", Recipients()) as writer:
+        writer.add_json("apps/apps.json", {"apps": {"/hello": {"definition": {"instances": 2}}}})
+        images = writer.add_json("registry/images.json", {"soak:a": "sha256:1"})
+        dump = b"INSERT INTO `soak_7` VALUES\n(0),\n(1);\nINSERT INTO `soak_7` VALUES (3);\nINSERT INTO `t` VALUES (2);"
+        writer.add("database/dump.sql", [dump])
+        name = writer.finish().id
+    saved = backups.read(tmp_path)[name]
+    assert (saved.complete, saved.damaged) == (True, [])
+    assert (saved.instances, saved.tags) == ({"hello": 2}, {"soak:a": "sha256:1"})
+    assert saved.rows == {"soak_7": [(0, 1), (3, 3)]}
+    store.blobs.path(images.stored).write_bytes(b"{}")
+    assert backups.read(tmp_path)[name].damaged == ["registry/images.json"]
+    (tmp_path / "backups" / name / "manifest.json").unlink()
+    assert backups.read(tmp_path)[name].damaged == ["manifest.json"]
 
 
 @pytest.mark.parametrize(

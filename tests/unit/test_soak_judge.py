@@ -19,6 +19,7 @@ from soak.observations import (
     Outage,
     Reading,
     Run,
+    Saved,
     Scaling,
     Snapshot,
     Task,
@@ -90,6 +91,35 @@ def of(*runs: Run, **more: Any) -> Observations:
     return Observations(runs=list(runs), **more)
 
 
+def holding(hello: int, image: str, **backups: Saved) -> Snapshot:
+    """A cluster with this number of instances and this image in soak:a."""
+    held = {"instances": {"hello": hello}, "tags": {"soak:a": image}, "backups": backups}
+    return replace(snapshot({"hello": str(hello)}), **held)
+
+
+def saved(hello: int, image: str, **values: Any) -> Saved:
+    held = {"instances": {"hello": hello}, "tags": {"soak:a": image}, "rows": {"soak_0": [(1, 2)]}}
+    return Saved(**{"complete": True, "parts": list(BACKUP.parts), **held, **values})
+
+
+def backed_up(*made: Saved, **values: Any) -> Observations:
+    """A backup of a cluster that stays as it is. Rows 1 and 2 were acknowledged before it."""
+    states = {"before": holding(2, "old"), "after": holding(2, "old", **dict(zip("bc", made, strict=False)))}
+    result = run(BACKUP, step("backup", "save apps"), **states | values)
+    return of(result, writes={"mysql": {1: 1.0, 2: 2.0, 3: 150.0}})
+
+
+def restored(after: Snapshot, command: Command | None = None, shown: str = "sha-new", **values: Any) -> Observations:
+    """A restore of the backup GOOD to a cluster that has changed since."""
+    events = gate("restore-tags", shown), step("marathon", "app /hello")
+    return of(run(command or RESTORE, *events, before=holding(5, "sha-new", b=GOOD), after=after, **values))
+
+
+BACKUP = Command(operation="backup", parts=("apps", "database", "registry"))
+RESTORE = Command(operation="restore", apps=("hello",), images=("soak",), yes=True)
+GOOD, UNDO = saved(2, "old"), saved(5, "sha-new", before_restore="b")
+RESTORED = holding(2, "old", b=GOOD, c=UNDO)
+KILLED = {"status": -9, "killed": True}
 EDIT = step("node2", f"lines in {ZOO_CFG}", "edit")
 EDITED = snapshot(node2=11)
 LIMIT = {"zookeeper.init_limit": 11}
@@ -150,6 +180,35 @@ VIOLATIONS = {
         "another host": of(run(Command(hosts=("node1",)), EDIT, after=EDITED)),
         "no host": of(run(Command(hosts=()), EDIT, after=EDITED)),
         "the second rollout": of(run(Command(), step("marathon", "app /hello"), duty="change nothing")),
+        "a backup scales": backed_up(GOOD, before=holding(3, "old")),
+        "a backup pushes": backed_up(GOOD, before=holding(2, "other")),
+        "a restore of another app": restored(RESTORED, replace(RESTORE, apps=("shop",))),
+        "a restore of another tag": restored(RESTORED, replace(RESTORE, images=("soak:b",))),
+        "the plan of a restore": restored(RESTORED, replace(RESTORE, mode="plan")),
+    },
+    "backups_stay_intact": {
+        "a killed backup lacks a file": backed_up(saved(2, "old", damaged=["hosts.json"]), **KILLED),
+        "an earlier one is gone": of(*backed_up(GOOD).runs, *backed_up(**KILLED).runs),
+        "an earlier one is rewritten": of(*backed_up(GOOD).runs, *backed_up(saved(2, "old", digest="x")).runs),
+    },
+    "complete_backups_have_everything": {
+        "success without a backup": backed_up(),
+        "success with a partial one": backed_up(saved(2, "old", complete=False)),
+        "a failure looks complete": backed_up(GOOD, status=1, outcome="failed"),
+        "a killed one lacks a part": backed_up(saved(2, "old", parts=["apps"]), **KILLED),
+        "another size": backed_up(saved(1, "old")),
+        "no tag": backed_up(saved(2, "old", tags={})),
+        "a row is missing": backed_up(saved(2, "old", rows={"soak_0": [(1, 1)]})),
+    },
+    "restores_are_done": {
+        "the app is left": restored(holding(5, "old", b=GOOD, c=UNDO)),
+        "the tag is left": restored(holding(2, "sha-new", b=GOOD, c=UNDO)),
+        "no backup": of(run(RESTORE)),
+    },
+    "overwritten_is_saved": {
+        "nothing is saved": restored(holding(2, "old", b=GOOD), **KILLED),
+        "saved too late": restored(holding(2, "old", b=GOOD, c=saved(2, "old", before_restore="b"))),
+        "the gate showed another image": restored(RESTORED, shown="sha-other"),
     },
     "changes_are_recorded": {
         "a restart": of(run(), daemons=[daemon("node1", 1, 150), *ENSEMBLE]),
@@ -197,6 +256,14 @@ VIOLATIONS = {
 }
 
 EXPLAINED = {
+    "a backup": backed_up(GOOD),
+    "a backup that was killed before its end": backed_up(**KILLED),
+    "a backup that was killed after its end": backed_up(GOOD, **KILLED),
+    "a partial backup": backed_up(saved(1, "old", complete=False), status=1, outcome="failed"),
+    "a scaling during a backup": replace(backed_up(saved(4, "old")), scalings=[Scaling(Scale("hello", 4), 2, 140)]),
+    "a restore": restored(RESTORED),
+    "a restore that was killed half-way": restored(holding(5, "old", b=GOOD, c=UNDO), **KILLED),
+    "a restore without a backup is refused": of(run(RESTORE, status=2, outcome="failed")),
     "writes that failed or came later": stored((0, 3)),
     "a rolling restart": restart(daemon("node2")),
     "a restart beside a silent member": restart(daemon("node2"), faults=(fault("silent"),)),
