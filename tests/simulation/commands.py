@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import functools
 import json
 import os
@@ -29,6 +30,8 @@ from runbook.rollout.scope import Scope
 from runbook.rollout.supervision import Supervisor, Terms
 from runbook.site import Site
 
+from .backups import OPERATIONS, BackupJudge
+from .contents import Saved, Shelf
 from .invariants import Entry, Judge, consequences
 from .model import Cluster
 from .moves import Command
@@ -44,6 +47,8 @@ MODELLED = {
     "DrainSlaves": "drain",
     "ReturnSlaves": "bring_up",
     "ChangeMembers": "grow_ensemble masters marathon slaves shrink_ensemble complete",
+    "BackUp": "save",
+    "Restore": "contents restore",
 }
 """The sections that run. The others show tables, or check what the model lacks."""
 TIME = "2016-01-01T00:00:00+00:00"
@@ -73,10 +78,11 @@ def _notebooks(subject: str) -> tuple[Notebook, ...]:
 
 @dataclass
 class Record:
-    """The journal of a command, with all its attempts."""
+    """The journal of a command, with all its attempts. `source`: the backup that it reads."""
 
     command: Command
     entries: list[Entry] = field(default_factory=list)
+    source: Saved | None = None
 
     @property
     def history(self) -> History:
@@ -86,11 +92,17 @@ class Record:
 class Run:
     """One process of the product. `counts` gets its changes, gates, refusals and crashes.
 
-    `record` is the one that it resumes or retries, `plan` the one that `--plan` names.
+    `record` is the one that it resumes or retries, `plan` the one that `--plan` names. `shelf` has the backups.
     """
 
     def __init__(
-        self, cluster: Cluster, command: Command, counts: Counter[str], record: Record | None, plan: Record | None
+        self,
+        cluster: Cluster,
+        command: Command,
+        counts: Counter[str],
+        record: Record | None,
+        plan: Record | None,
+        shelf: Shelf | None = None,
     ) -> None:
         self.cluster, self.command, self.counts = cluster, command, counts
         self.record = record if record and command.again == "resume" else Record(command)
@@ -100,9 +112,10 @@ class Run:
         self.error: BaseException | None = None
         self._earlier = record
         self._expected = [entry for entry in (plan.entries if plan else ()) if entry["event"] == "gate_expected"]
-        self._moments = 0
+        self._moments = self._flushes = 0
+        self._shelf, self._operation = shelf, self.record.command.operation
 
-    def execute(self, subject: str, parameters: Parameters, site_file: Path, **arguments: str) -> bool:
+    def execute(self, subject: str, parameters: Parameters, site_file: Path, **arguments: object) -> bool:
         """Run the chapters or the operation, as `runbook.rollout.run` does. Return whether the command succeeded."""
         World.process, World.naps = self, 0
         operation = self.record.command.operation
@@ -115,7 +128,11 @@ class Run:
             self.counts["commands (options refused)"] += 1
             return False
         lost = nodes(self.record.command.lost)
-        self.judge = Judge(self.cluster, parameters, self._may_change(), self._consent(), lost)
+        terms = self.cluster, parameters, self._may_change(), self._consent(), lost
+        if operation in OPERATIONS:
+            self.judge = BackupJudge(*terms, asked=self.record.command, shelf=self._shelf, source=self.record.source)
+        else:
+            self.judge = Judge(*terms)
         resumed = self._open(parameters, site_file, [notebook.number for notebook in spans])
         succeeded = True
         for notebook, span in spans.items():
@@ -126,6 +143,10 @@ class Run:
                 if self.crashed or (not succeeded and self.command.mode == "apply"):
                     break
         self.counts[f"commands ({self.command.again or self.command.mode})"] += 1
+        if operation in OPERATIONS:
+            self.judge.conclude(succeeded, self.disturbed)
+            outcome = "killed" if self.crashed else "succeeded" if succeeded else "failed"
+            self.counts[f"{operation} ({self.command.mode}) {outcome}"] += 1
         self.counts["changes"] += len(self.judge.changes)
         self.counts["crashes"] += self.crashed
         return succeeded
@@ -156,7 +177,7 @@ class Run:
         return Scope.of_options({name: value for name, value in options.items() if value})
 
     def _may_change(self) -> frozenset[str] | None:
-        if self.command.mode != "apply":
+        if self.command.mode != "apply" or self._operation == "backup":
             return frozenset()
         return frozenset(nodes(self.record.command.hosts) or self.scope.hosts) or None
 
@@ -166,7 +187,7 @@ class Run:
             return frozenset().union(*map(consequences, self._expected))
         return None if option == "--yes" else frozenset(gates)
 
-    def _run_notebook(self, notebook: Notebook, scope: Scope, site_file: Path, arguments: dict[str, str]) -> bool:
+    def _run_notebook(self, notebook: Notebook, scope: Scope, site_file: Path, arguments: dict[str, object]) -> bool:
         kind, methods = _cells(notebook.path)
         os.environ.update(scope.environment())
         try:
@@ -200,6 +221,20 @@ class Run:
         if not self.command.asks:
             self._pass_moment()
 
+    def reading(self) -> None:
+        if self._operation == "backup":  # a restore cannot notice what happens between its last look and its change
+            self._pass_moment()
+        if self._operation in OPERATIONS:
+            self.judge.observe()
+
+    def syncing(self) -> None:
+        self._flushes += 1
+        self.judge.look()
+        self._die_if(self._flushes == self.command.crash_on_disk)
+        if 0 < self.command.full <= self._flushes:
+            raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+        self.between_changes()
+
     def _pass_moment(self) -> None:
         self._moments += 1
         if self.command.meanwhile is not None and self._moments == self.command.when:
@@ -214,6 +249,8 @@ class Run:
         with self.judge.acting(host, what):
             yield
         self._die_if(len(self.judge.changes) == self.command.crash_after)
+        if self._operation == "restore" and host not in self.cluster.hosts:
+            self.between_changes()
 
     def append(self, entry: Entry) -> None:
         self._die_if(len(self.judge.entries) + 1 == self.command.crash)

@@ -1,4 +1,4 @@
-"""Defects that the product once had, as patches. A search that misses one of them would miss its like."""
+"""Defects that the product once had or could have, as patches. A search that misses one of them would miss its like."""
 
 from __future__ import annotations
 
@@ -8,6 +8,8 @@ from dataclasses import dataclass, replace
 
 import pytest
 
+from runbook.operations.backup import mesos, saving
+from runbook.operations.backup.restoring import Restore
 from runbook.operations.drain.plan import DrainPlan
 from runbook.operations.drain.surplus import OriginalSizes, Surplus
 from runbook.remote import waves
@@ -93,6 +95,19 @@ def _no_order(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(order, "_waiting", lambda inventory, role, mesos: ())
 
 
+def _nothing_saved_first(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(Restore, "_save_overwritten", lambda restore, plans: False)
+
+
+def _failure_forgotten(patch: pytest.MonkeyPatch) -> None:
+    finish = saving.BackupWriter.finish
+    patch.setattr(saving.BackupWriter, "finish", lambda writer, *more: finish(replace(writer, failures={}), *more))
+
+
+def _any_master_answers(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(mesos, "_require_recovered", lambda leader: None)
+
+
 def _runs(answers: bool) -> Presence:
     return Presence.PRESENT if answers else Presence.ABSENT
 
@@ -108,6 +123,9 @@ DEFECTS = {
     "a silent master counts as stopped": Defect(_silent_master, "2", "quorum", rare=True),
     "a rerun does not look at earlier hosts": Defect(_no_earlier_hosts, "3", "rolling"),
     "a slave is upgraded before the masters": Defect(_no_order, "23", "order"),
+    "a restore saves nothing first": Defect(_nothing_saved_first, "backup", "restore"),
+    "a backup with a failed part is called complete": Defect(_failure_forgotten, "backup", "backup"),
+    "the empty schedule of a restarted master is saved": Defect(_any_master_answers, "backup", "backup", rare=True),
 }
 
 

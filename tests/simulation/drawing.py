@@ -14,7 +14,7 @@ from .simulation import Simulation
 Choose = Callable[[Sequence[Any]], Any]
 """Returns one of the alternatives: `random.Random.choice`, or a draw of Hypothesis."""
 
-SUBJECTS = (*"1111112222223366", "123", "23", "drain", "drain", "members")
+SUBJECTS = (*"1111112222223366", "123", "23", "drain", "drain", "members", "backup", "backup")
 """What scenarios are about. The cheap ones are drawn more often."""
 
 _WITH_APPS = Parameters(marathons="1", mysql="1")
@@ -27,6 +27,7 @@ _SITES = {
     "23": [Parameters(), Parameters(slaves="345")],
     "drain": [Parameters(marathons="1"), _WITH_APPS],
     "members": [Parameters(), Parameters(zookeepers="12345", masters="12345")],
+    "backup": [Parameters(marathons="1")] * 3 + [_WITH_APPS],
 }
 _EDITS = {
     "1": [Edit("sync_limit", 6), Edit("sync_limit", 6), Edit("sync_limit", 7), Edit("zookeepers", "12345")],
@@ -52,7 +53,9 @@ _GATES = {
     "6": ["restart-stateful-app", "move-app-data"],
     "drain": ["drain-slave", "drain-slave interrupt-tasks"],
     "members": ["change-members", "change-members change-quorum"],
+    "backup": ["change-app", "restore-mesos restore-configuration", "restore-znodes"],
 }
+_PARTS = ["apps", "mesos", "configuration", "znodes"]
 
 
 def _rarely(choose: Choose, one_in: int) -> bool:
@@ -64,12 +67,17 @@ def setup(choose: Choose, subjects: Sequence[str] = SUBJECTS) -> Setup:
     drawn = Setup(subject, choose(_SITES[subject]), bare=subject in ("1", "123") and _rarely(choose, 6))
     if subject in ("3", "drain"):
         return replace(drawn, web=choose([1, 2, 3, 4]), files=_rarely(choose, 4), packs=_rarely(choose, 4))
+    if subject == "backup":
+        return replace(drawn, web=choose([1, 2, 3]), files=_rarely(choose, 3))
     return drawn
 
 
 def turn(choose: Choose, simulation: Simulation) -> Iterator[Move]:
     """Yield the moves around one apply. Each must be played before the next is drawn."""
     subject = simulation.setup.subject
+    if subject == "backup":
+        yield from _backup_and_restore(choose, simulation)
+        return
     if subject == "members" and not simulation.moves:
         yield from _transition(choose, simulation.parameters)
     elif subject in _EDITS and (not simulation.moves or _rarely(choose, 3)):
@@ -85,6 +93,74 @@ def turn(choose: Choose, simulation: Simulation) -> Iterator[Move]:
     yield apply
     if subject == "drain" and simulation.record is not None and _rarely(choose, 2):  # the app's owner does not wait
         yield Incident("scale", number=choose([6, 1]))
+
+
+def _backup_and_restore(choose: Choose, simulation: Simulation) -> Iterator[Move]:
+    """Yield a backup, changes to one or two parts of the cluster, and a restore that is mostly about them."""
+    parts = sorted({choose(_PARTS), choose(_PARTS)})
+    if not simulation.moves or _rarely(choose, 2):
+        yield from (_drift(choose, part) for part in parts if part == "mesos" or _rarely(choose, 3))
+        if is_faulty := _rarely(choose, 5):
+            yield incident(choose, simulation)
+        backup = Command("backup", parts=",".join(parts) if _rarely(choose, 2) else "")
+        if _rarely(choose, 8):
+            yield replace(backup, mode=choose(["plan", "verify"]))
+        yield _troubled(choose, simulation, backup, parts, range(1, choose([10, 10, 70])))
+        if simulation.record is not None and not _rarely(choose, 4):
+            yield from [Incident("repair")] * is_faulty
+            yield backup
+    yield from (_drift(choose, part) for part in parts for _ in range(choose([1, 1, 2])))
+    if "configuration" in parts and simulation.parameters.masters == "123" and _rarely(choose, 6):
+        yield from (Edit("masters", "12345"), Command())
+    for _ in range(choose([0, 0, 0, 1, 1, 2])):
+        yield incident(choose, simulation)
+    if "znodes" in parts and _rarely(choose, 4):  # the new leader does not list the tasks of that slave
+        yield from (Incident("kill", choose(nodes("123")), SLAVE), Incident("failover"))
+    if "znodes" in parts and not _rarely(choose, 5):
+        yield Incident(choose(["stop", "stop", "wipe"]))
+    approvals = ["--yes", "--yes", "--yes", "y", "y", "n", "yn", "", "--plan", f"--approve {choose(_GATES['backup'])}"]
+    restore = Command("restore", approval=choose(approvals), backup=choose(["", "", "", "1", "newest"]))
+    if "znodes" in parts:
+        restore = replace(restore, parts=",".join(part for part in parts if part != "apps"))
+    else:
+        within = [{"app": choose(["/web", "/files"])}, {"configured": choose("123")}]
+        restore = replace(restore, **choose([{"parts": ",".join(parts)}] * 3 + [{}] * 2 + within))
+    if restore.approval == "--plan" or _rarely(choose, 8):
+        yield replace(restore, mode="plan" if restore.approval == "--plan" else choose(["verify", "plan"]), approval="")
+        if _rarely(choose, 2):
+            yield _drift(choose, choose(parts))
+    yield _troubled(choose, simulation, restore, parts, [1, 1, 2] if restore.asks else range(1, 16))
+    if simulation.record is not None and _rarely(choose, 2):
+        yield choose([replace(restore, approval="--yes"), Command(again="resume")])
+    if simulation.cluster.stored is not None and simulation.record is None:
+        yield Incident("start")
+
+
+def _drift(choose: Choose, part: str) -> Incident:
+    """Return a change that somebody else makes to a part."""
+    if part == "mesos":
+        return choose(
+            [Incident("schedule", "node1", number=choose([1, 2, 3, 0])), Incident("quota", number=choose([1, 2, 3, 0]))]
+        )
+    if part == "configuration":
+        return Incident(choose(["edit", "edit", "erase"]), choose(nodes("123")))
+    kind = choose(["scale", "scale", "redefine", "delete", "replace"])
+    if kind == "replace":
+        return Incident(kind, choose(nodes("123")))
+    return Incident(kind, number=choose([1, 2, 4, 6] if kind == "scale" else [0, 0, 1]))
+
+
+def _troubled(
+    choose: Choose, simulation: Simulation, drawn: Command, parts: list[str], moments: Sequence[int]
+) -> Command:
+    """Return a backup or restore that may be killed, meet a full or decayed disk, or see the cluster change."""
+    if _rarely(choose, 3):
+        trouble = choose(["crash_on_disk", "crash_on_disk", "crash", "crash_after", "full", "decay"])
+        drawn = replace(drawn, **{trouble: choose(range(1, 8 if trouble == "crash_after" else 22))})
+    if _rarely(choose, 2):
+        meanwhile = choose([_drift(choose, choose(parts)), incident(choose, simulation), Incident("failover")])
+        drawn = replace(drawn, meanwhile=meanwhile, when=choose(moments))
+    return drawn
 
 
 def _transition(choose: Choose, parameters: Parameters) -> Iterator[Move]:

@@ -70,8 +70,7 @@ class Judge:
         """Judge what the product does to the model inside this context. `host` may also be a service."""
         cluster, action = self.cluster, f"'{what}' on {host}"
         require(self.may_change is None or host in self.may_change, "scope", f"{action} is outside mode or --hosts")
-        announced = (entry for entry in self._announced if entry["host"] == host)
-        label = next((step for entry in announced for step in entry["steps"] if step == what or " /" in what), None)
+        label = self._announcement(host, what)
         require(label, "record", f"{action} was not announced in the journal")
         for name in self.lost:
             votes = name in cluster.serving() or name in cluster.voting()
@@ -102,6 +101,11 @@ class Judge:
                 if task.killed or task.orphan or task.id not in cluster.tasks:
                     self._judge_end(action, task, apps[task.app][3] if task.app else 0)
             check_data(cluster)
+
+    def _announcement(self, host: str, what: str) -> str | None:
+        """Return the step under which the journal has announced a change."""
+        announced = (entry for entry in self._announced if entry["host"] == host)
+        return next((step for entry in announced for step in entry["steps"] if step == what or " /" in what), None)
 
     def _judge_upgrade(self, action: str, host: str, what: str, slave_before: Process | None) -> None:
         if what == "package mesos":

@@ -8,10 +8,12 @@ is due. It follows ZooKeeper 3.4.6, Mesos 0.28 and Marathon 1.1, as recorded in 
 - A new leader lists no slave until that slave has registered again.
 - Tasks outlive their slave's process. After a reset they keep running, unknown to Mesos and Marathon.
 - Marathon places tasks without regard to maintenance windows.
+- Marathon reads its znodes when it starts, and kills the tasks that they do not list.
 """
 
 from __future__ import annotations
 
+import json
 import math
 import re
 from collections.abc import Iterator
@@ -29,6 +31,8 @@ SESSION = 10.0
 RESTART = 20.0
 """RestartSec of the unit of a slave."""
 TASK_CPUS = 0.5
+STATE, FRAMEWORK = "/marathon", "00000000-0000-0000-0000-000000000000-0000"
+"""The root of Marathon's znodes, and its id in Mesos."""
 
 
 def address_of(name: str) -> str:
@@ -169,6 +173,10 @@ class Cluster:
         """The slaves that the leader lists, and whether each is connected."""
         self.windows: list[dict[str, Any]] = []
         self.down: set[str] = set()
+        self.quotas: dict[str, float] = {}
+        """The processors that are guaranteed to each role."""
+        self.stored: dict[str, bytes] | None = None
+        """Marathon's znodes while it is stopped; None while it runs."""
         self.apps: dict[str, App] = {}
         self.tasks: dict[str, Task] = {}
         self.moment = object()
@@ -433,6 +441,12 @@ class Cluster:
         self.settle()
         return app
 
+    def delete(self, name: str) -> None:
+        for task in self.tasks_of(name):
+            task.killed = True
+        del self.apps[name]
+        self.settle()
+
     def launch(self, host: Host, name: str = "") -> None:
         """Start a task of an app, or of another framework."""
         assert host.registration is not None
@@ -461,9 +475,43 @@ class Cluster:
         for task in [task for task in self.tasks.values() if task.killed and not task.orphan]:
             if self.listed.get(task.host):
                 del self.tasks[task.id]
-        for name, app in self.apps.items():
+        for name, app in self.apps.items() if self.stored is None else ():
             for _ in range(app.instances - len(self.tasks_of(name))):
                 if hosts := [host for host in self.with_room() if app.pinned in ("", host.address)]:
                     self.launch(hosts[0] if self.packs else min(hosts, key=lambda host: self.cpus(host)[1]), name)
             if app.deployment and self.healthy(name) == len(self.tasks_of(name)) == app.instances:
                 app.deployment = ""
+
+    # Marathon's state
+
+    def znodes(self) -> dict[str, bytes]:
+        """Return the data of Marathon's znodes by path, without those of its election."""
+        if self.stored is not None:
+            return self.stored
+        state = {"framework:id": FRAMEWORK.encode()}
+        state |= {f"app:{name[1:]}": json.dumps(app.definition).encode() for name, app in self.apps.items()}
+        state |= {f"task:{task.id}": task.host.encode() for name in self.apps for task in self.tasks_of(name)}
+        return {STATE: b"", f"{STATE}/state": b""} | {f"{STATE}/state/{name}": data for name, data in state.items()}
+
+    def set_znode(self, path: str, data: bytes | None) -> None:
+        """Write or delete a znode. A Marathon that runs does not notice, and overwrites it."""
+        znodes = self.znodes()
+        if data is None:
+            del znodes[path]
+        else:
+            znodes[path] = data
+        self.moment = object()
+
+    def unlisted(self) -> list[Task]:
+        """Return the tasks that Marathon would kill if it started now."""
+        znodes, tasks = self.znodes(), (task for task in self.tasks.values() if not (task.killed or task.orphan))
+        return [task for task in tasks if task.app and f"{STATE}/state/task:{task.id}" not in znodes]
+
+    def start_marathon(self) -> None:
+        """Start a Marathon that is stopped. The operator does not do that while it would get another id."""
+        if self.stored is not None and f"{STATE}/state/framework:id" in self.stored:
+            for task in self.unlisted():
+                task.killed = True
+            definitions = [json.loads(data) for path, data in self.stored.items() if "/app:" in path]
+            self.apps = {item["id"]: App(item, self.now, 0.0, item["instances"]) for item in definitions}
+            self.stored = None

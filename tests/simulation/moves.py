@@ -5,16 +5,24 @@ from __future__ import annotations
 from contextlib import suppress
 from dataclasses import dataclass
 
-from .model import MASTER, SLAVE, Cluster, Refused
+from .model import MASTER, SLAVE, ZOO_CFG, Cluster, Refused
 from .parameters import Parameters, sparse_repr
+
+_APPS = ("/web", "/files")
+
+
+def _of_master(files: dict[str, str]) -> dict[str, str]:
+    """Return the files of a host without those of its slave and its member of ZooKeeper."""
+    return {path: text for path, text in files.items() if "slave" not in path and "zookeeper" not in path}
 
 
 @dataclass(frozen=True, repr=False)
 class Setup:
     """The beginning of a scenario.
 
-    `subject`: the chapters that it rolls out (`123`), or `drain`, or `members`. `bare`: nothing is rolled out yet.
-    `web`: the instances of a stateless app. `files`: whether an app runs that writes to its host but is not tied to it.
+    `subject`: the chapters that it rolls out (`123`), or `drain`, `members` or `backup`. `bare`: nothing is rolled out
+    yet. `web`: the instances of a stateless app. `files`: whether an app runs that writes to its host but is not tied
+    to it.
     """
 
     subject: str
@@ -52,6 +60,10 @@ class Incident:
     | `batch` | another framework starts a task on the host |
     | `replace` | the oldest task on the host ends |
     | `copy` | the host gets older data of MySQL |
+    | `redefine`, `delete` | somebody gives more memory to, or deletes, /web (`number` 0) or /files (1) |
+    | `schedule`, `quota` | somebody sets a window for the host, or a quota, of size `number`; 0 removes it |
+    | `edit`, `erase` | somebody adds a comment to zoo.cfg on the host, or removes a flag of its master |
+    | `stop`, `wipe`, `start` | Marathon is stopped; is stopped and loses its znodes; is started |
     | `repair` | the faults end, but what was killed stays down |
     """
 
@@ -81,10 +93,31 @@ class Incident:
                     cluster.stop(host, daemon)
             case "failover" if cluster.master_leader and len(cluster.voting()) == len(cluster.running(MASTER)):
                 host = cluster.hosts[cluster.elected[1]]
-                if host.files == host.processes[MASTER].files:  # it does not make a change that is pending
+                if _of_master(host.files) == _of_master(host.processes[MASTER].files):  # it makes no pending change
                     cluster.stop(host, MASTER)
                     with suppress(Refused):
                         cluster.start(host, MASTER)
+            case "scale" | "redefine" | "delete" if cluster.stored is not None:
+                return  # Marathon is stopped
+            case "redefine" if app := cluster.apps.get(_APPS[self.number]):
+                cluster.deploy({"id": _APPS[self.number], "mem": app.definition["mem"] + 16})
+            case "delete" if _APPS[self.number] in cluster.apps:
+                cluster.delete(_APPS[self.number])
+            case "schedule":
+                machines = [{"hostname": host.address, "ip": host.address}]
+                time = {"start": {"nanoseconds": 0}, "duration": {"nanoseconds": self.number}}
+                cluster.windows = [window for window in cluster.windows if window["machine_ids"] != machines]
+                cluster.windows += [{"machine_ids": machines, "unavailability": time}] if self.number else []
+            case "quota":
+                cluster.quotas = {"batch": float(self.number)} if self.number else {}
+            case "edit":
+                cluster.write(host, ZOO_CFG, f"{host.files[ZOO_CFG]}# edited\n")
+            case "erase" if "/etc/mesos-master/cluster" in host.files:
+                cluster.remove(host, "/etc/mesos-master/cluster")
+            case "stop" | "wipe":
+                cluster.stored = cluster.znodes() if self.kind == "stop" else {}
+            case "start":
+                cluster.start_marathon()
             case "scale" if "/web" in cluster.apps:
                 cluster.deploy({"id": "/web", "instances": self.number}).wanted = self.number
             case "batch" if host in cluster.with_room():
@@ -113,6 +146,11 @@ class Command:
 
     The process dies at its journal entry number `crash`, or after its change number `crash_after`. `meanwhile` happens
     while a person reads gate number `when`; if no person answers, after that many scripts have changed a host.
+
+    A `backup` or `restore` has all `parts` of the model, or these; a restore may name an `app`, or the hosts that are
+    `configured`. It takes the last `backup`, the one with this number, or the `newest` of any kind. Before the command,
+    file number `decay` of the backups is damaged. At its flush number `crash_on_disk` it dies, and from number `full`
+    on the disk is full. For `when`, a backup also counts its requests, and a restore its flushes and changes.
     """
 
     operation: str = ""
@@ -130,6 +168,13 @@ class Command:
     crash_after: int = 0
     meanwhile: Incident | None = None
     when: int = 1
+    parts: str = ""
+    app: str = ""
+    configured: str = ""
+    backup: str = ""
+    decay: int = 0
+    crash_on_disk: int = 0
+    full: int = 0
 
     __repr__ = sparse_repr
 

@@ -8,7 +8,7 @@ from contextlib import AbstractContextManager
 from datetime import UTC, datetime
 from typing import Any
 
-from .model import MASTER, SLAVE, TASK_CPUS, ZOOKEEPER, App, Cluster, Host, Task, address_of
+from .model import FRAMEWORK, MASTER, SLAVE, TASK_CPUS, ZOOKEEPER, App, Cluster, Host, Task, address_of
 from .parameters import PORTS
 
 Json = dict[str, Any]
@@ -18,6 +18,7 @@ Acting = Callable[[str, str], AbstractContextManager[None]]
 EPOCH = 1_700_000_000
 """The time of day, in seconds since 1970, at which the model's clock shows 0."""
 _MARATHON = f"{address_of('node1')}:8080"
+_FRAMEWORKS = {FRAMEWORK: "marathon", "batch": "batch"}
 
 
 class NotModelled(BaseException):
@@ -30,7 +31,7 @@ def connect(cluster: Cluster, address: str, port: int) -> tuple[Host, str]:
     daemon = ZOOKEEPER if port in (2888, 3888) else PORTS[port]
     if host.lost or host.firewalled or host.silent.get(daemon) == "timeout":
         raise TimeoutError("timed out")
-    if daemon not in ("ssh", "marathon", *host.processes):
+    if daemon not in ("ssh", *host.processes) and (daemon != "marathon" or cluster.stored is not None):
         raise ConnectionRefusedError(111, "Connection refused")
     return host, daemon
 
@@ -81,7 +82,7 @@ def znodes(cluster: Cluster, path: str) -> dict[str, bytes]:
     if path == "/marathon/leader-curator":
         return {}
     if path == "/marathon/leader":
-        return {"member_0000000000": _MARATHON.encode()}
+        return {"member_0000000000": _MARATHON.encode()} if cluster.stored is None else {}
     raise NotModelled(f"the znode {path}")
 
 
@@ -138,11 +139,29 @@ class Http:
                 down = [machine for machine in machines if cluster.at[machine["ip"]].name in cluster.down]
                 draining = [{"id": machine} for machine in machines if machine not in down]
                 return 200, {"down_machines": down, "draining_machines": draining}
-            case "POST", _ if not leads or len(cluster.voting()) < process.quorum:
+            case "GET", "/quota":
+                quotas = cluster.quotas.items() if leads else ()
+                infos = [{"role": r, "guarantee": [{"name": "cpus", "scalar": {"value": n}}]} for r, n in quotas]
+                return 200, {"infos": infos}
+            case "POST" | "DELETE", _ if not leads or len(cluster.voting()) < process.quorum:
                 return 503, "the registry cannot be written"
             case "POST", "/maintenance/schedule" | "/machine/down" | "/machine/up":
                 with self.acting("mesos", f"POST {path}"):
                     self._maintain(path.rpartition("/")[2], body)
+                return 200, {}
+            case "POST", "/quota" if body["role"] in cluster.quotas:
+                return 400, "Can not set quota for a role that already has quota"
+            case "POST", "/quota":
+                with self.acting("mesos", f"POST {path}"):
+                    cluster.quotas[body["role"]] = body["guarantee"][0]["scalar"]["value"]
+                    cluster.settle()
+                return 200, {}
+            case "DELETE", quota if quota.startswith("/quota/"):
+                if (role := quota.removeprefix("/quota/")) not in cluster.quotas:
+                    return 400, f"Role '{role}' has no quota set"
+                with self.acting("mesos", f"DELETE {path}"):
+                    del cluster.quotas[role]
+                    cluster.settle()
                 return 200, {}
         return None
 
@@ -150,8 +169,10 @@ class Http:
         cluster = self.cluster
         if request == "schedule":
             cluster.windows = [
-                {**window, "unavailability": {"start": {"nanoseconds": 0}}} for window in body["windows"]
+                {**window, "unavailability": window["unavailability"] | {"start": {"nanoseconds": 0}}}
+                for window in body["windows"]
             ]
+            cluster.settle()
         elif request == "down":
             cluster.set_down(cluster.at[body[0]["ip"]])
         else:
@@ -167,9 +188,9 @@ class Http:
             )
         tasks = [task for task in cluster.tasks.values() if task.host in cluster.listed and not task.orphan]
         frameworks = [
-            {"id": name, "name": name, "active": True, "tasks": [self._mesos_task(task) for task in own]}
-            for name in ("marathon", "batch")
-            for own in [[task for task in tasks if _framework(task) == name]]
+            {"id": key, "name": name, "active": True, "tasks": [self._mesos_task(task) for task in own]}
+            for key, name in _FRAMEWORKS.items()
+            for own in [[task for task in tasks if _framework(task) == key]]
         ]
         return {"slaves": slaves, "frameworks": frameworks}
 
@@ -194,7 +215,7 @@ class Http:
         flags = {path.removeprefix(directory): text.strip() for path, text in files.items() if directory in path}
         tasks = [task for task in self.cluster.tasks_on(host.name) if not task.orphan]
         frameworks = [
-            {"id": _framework(task), "name": _framework(task), "executors": [executor]}
+            {"id": _framework(task), "name": _FRAMEWORKS[_framework(task)], "executors": [executor]}
             for task in tasks
             for executor in [{"id": task.id, "tasks": [self._mesos_task(task)], "queued_tasks": []}]
         ]
@@ -206,9 +227,11 @@ class Http:
         cluster = self.cluster
         match path.split("/")[2:]:
             case ["leader"] | ["info"]:
-                return 200, {"version": "1.1.1", "leader": _MARATHON, "frameworkId": "marathon", "elected": True}
+                return 200, {"version": "1.1.1", "leader": _MARATHON, "frameworkId": FRAMEWORK, "elected": True}
             case ["apps"]:
                 return 200, {"apps": [self._app(app) for app in cluster.apps.values()]}
+            case ["groups"]:
+                return 200, {"id": "/", "groups": [], "dependencies": []}
             case ["tasks"]:
                 return 200, {"tasks": [task for name in cluster.apps for task in self._tasks(name)]}
             case ["deployments"]:
@@ -278,7 +301,7 @@ class Http:
 
 
 def _framework(task: Task) -> str:
-    return "marathon" if task.app else "batch"
+    return FRAMEWORK if task.app else "batch"
 
 
 def _deployment(name: str, app: App) -> Json:

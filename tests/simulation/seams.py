@@ -1,4 +1,4 @@
-"""The places at which the model replaces the world: SSH, sockets, HTTP, kazoo, the clock, threads, and the journal.
+"""The places at which the model replaces the world: SSH, sockets, HTTP, kazoo, the clock, threads, fsync, the journal.
 
 Everything above them is the product's own code. While the seams are in place, no socket can be opened,
 and no process started.
@@ -7,6 +7,7 @@ and no process started.
 from __future__ import annotations
 
 import functools
+import os
 import socket
 import subprocess
 import time
@@ -20,11 +21,11 @@ from urllib.parse import urlsplit
 import msgspec
 import pytest
 import urllib3
-from kazoo.exceptions import NoNodeError
-from kazoo.handlers.threading import KazooTimeoutError
 
-from runbook import chapter, concurrency
+from runbook import chapter, concurrency, settings
 from runbook.errors import HostUnreachable, RunbookError
+from runbook.operations.backup import configuration
+from runbook.operations.backup.znode_pipeline import ZnodePipeline
 from runbook.operations.drain import command
 from runbook.remote import gate_request
 from runbook.remote.engine import HostRun
@@ -42,6 +43,7 @@ from . import network, shell
 from .invariants import Entry, check_data
 from .model import Cluster, Host, Refused
 from .network import NotModelled
+from .znodes import Kazoo
 
 
 class Process(Protocol):
@@ -55,6 +57,12 @@ class Process(Protocol):
 
     def between_changes(self) -> None:
         """Let happen what happens after a script has changed a host."""
+
+    def reading(self) -> None:
+        """Let happen what happens before a request or a stream is answered."""
+
+    def syncing(self) -> None:
+        """Let happen what happens when a file or directory of the backups is flushed to the disk."""
 
 
 class World:
@@ -103,6 +111,14 @@ def _execute(session: SshSession, pieces: Iterable[Piece], *arguments: object, *
     if any(key.startswith("change-") for key in transcript.frames):
         process.between_changes()
     return transcript
+
+
+def _read_stream(session: SshSession, script: str, label: str, **options: object) -> Iterator[bytes]:
+    World.process.reading()
+    host = World.process.cluster.hosts[session.name]
+    if host.lost or host.firewalled:
+        raise HostUnreachable(f"{host.name}: no answer") from TimeoutError()
+    yield shell.archive(host, script)
 
 
 def _frame(process: Process, host: Host, run: HostRun | None, piece: Piece) -> Frame:
@@ -154,29 +170,6 @@ def _no_socket(*arguments: object, **options: object) -> None:
     raise NotModelled("a socket")
 
 
-class _Kazoo:
-    def __init__(self, members: str, **options: object) -> None:
-        self._members = members
-        self.stop = self.close = _ignore
-
-    def start(self, timeout: float) -> None:
-        cluster = World.process.cluster
-        if not network.opens_session(cluster, self._members):
-            cluster.wait(timeout)
-        if not network.opens_session(cluster, self._members):
-            raise KazooTimeoutError
-
-    def get_children(self, path: str) -> list[str]:
-        self._children = network.znodes(World.process.cluster, path)
-        return list(self._children)
-
-    def delete(self, path: str) -> None:
-        raise NoNodeError(path)
-
-    def get(self, path: str) -> tuple[bytes, None]:
-        return self._children[path.rpartition("/")[2]], None
-
-
 _LIBRARY_ERRORS = {
     ConnectionRefusedError: lambda: urllib3.exceptions.NewConnectionError(None, "refused"),
     TimeoutError: lambda: urllib3.exceptions.ConnectTimeoutError("timed out"),
@@ -187,6 +180,7 @@ _LIBRARY_ERRORS = {
 def _request(endpoint: http.Endpoint, method: str, path: str, **options: Any) -> http.Answer:
     process, url, parts = World.process, endpoint.url + path, urlsplit(endpoint.url)
     server, query = network.Http(process.cluster, process.acting), options.get("params") or {}
+    process.reading()
     try:
         status, content = server.request(parts.hostname, parts.port, method, path, query, options.get("body"))
     except OSError as cause:
@@ -239,7 +233,11 @@ def installed() -> Iterator[pytest.MonkeyPatch]:
         patch.setattr(HostRun, "_execute", _telling_the_steps(HostRun._execute))
         patch.setattr(socket, "socket", _no_socket)
         patch.setattr(socket, "create_connection", _Connection)
-        patch.setattr(zookeeper_session, "KazooClient", _Kazoo)
+        patch.setattr(zookeeper_session, "KazooClient", lambda members, **_: Kazoo(World.process, members))
+        patch.setattr(ZnodePipeline, "beside", nullcontext)
+        patch.setattr(configuration, "read_stream", _read_stream)
+        patch.setattr(os, "fsync", lambda handle: World.process.syncing())
+        patch.setattr(settings, "signing", lambda: SimpleNamespace(key=None))
         patch.setattr(http.Endpoint, "request", _request)
         patch.setattr(http, "RoutedPools", lambda **options: set())
         patch.setattr(subprocess, "Popen", _reboot)

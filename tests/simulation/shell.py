@@ -9,8 +9,10 @@ from __future__ import annotations
 import base64
 import functools
 import hashlib
+import io
 import json
 import re
+import tarfile
 from collections.abc import Iterator
 
 from runbook.remote.step import Change, Step
@@ -238,9 +240,30 @@ def answer(cluster: Cluster, host: Host, script: str) -> str:
         return host.files.get(path[1], "")
     if path := re.fullmatch(r"\[ ! -d (\S+) \] \|\| ls \1", script):
         return "data\n" if path[1] in host.data else ""
+    if script == "systemctl show -p ActiveState marathon":
+        return f"ActiveState={'active' if cluster.stored is None else 'inactive'}\n"
     if script == ":":
         return ""
     raise NotModelled(f"the script\n{script}")
+
+
+def archive(host: Host, script: str) -> bytes:
+    """Return the output of the script that packs a host's configuration. The model has only files, all root's."""
+    if not (listed := re.search(r"(?m)^for p in (.*?); do", script)) or "tar -cf -" not in script:
+        raise NotModelled(f"the stream\n{script}")
+    roots = tuple(f"/{path.removesuffix('/.')}/" for path in listed[1].split())
+    return _tar(tuple(sorted(item for item in host.files.items() if f"{item[0]}/".startswith(roots))))
+
+
+@functools.lru_cache(100)
+def _tar(files: tuple[tuple[str, str], ...]) -> bytes:
+    packed = io.BytesIO()
+    with tarfile.open(fileobj=packed, mode="w") as tar:
+        for path, text in files:
+            member = tarfile.TarInfo(path.removeprefix("/"))
+            member.size, member.uname, member.gname = len(text.encode()), "root", "root"
+            tar.addfile(member, io.BytesIO(text.encode()))
+    return packed.getvalue()
 
 
 def _watched(script: str) -> tuple[str, ...]:

@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from runbook import events
+from runbook.operations.backup import configuration
 from runbook.records.process import ProcessIdentity
 from runbook.remote import engine
 from runbook.remote.hosts import Hosts
@@ -24,6 +25,7 @@ from runbook.services.zookeeper import steps as zookeeper
 from runbook.services.zookeeper.checks import Ensemble
 from runbook.site import Site
 from runbook.steps import EditedFile, File
+from runbook.store import store
 from runbook.views import tables
 
 from .seams import World
@@ -67,6 +69,12 @@ def _copied(function: Callable[..., Any]) -> Callable[..., Any]:
     return lambda *arguments: function(*arguments).copy()
 
 
+def _of_bytes(function: Callable[..., Any]) -> Callable[..., Any]:
+    """Return `function`, which parses chunks, called once for each content."""
+    parse = functools.lru_cache(200)(function)
+    return lambda chunks, name: parse((b"".join(chunks),), name)
+
+
 def _content(frame: Any) -> object:
     return repr(list(frame.columns)), repr(frame.to_numpy().tolist())
 
@@ -92,6 +100,8 @@ _METHODS = [
     *((kind, "parse", functools.cache(kind.parse)) for kind in (config.ZooCfg, config.ServerLine)),
     *((kind, "ask", _observation(kind.ask)) for kind in (Ensemble, MasterEnsemble, Registrations)),
     (Registrations, "table", _remembered(Registrations.table, lambda *arguments: repr(arguments))),
+    (store, "version", functools.cache(store.version)),
+    (configuration, "_files", _of_bytes(configuration._files)),
     (ProcessIdentity, "here", functools.cache(ProcessIdentity.here)),
 ]
 

@@ -17,8 +17,9 @@ from pathlib import Path
 
 import pytest
 
-from . import commands, seams, shortcuts
+from . import backups, commands, seams, shortcuts
 from .commands import Record, Run
+from .contents import TREE, Shelf
 from .invariants import check_data, require
 from .model import MASTER, SLAVE, TASK_CPUS, ZOOKEEPER, Cluster, Refused
 from .moves import Command, Edit, Incident, Move, Setup
@@ -93,6 +94,7 @@ class Simulation:
         self._converged = not setup.bare  # nothing has happened since a complete rollout
         self._undisturbed = False  # nothing has happened since `record` began
         self._killed: list[Incident] = []
+        self.shelf = Shelf(_directory()) if setup.subject == "backup" else None
         app = {"cmd": "serve", "cpus": TASK_CPUS, "mem": 16, "ports": []}
         if setup.web:
             self.cluster.deploy({"id": "/web", "instances": setup.web, **app})
@@ -127,7 +129,7 @@ class Simulation:
         if command.again and self.record is None:
             return False
         self.counts["commands"] += 1
-        run = Run(self.cluster, command, self.counts, self.record if command.again else None, self._plan)
+        run = Run(self.cluster, command, self.counts, self.record if command.again else None, self._plan, self.shelf)
         self.runs.append(run)
         original = run.record.command
         arguments = {"hosts": ",".join(nodes(original.slaves))} if original.slaves else {}
@@ -135,7 +137,14 @@ class Simulation:
             arguments["command"] = "true"
         if original.operation == "change_members":
             arguments = {"previous": str(_file(self.setup.parameters)), "lost": ",".join(nodes(original.lost))}
-        succeeded = run.execute(self.setup.subject, self.parameters, _file(self.parameters), **arguments)
+        if original.operation in backups.OPERATIONS:
+            if command.decay:
+                self.shelf.decay(command.decay)
+            if not command.again:
+                run.record.source = backups.source_of(command, self.shelf)
+            arguments, self._converged = backups.arguments_of(original, self.shelf, run.record.source), False
+        chapters = "2" if self.shelf else self.setup.subject  # between backups, the masters may be changed
+        succeeded = run.execute(chapters, self.parameters, _file(self.parameters), **arguments)
         if not run.record.entries:
             return False
         if command.mode == "apply":
@@ -168,6 +177,9 @@ class Simulation:
         if self._converged:
             return
         self._repair()
+        if self.shelf:
+            self._restore_and_back_up()
+            return
         drains = self._drained, self._unfinished_drain
         state = f"{self.setup.subject} {self.setup.parameters} {self.parameters} {drains} {self.cluster.essence()}"
         if (digest := hashlib.sha256(state.encode()).digest()) in _converging:
@@ -190,6 +202,22 @@ class Simulation:
         chapters = subject if subject.isdecimal() else "123"
         differences = "; ".join(self.parameters.differences(self.cluster, chapters))
         require(not differences, "convergence", differences)
+
+    def _restore_and_back_up(self) -> None:
+        """Whatever was killed or refused before, the oldest intact backup can be restored, and a new one made."""
+        cluster, shelf = self.cluster, self.shelf
+        numbered = enumerate(shelf.backups.values(), 1)
+        usable = {str(number): saved for number, saved in numbered if saved.is_regular and not shelf.damaged(saved)}
+        if cluster.stored is not None:
+            if number := next((number for number, saved in usable.items() if TREE in saved.contents), ""):
+                self._rerun(Command("restore", parts="znodes", backup=number))
+            Incident("start").happen(cluster)
+            cluster.wait(PAUSE)
+        without = {"apps"} if cluster.stored is not None else set()  # its znodes are lost, and no backup has them
+        for number, saved in list(usable.items())[:1]:
+            if parts := saved.parts - {"parameters", "znodes", *without}:
+                self._rerun(Command("restore", parts=",".join(sorted(parts)), backup=number))
+        self._rerun(Command("backup", parts="configuration,mesos,znodes" if without else ""))
 
     def _rerun(self, command: Command) -> None:
         """Run a command that must succeed.

@@ -21,7 +21,7 @@ from .parameters import Parameters
 from .search import replay
 from .simulation import Simulation, simulated
 
-SCENARIOS = {"1": 40, "2": 40, "3": 25, "6": 25, "123": 8, "23": 20, "drain": 25, "members": 15}
+SCENARIOS = {"1": 40, "2": 40, "3": 25, "6": 25, "123": 8, "23": 20, "drain": 25, "members": 15, "backup": 15}
 """How many scenarios are played about each subject."""
 FOUND = {
     "a rerun does not succeed while a slow master is missing": (
@@ -84,6 +84,34 @@ FOUND = {
         Edit("cpus", 3),
         Incident("kill", "node3", SLAVE),
         Incident("kill", "node1", MASTER),
+    ),
+    "a backup does not save the empty schedule of a master that has just restarted": (
+        Setup("backup", Parameters(marathons="1")),
+        Incident("schedule", "node1", number=1),
+        Command("backup", parts="mesos", meanwhile=Incident("failover"), when=7),
+    ),
+    "a restore saves a quota that was set while it saved the earlier one": (
+        Setup("backup", Parameters(marathons="1")),
+        Incident("quota", number=1),
+        Command("backup", parts="mesos"),
+        Incident("quota", number=2),
+        Command("restore", parts="mesos", meanwhile=Incident("quota", number=3), when=3),
+    ),
+    "a restore of znodes names a slave that the leader does not list": (
+        Setup("backup", Parameters(marathons="1"), web=2),
+        Command("backup", parts="znodes"),
+        Incident("scale", number=4),
+        Incident("kill", "node3", SLAVE),
+        Incident("failover"),
+        Incident("stop"),
+        Command("restore", parts="znodes"),
+    ),
+    "an app that a restore only waits for is not recorded as changed": (
+        Setup("backup", Parameters(marathons="1"), web=2),
+        Command("backup", parts="apps"),
+        Incident("slow", "node1", number=100),
+        Incident("replace", "node1"),
+        Command("restore", parts="apps"),
     ),
 }
 """Scenarios in which the search found a defect."""

@@ -1,0 +1,108 @@
+"""Kazoo's client on the model: the elections, which are only read, and the tree of Marathon's state."""
+
+from __future__ import annotations
+
+import zlib
+from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING, Any
+
+from kazoo.exceptions import ConnectionLoss, KazooException, NodeExistsError, NoNodeError, NotEmptyError
+from kazoo.handlers.threading import KazooTimeoutError
+from kazoo.protocol.states import ZnodeStat
+from kazoo.security import OPEN_ACL_UNSAFE
+
+from . import network
+
+if TYPE_CHECKING:
+    from .seams import Process
+
+
+class Kazoo:
+    """A session of `process` with one of `members`. A transaction id is a checksum of what it stands for."""
+
+    def __init__(self, process: Process, members: str) -> None:
+        self._process, self._cluster, self._members = process, process.cluster, members
+
+    def start(self, timeout: float) -> None:
+        if not network.opens_session(self._cluster, self._members):
+            self._cluster.wait(timeout)
+        if not network.opens_session(self._cluster, self._members):
+            raise KazooTimeoutError
+
+    def stop(self) -> None:
+        """The model keeps nothing of a session."""
+
+    close = stop
+
+    def get_children(self, path: str) -> list[str]:
+        self._elected = network.znodes(self._cluster, path)
+        return list(self._elected)
+
+    def get(self, path: str) -> tuple[bytes, None]:
+        return self._elected[path.rpartition("/")[2]], None
+
+    def delete(self, path: str) -> None:
+        raise NoNodeError(path)
+
+    def exists(self, path: str) -> bool:
+        return path in self._tree()
+
+    # in place of `ZnodePipeline`
+
+    def ask(self, requests: Sequence[Any]) -> Iterator[Any]:
+        """Carry out all requests, also those after one that fails, and yield the answers up to the first error."""
+        answers = []
+        for request in requests:
+            try:
+                answers.append(self._answer(request))
+            except KazooException as error:
+                answers.append(error)
+        for answer in answers:
+            if isinstance(answer, KazooException):
+                raise answer
+            yield answer
+
+    def run(self, *requests: Any) -> list[Any]:
+        return list(self.ask(requests))
+
+    def _answer(self, request: Any) -> Any:
+        tree, path, kind = self._tree(), request.path, type(request).__name__
+        if kind != "Sync" and (path.rpartition("/")[0] if kind == "Create" else path) not in ("", *tree):
+            raise NoNodeError(path)
+        match kind:
+            case "Sync" | "SetACL":
+                return None
+            case "Exists":
+                return _stat(tree, path)
+            case "GetData":
+                return tree[path], _stat(tree, path)
+            case "GetACL":
+                return OPEN_ACL_UNSAFE, _stat(tree, path)
+            case "GetChildren":
+                return _children(tree, path)
+            case "Create" if path in tree:
+                raise NodeExistsError(path)
+            case "Delete" if _children(tree, path):
+                raise NotEmptyError(path)
+            case "Create" | "SetData" | "Delete":
+                with self._process.acting("zookeeper", f"{kind} {path}"):
+                    self._cluster.set_znode(path, getattr(request, "data", None))
+                return None
+        raise network.NotModelled(f"the request {kind} to ZooKeeper")
+
+    def _tree(self) -> dict[str, bytes]:
+        self._process.reading()
+        if not network.opens_session(self._cluster, self._members):
+            raise ConnectionLoss
+        return self._cluster.znodes()
+
+
+def _children(tree: dict[str, bytes], path: str) -> list[str]:
+    return [name for other in tree for parent, _, name in [other.rpartition("/")] if parent == path]
+
+
+def _stat(tree: dict[str, bytes], path: str) -> ZnodeStat:
+    children, data = _children(tree, path), tree[path]
+    return ZnodeStat(
+        1, zlib.crc32(data), 0, 0, 0, 0, 0, 0, len(data), len(children), zlib.crc32(repr(children).encode())
+    )
