@@ -8,6 +8,13 @@ from datetime import datetime
 
 from runbook import outcomes
 from runbook.records.history import History, SectionHistory
+from runbook.remote.modes import Status
+
+_LAYERS: dict[str, int] = {
+    **dict.fromkeys((Status.CHANGED, Status.WOULD_CHANGE, Status.KEPT), 1),
+    **dict.fromkeys((Status.FAILED, Status.UNREACHABLE), 2),
+}
+"""Chapters that ran side by side overlap in a lane. Failures are drawn last, so that no other bar covers them."""
 
 
 @dataclass
@@ -67,7 +74,7 @@ def _timeline(attempt: int, sections: list[tuple[str, SectionHistory]], order: l
         {
             host: [
                 TimelineBar((bar.began - start) * scale, (bar.ended - bar.began) * scale, bar.status, _title(bar))
-                for bar in lanes[host]
+                for bar in sorted(lanes[host], key=lambda bar: _LAYERS.get(bar.status, 0))
             ]
             for host in outcomes.in_order(lanes, order)
         },

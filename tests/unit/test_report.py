@@ -226,3 +226,14 @@ def test_timeline_has_a_bar_for_steps_with_the_same_status(tmp_path: Path) -> No
         (30.0, 20.0, "1.1: 1 changed"),
         (87.5, 12.5, "1.1: 1 changed"),
     ]
+
+
+def test_timeline_draws_a_failure_above_the_chapters_that_ran_beside_it(tmp_path: Path) -> None:
+    history = record.history_of(begin(tmp_path))
+    history.chapters = []
+    for number, status in zip("123", ("failed", "would change", "ok"), strict=True):
+        steps = [{**step("node1", "a", status), "time": "2026-11-01T00:00:10Z", "seconds": 10.0}]
+        sections = [SectionHistory(f"{number}.1", "B", Mode.VERIFY, steps=steps)]
+        history.chapters.append(ChapterHistory(number, "A", sections=sections))
+    (timeline,) = timelines(history)
+    assert [bar.status for bar in timeline.lanes["node1"]] == ["ok", "would change", "failed"]
