@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import re
 import threading
 from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
@@ -27,9 +28,14 @@ AT_ONCE = 4
 """Chapters at the same time. Each logs in to a host at most twice, for scripts and for a tunnel; sshd starts to refuse
 logins when 10 are under way (MaxStartups 10:30:100)."""
 SHIPPED = Path(__file__).parent.parent / "workspace" / "files" / "notebooks"
-"""The notebooks that come with the package."""
+"""The notebooks that come with the package. In a checkout it is a link to `notebooks/`, which the user may edit."""
 ALONE = frozenset({"0"})
 """Chapter 0 measures the clocks and the free memory of the hosts, and records versions that later chapters refine."""
+_ONLY_SECTIONS = re.compile(
+    r"from runbook\.chapters import (\w+)\n+(\w+) = \1\.open\(site_file(?:, (\w+)=\3)*\)\n\2"
+    r"(?:\n\2\.\w+\((?:\w+=\d+)?\))*"
+)
+"""Code that opens a chapter of the package with the notebook's parameters, and calls its methods."""
 
 
 def independent(
@@ -49,8 +55,10 @@ def independent(
 
 def _is_shipped(notebook: Notebook, nb: NotebookNode) -> bool:
     """Return whether a notebook has the code of the package's chapter. Its text and its parameters may differ."""
-    path = SHIPPED / notebook.path.name
-    return path.is_file() and _code(json.loads(path.read_bytes())["cells"]) == _code(nb.cells)
+    path, code = SHIPPED / notebook.path.name, _code(nb.cells)
+    if SHIPPED.is_symlink() and not _ONLY_SECTIONS.fullmatch("\n".join(code)):  # it would be compared with itself
+        return False
+    return path.is_file() and _code(json.loads(path.read_bytes())["cells"]) == code
 
 
 def _code(cells: Iterable[Mapping[str, Any]]) -> list[str]:

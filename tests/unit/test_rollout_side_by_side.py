@@ -205,6 +205,26 @@ def test_chapter_with_other_code_runs_alone(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        ("slaves.usage()", "slaves.hosts().run('touch /tmp/mine')"),
+        ("mode=mode", "mode='apply'"),
+        ("runbook.chapters", "runbook.own.slaves"),
+    ],
+)
+def test_own_code_runs_alone_also_in_a_checkout(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, old: str, new: str
+) -> None:
+    (checkout := tmp_path / "checkout").mkdir()
+    (link := tmp_path / "link").symlink_to(checkout)
+    monkeypatch.setattr(side_by_side, "SHIPPED", link)
+    for item in notebooks_in(NOTEBOOKS):
+        text = item.path.read_text()
+        (checkout / item.path.name).write_text(text.replace(old, new) if item.number == "3" else text)
+    assert beside(directory=checkout) == "1245678"
+
+
+@pytest.mark.parametrize(
     ("ssh", "config", "direct"),
     [
         ("gateway: {address: 127.0.0.2}", "", False),
