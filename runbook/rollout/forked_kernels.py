@@ -9,6 +9,7 @@ import os
 import queue
 import sys
 import time
+from functools import cache
 from importlib.metadata import entry_points
 from typing import Any, cast
 
@@ -23,6 +24,7 @@ NAME = "runbook-fork"
 LAUNCHER = ["-m", "ipykernel_launcher"]
 
 
+@cache  # the search reads the metadata of every installed package
 def is_installed() -> bool:
     """Return whether jupyter_client finds the provisioner. False if the package was updated but not reinstalled."""
     return NAME in entry_points(group="jupyter_client.kernel_provisioners").names

@@ -13,7 +13,7 @@ from runbook.events import Event
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
 from runbook.remote.targets import Targets
-from runbook.services.mesos import checks, slaves
+from runbook.services.mesos import chapter, checks, forecast, slaves
 from runbook.services.mesos.chapter import MesosMasters, MesosSlaves
 from runbook.services.mesos.client import MesosMaster
 
@@ -55,3 +55,22 @@ def test_only_selected_masters_must_have_the_new_flags(
         ("the master runs with the desired flags on node2, node3", False, False),
         ("every master answers and holds its log replica", True, True),
     ]
+
+
+@pytest.mark.parametrize(
+    ("mode", "batch", "reads"), [("verify", True, 1), ("verify", False, 2), ("plan", True, 2), ("apply", True, 2)]
+)
+def test_only_a_verify_in_batch_reuses_the_forecast_of_the_section_before(
+    working_directory: Path, monkeypatch: pytest.MonkeyPatch, mode: str, batch: bool, reads: int
+) -> None:
+    read = Mock(side_effect=lambda _, hosts: {host.name: forecast.Forecast(host.name) for host in hosts})
+    for module in (forecast, slaves):
+        monkeypatch.setattr(module, "forecasts", read)
+    monkeypatch.setattr(chapter, "is_batch", lambda: batch)
+    monkeypatch.setattr(Hosts, "rolling", Mock(return_value=None))
+    opened = opener(MesosSlaves, working_directory)(SITE, mode)
+    opened.foresee()
+    opened.start()
+    assert read.call_count == reads
+    opened.start()
+    assert read.call_count == reads + 1

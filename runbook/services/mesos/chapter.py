@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import ClassVar
 
@@ -13,6 +13,7 @@ from runbook.chapter import Chapter, section
 from runbook.concurrency import poll
 from runbook.errors import ApplyFailed, CheckFailed, RunbookError
 from runbook.findings import Findings
+from runbook.interactive import is_batch
 from runbook.remote.checks import CheckOutcome, CheckResult
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
@@ -294,6 +295,7 @@ class MesosSlaves(MesosChapter):
     title = "mesos-slave"
     needs = ("mesos_slave",)
     program = SLAVE
+    _foreseen: Mapping[str, forecast.Forecast] | None = None
 
     @section("3.1", "Install")
     def install(self) -> ApplyResult:
@@ -312,7 +314,8 @@ class MesosSlaves(MesosChapter):
     @section("3.2 forecast", "Effect of the new settings on each slave")
     def foresee(self) -> Table:
         """Return what the new settings will do to each slave: nothing, a restart, a first registration, or a reset."""
-        return forecast.table(forecast.forecasts(self.site, self.members).values())
+        self._foreseen = forecast.forecasts(self.site, self.members)
+        return forecast.table(self._foreseen.values())
 
     @section("3.2", "Configure and start, one slave at a time")
     def start(self) -> ApplyResult:
@@ -322,7 +325,9 @@ class MesosSlaves(MesosChapter):
         tasks that will be lost, before anything on the host is changed. The next host follows when the slave is
         registered and its tasks still run. Raises ApplyFailed, CheckFailed and GateRefused.
         """
-        return slaves.roll_out(self.site, self.members)
+        foreseen, self._foreseen = self._foreseen, None
+        is_recent = is_batch() and self._called[-2:-1] == ["3.2 forecast"]  # a person may wait between two cells
+        return slaves.roll_out(self.site, self.members, recent=foreseen if is_recent else None)
 
     @section("3.2 registration", "Every slave is registered")
     def registered(self) -> CheckResult:

@@ -34,7 +34,9 @@ from runbook.steps import Absent, File, Service
 from runbook.wording import plural
 
 
-def roll_out(site: Site, hosts: Hosts, *, upgrade: bool = False) -> ApplyResult:
+def roll_out(
+    site: Site, hosts: Hosts, *, upgrade: bool = False, recent: Mapping[str, Forecast] | None = None
+) -> ApplyResult:
     """Configure and start the slaves of these hosts, one at a time.
 
     The next slave follows when this one is registered and its tasks still run. A start that may end tasks needs the
@@ -42,9 +44,10 @@ def roll_out(site: Site, hosts: Hosts, *, upgrade: bool = False) -> ApplyResult:
 
     Chapter 5 calls this again after installing Docker: until then, slaves run without the containerizer `docker`.
     `upgrade`: each host first gets the package of the parameters.
+    `recent`: forecasts of these hosts that were just made. Only `verify` uses them, which approves nothing.
     Raises ApplyFailed, CheckFailed and GateRefused, each with the results of all hosts.
     """
-    first = forecasts(site, hosts)
+    first = dict(recent) if recent and hosts.mode is Mode.VERIFY else forecasts(site, hosts)
     rollout = _RollingSlaves(site, hosts, first, destroying(first), upgrade=upgrade)
     return hosts.rolling(
         rollout.steps,
