@@ -7,11 +7,12 @@ which looks for the record before it does anything.
 
 from __future__ import annotations
 
+import math
 import queue
 import time
 from asyncio import CancelledError
 from collections import Counter, deque
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -74,19 +75,20 @@ class Dispatcher:
         self._history, self._roster = fleet.history, Roster(client, fleet.note)
         self.budget = ErrorBudget.of(fleet.history.order, len(fleet.history.states))
         self.errors: set[str] = set()
+        self._doubtful: set[str] = set()  # sites of the wave with an error of an earlier attempt, until they end again
         self._waiting: dict[Destination, deque[SiteState]] = {}
         self._unserved: dict[Destination, float] = {}  # since when there is no worker
         self._sent: dict[str, SentJob] = {}
         self._ended: queue.SimpleQueue[SentJob] = queue.SimpleQueue()
         self._losses: Counter[str] = Counter()
         self._looked = -LOOK
-        self._is_interrupted = False
         client.subscribe_topic(self._history.name, self._announced)
 
-    def run(self, sites: Iterable[SiteState]) -> None:
+    def run(self, sites: Sequence[SiteState]) -> None:
         """Run sites until all have ended, or no further one may start. Raises SchedulerLost and RecordError."""
-        self._waiting = {}
-        for state in sites:
+        self._waiting, self._unserved = {}, {}
+        self._doubtful = {state.site.name for state in sites if state.result is not None}
+        for state in sorted(sites, key=lambda state: state.result is None):
             self._queue_of(state).append(state)
         while self._sent or any(sites and self._may_start(sites[0]) for sites in self._waiting.values()):
             self._look()
@@ -110,8 +112,12 @@ class Dispatcher:
         return self._waiting.setdefault(Destination(state.site.worker, "" if is_question else bound), deque())
 
     def _may_start(self, state: SiteState) -> bool:
-        """Return whether a site may be sent. One that was lost counts as an error, but is sent to find out."""
-        return not self._stop.signal and (state.site.name in self._losses or not self.budget.exceeded(len(self.errors)))
+        """Return whether a site may be sent. One that was lost counts as an error, but is sent to find out.
+
+        For a new site the errors of earlier attempts count too. Otherwise each resumption would reach further sites.
+        """
+        errors = len(self.errors) + (len(self._doubtful) if state.result is None else 0)
+        return not self._stop.signal and (state.site.name in self._losses or not self.budget.exceeded(errors))
 
     def _start(self, destination: Destination, waiting: deque[SiteState]) -> None:
         reaching = self._roster.reaching(destination.resource)
@@ -140,7 +146,10 @@ class Dispatcher:
         if self._history.order.options.get("mode") == "apply":
             own = self._addresses[state.site.name]
             locked = {sent.worker.machine for name, sent in self._sent.items() if own & self._addresses[name]}
-        free = (worker for worker in workers if busy[worker] < worker.slots and worker.machine not in locked)
+        # A job that waits in Dask for its resource would start even after the run has stopped.
+        using = Counter(sent.worker for sent in self._sent.values() if sent.state.site.worker == state.site.worker)
+        able = (worker for worker in workers if using[worker] + 1 <= worker.resources.get(state.site.worker, math.inf))
+        free = (worker for worker in able if busy[worker] < worker.slots and worker.machine not in locked)
         return min(free, key=lambda worker: busy[worker] / worker.slots, default=None)
 
     def _fail_without_worker(self, state: SiteState, destination: Destination, reaching: list[FleetWorker]) -> None:
@@ -166,6 +175,7 @@ class Dispatcher:
             order=order,
             site=state.site,
             record="" if order.command in QUESTIONS else state.record or record.new_name(name),
+            begun=state.has_record,
             resumes=(Outcome.DIED,) if name in self._losses else (Outcome.DIED, Outcome.FAILED),
             store=self._history.access.store,
         )
@@ -194,8 +204,7 @@ class Dispatcher:
         self._looked = time.monotonic()
         for sent in [sent for sent in self._sent.values() if not sent.worker.is_alive]:
             self._lose(sent, f"the worker {sent.worker.name} was lost")
-        if self._stop.is_urgent and self._sent and not self._is_interrupted:
-            self._is_interrupted = True
+        if self._stop.is_urgent and self._sent:  # at each look: a job may not have had its process yet
             workers = list({sent.worker.address for sent in self._sent.values()})
             with suppress(OSError):  # a worker or scheduler that does not answer is noticed at the next look
                 self._client.run(
@@ -234,7 +243,8 @@ class Dispatcher:
             if self._store is None:
                 transfer.require_intact(directory / state.record, answer.sha256)
             else:
-                self._store.fetch(directory, state.record, answer.sha256)
+                for text in self._store.fetch(directory, state.record, answer.sha256):
+                    self._fleet.note(f"{state.site.name}: an earlier record did not come home: {text}")
             result = SiteResult.of(record.history_of(directory / state.record), answer.sha256)
         except RecordError as error:
             return SiteResult.unknown(f"its record did not come home: {error}")
@@ -246,4 +256,5 @@ class Dispatcher:
         if sent := self._sent.pop(state.site.name, None):
             sent.future.release()  # Dask forgets the task, and does not start it if it has not yet
         self._fleet.add("site_finished", site=state.site.name, result=result)
+        self._doubtful.discard(state.site.name)
         (self.errors.add if result.is_error else self.errors.discard)(state.site.name)

@@ -24,6 +24,7 @@ class SiteState:
     """A site in a run. `jobs` counts those that were sent for it; `station` got the first, and gets all others.
 
     `result` is None before the first job, and while one runs. `doing` is the chapter that its worker last announced.
+    `has_record` is whether any job has brought a record home.
     """
 
     site: FleetSite
@@ -36,6 +37,7 @@ class SiteState:
     seconds: float | None = None
     result: SiteResult | None = None
     doing: str = ""
+    has_record: bool = False
 
     @property
     def outcome(self) -> str:
@@ -102,6 +104,7 @@ class FleetHistory:
                     began, ended = map(datetime.fromisoformat, (state.started, entry["time"]))
                     state.seconds = (ended - began).total_seconds()
                 state.result, state.doing = msgspec.convert(entry["result"], SiteResult), ""
+                state.has_record |= bool(state.result.record)
             case "note":
                 self.notes.append(entry["text"])
             case "run_closed":

@@ -16,6 +16,7 @@ class SiteJob(msgspec.Struct, frozen=True, kw_only=True):
     run: the name of the fleet run. number: counts the jobs of this site in that run, from 1.
     station: the only one that may carry it out, because only that one can tell what earlier jobs did.
     record: the name of the site's record in this run, which exists if an earlier job began it.
+    begun: whether that record has come home before. Then the site is not begun again, even if the record is gone.
     resumes: the outcomes after which that record is continued.
     store: the URL to which the record is sent; empty if the command reads it in place.
     """
@@ -26,6 +27,7 @@ class SiteJob(msgspec.Struct, frozen=True, kw_only=True):
     order: FleetOrder
     site: FleetSite
     record: str = ""
+    begun: bool = False
     resumes: tuple[str, ...] = ()
     store: str = ""
 

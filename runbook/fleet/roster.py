@@ -9,6 +9,7 @@ from typing import Any
 
 from distributed import Client
 
+from runbook.concurrency import run_concurrently
 from runbook.fleet import station
 from runbook.fleet.cluster import ANSWER, SchedulerLost, is_protected
 
@@ -25,7 +26,7 @@ class FleetWorker:
 
     address: str
     name: str
-    resources: frozenset[str]
+    resources: Mapping[str, float]
     slots: int
     station: str = ""
     machine: str = ""
@@ -71,23 +72,20 @@ class Roster:
         for key, worker in self._workers.items():
             if worker.heartbeat != present[key]["last_seen"]:
                 worker.heartbeat, worker.heard = present[key]["last_seen"], time.monotonic()
-            for resource in worker.resources or [""]:
-                self._reaching.setdefault(resource, []).append(worker)
+            for resource, amount in (worker.resources or {"": 1}).items():
+                if amount >= 1:  # what a site takes
+                    self._reaching.setdefault(resource, []).append(worker)
 
     def _examined(self, joined: Mapping[tuple[str, str], Mapping[str, Any]]) -> dict[tuple[str, str], FleetWorker]:
-        """Return the workers that answer. The others are asked again at the next `refresh`."""
-        if not joined:
-            return {}
-        addresses = [address for address, _ in joined]
+        """Return the new workers; none if the scheduler fails, which the next `refresh` notices."""
         try:
-            answers = self._client.run(station.describe, workers=addresses, on_error="return", callback_timeout=ANSWER)
+            answers = run_concurrently(self._described, [address for address, _ in joined], name="describe")
         except OSError:
             return {}
         workers = {}
-        for (address, name), data in joined.items():
+        for ((address, name), data), answer in zip(joined.items(), answers, strict=True):
             label = address if name.isdecimal() else name
-            worker = FleetWorker(address, label, frozenset(data["resources"]), data["nthreads"])
-            answer = answers.get(address)
+            worker = FleetWorker(address, label, data["resources"], data["nthreads"])
             worker.refusal = self._refusal(address, answer)
             if worker.refusal:
                 self._note(f"the worker {worker.name} is refused: {worker.refusal}")
@@ -95,6 +93,14 @@ class Roster:
                 worker.station, worker.machine = answer["station"], answer["machine"]
             workers[address, name] = worker
         return workers
+
+    def _described(self, address: str) -> Any:
+        """Ask one worker. In a call for several, one that cannot be reached would withhold the answers of all."""
+        try:
+            answers = self._client.run(station.describe, workers=[address], on_error="return", callback_timeout=ANSWER)
+        except TimeoutError:
+            return TimeoutError(f"no answer within {ANSWER:.0f} s")
+        return answers.get(address)
 
     def _refusal(self, address: str, answer: object) -> str:
         if not is_protected(address):

@@ -22,7 +22,7 @@ from runbook.fleet.dispatch import Dispatcher
 from runbook.fleet.history import FleetHistory
 from runbook.fleet.order import QUESTIONS, FleetAccess, FleetOrder, refusal
 from runbook.fleet.reading import FleetRun
-from runbook.fleet.record import FleetRecord
+from runbook.fleet.record import SUMMARY, FleetRecord
 from runbook.fleet.reviewed import FleetPlan
 from runbook.fleet.transfer import RecordStore
 from runbook.interactive import operator
@@ -87,6 +87,9 @@ def resume(
     fleet = FleetRecord.claim(run.directory)
     try:
         history = fleet.history
+        is_complete = (run.directory / SUMMARY).exists()  # the command may have been killed before it wrote that
+        if is_complete and all(state.is_done for state in history.states.values()):
+            raise RecordError(f"{history.name}: nothing to resume: its outcome is {history.outcome}", "start a new run")
         changed = msgspec.structs.replace(history.access, **access)
         order = msgspec.structs.replace(history.order, max_errors=max_errors or history.order.max_errors)
         waves.ErrorBudget.of(order, len(history.states))
@@ -136,10 +139,8 @@ def _load(files: Sequence[Path], order: FleetOrder, access: FleetAccess) -> site
 
 
 def _unfinished(history: FleetHistory, access: FleetAccess) -> sites.LoadedSites:
-    """Load the sites that are left to do. Raises ParameterError if their files changed, and RecordError for none."""
+    """Load the sites that are left to do. Raises ParameterError if their files changed."""
     left = [state.site for state in history.states.values() if not state.is_done]
-    if not left and history.closed:
-        raise RecordError(f"{history.name}: nothing to resume: its outcome is {history.outcome}", "start a new run")
     loaded = _load([Path(site.file) for site in left], history.order, access)
     hint = "restore the files, or start a new run"
     if problems := [
@@ -192,6 +193,8 @@ class FleetAttempt:
         done = 0
         for number, wave in enumerate(history.waves, 1):
             if left := [state for state in wave if not state.is_done]:
+                if self.stop.signal:
+                    break
                 if reason := budget.unhealthy(len(errors), done):
                     return f"wave {number} does not begin: {reason}: {first(sorted(errors), 5)}", 0
                 if not self._is_approved(number, [state.site.name for state in wave]):

@@ -72,7 +72,7 @@ class SiteProcess:
         except Exception as error:  # noqa: BLE001 (only masked text may leave this process)
             print(redact(traceback.format_exc()), file=sys.stderr)
             text = f"{type(error).__name__}: {error}"
-        return SiteAnswer(begun=not is_question and self._record.exists(), error=mask(text))
+        return SiteAnswer(begun=not is_question and (self._job.begun or self._record.exists()), error=mask(text))
 
     def _ask(self) -> SiteAnswer:
         site = self._site()
@@ -89,6 +89,8 @@ class SiteProcess:
                 store.require(self._job.run)
             refusal = ""
             if not self._record.exists():
+                if self._job.begun:
+                    raise RecordError(f"{self._record}: removed from the worker", "put it back, or start a new run")
                 self._begin()
             elif self._is_to_resume():
                 try:

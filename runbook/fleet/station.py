@@ -106,9 +106,10 @@ class Station:
         return process
 
     def interrupt(self, run: str) -> None:
-        """End the sites of a fleet run as SIGTERM ends a rollout: each closes its record."""
+        """End the sites of a fleet run as SIGTERM ends a rollout: each closes its record. None gets it twice."""
         with self._lock:
-            for process in (process for process, name in self._running.items() if name == run):
+            for process in [process for process, name in self._running.items() if name == run]:
+                self._running[process] = ""  # a second signal could end it before it has sent its record
                 with suppress(ProcessLookupError):
                     os.kill(process.pid, signal.SIGTERM)
 

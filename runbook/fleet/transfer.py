@@ -3,7 +3,8 @@
     runs/RUN                      written by the command; a worker that does not see it has another store
     sites/SITE/RECORD.N.tar       a closed record after its attempt N; never changed
 
-The store is not trusted. A record is verified before it gets its place at home, and its digest comes by the scheduler.
+The store is not trusted. A record is verified before it gets its place at home, and its digest comes by the scheduler,
+or from the record after it.
 """
 
 from __future__ import annotations
@@ -39,7 +40,7 @@ class RecordStore:
     """
 
     def __init__(self, url: str) -> None:
-        if re.match(r"[\w+]+://([^/]*@|.*\?)", url):  # the URL is recorded, and passes the scheduler
+        if re.search(r"://.*[@?]", url):  # the URL is recorded, and passes the scheduler. A key may contain `/`.
             hint = "put credentials into the environment or fsspec's configuration, here and on the workers"
             raise refusal("--store", "the URL has a login or a query", hint)
         self.url = url
@@ -72,18 +73,33 @@ class RecordStore:
                     with self._writing(f"sites/{directory.name}/{place.name}.{attempt}.tar") as file:
                         _pack(place, file)
 
-    def fetch(self, directory: Path, name: str, sha256: str) -> None:
-        """Bring the record `name` with this digest home to a site's directory, and those that its chain there lacks."""
+    def fetch(self, directory: Path, name: str, sha256: str) -> list[str]:
+        """Bring the record `name` with this digest home to a site's directory, and those that its chain there lacks.
+
+        Returns why any of the latter did not arrive. That says nothing about the record `name`.
+        """
         with self._reached():
             stored = self._attempts(directory.name)
             if name not in stored:
                 raise RecordError(f"{self.url} lacks the record {name}")
             oldest = min([name, *(place.name for place in record.all_of(directory))])  # older ones were pruned
-            for other, attempt in sorted(stored.items()):
-                if other == name or (oldest <= other < name and _attempt(directory / other) < attempt):
-                    self._receive(directory / other, attempt, sha256 if other == name else None)
+            self._receive(directory / name, stored[name], sha256)
+            lacking = {other for other in stored if other >= oldest and _attempt(directory / other) < stored[other]}
+        tried: set[tuple[str, str]] = set()
+        problems: dict[str, str] = {}
+        while lacking and (links := _links(directory, lacking) - tried):
+            tried |= links
+            for other, digest in sorted(links):  # a resumed record has a link for each attempt
+                try:
+                    with self._reached():
+                        self._receive(directory / other, stored[other], digest)
+                except RecordError as error:
+                    problems[other] = error.message
+                else:
+                    lacking.discard(other)
+        return [text for other, text in problems.items() if other in lacking]
 
-    def _receive(self, target: Path, attempt: int, sha256: str | None) -> None:
+    def _receive(self, target: Path, attempt: int, sha256: str) -> None:
         target.parent.mkdir(parents=True, exist_ok=True)
         with tempfile.TemporaryDirectory(prefix=ARRIVING, dir=target.parent) as waiting:
             arrived = Path(waiting, target.name)
@@ -93,6 +109,7 @@ class RecordStore:
             if target.exists():
                 mine, theirs = (files.read(place / journal.NAME) for place in (target, arrived))
                 if mine == theirs:
+                    require_intact(target, sha256)
                     return
                 if not theirs.startswith(mine):
                     raise RecordError(f"{target} differs from the worker's record, and is kept", "move it elsewhere")
@@ -134,14 +151,20 @@ class RecordStore:
             raise RecordError(message, "check the store, its free space and its credentials") from error
 
 
-def require_intact(directory: Path, sha256: str | None) -> None:
+def require_intact(directory: Path, sha256: str) -> None:
     """Raise RecordError unless a record is closed and intact, and its `record.json` has this digest."""
     verified = verification.verify(directory, chain={})
     if not (verified.ok and verified.closed):
         problem = next(iter((*map(str, verified.faults), *verified.unverified)), "")
         raise RecordError(f"the record {directory.name} is {verified.verdict}: {problem}".removesuffix(": "))
-    if sha256 not in (None, files.digest(directory / record.RECORD)):
+    if sha256 != files.digest(directory / record.RECORD):
         raise RecordError(f"the record {directory.name} is not the one that the worker closed")
+
+
+def _links(directory: Path, names: set[str]) -> set[tuple[str, str]]:
+    """Return each name and digest with which a record in a site's directory refers to one of these before it."""
+    links = filter(None, verification.chain_in(directory).values())
+    return {(link["record"], link["sha256"]) for link in links if link["record"] in names}
 
 
 def _attempt(directory: Path) -> int:

@@ -11,6 +11,7 @@ from pathlib import Path
 import nbformat
 import pytest
 from click.testing import CliRunner
+from fleet_commands import machine
 from fleet_sites import working_directory
 from rich.console import Console
 
@@ -67,6 +68,7 @@ def top(tmp_path, monkeypatch):
         ("verify sites --worker-timeout 5", "--worker-timeout needs --scheduler"),
         ("verify sites --scheduler tcp://127.0.0.1:9", "--store: needed with --scheduler"),
         ("verify sites --store s3://key:secret@bucket/runs", "the URL has a login or a query"),
+        ("verify sites --store s3://key:secret/more@bucket/runs", "the URL has a login or a query"),
         ("verify sites --store nothing://runs", "Protocol not known"),
         ("status sites --scheduler tcp://192.0.2.1:8786", "has no TLS, and whoever reaches it could run code"),
         ("status sites --scheduler 127.0.0.1:9", "is not the address of a scheduler"),
@@ -210,6 +212,16 @@ def test_one_process_writes_a_run(tmp_path):
     first.release()
 
 
+@pytest.mark.timeout(900)
+def test_a_run_that_was_killed_before_it_wrote_its_summary_is_completed(top):
+    run = fleet_run(top / "outputs", a=OK)
+    assert "nothing to resume" in CliRunner().invoke(main, ["fleet", "verify", "--resume", "last"]).output
+    (run.directory / "fleet.json").unlink()
+    with machine(top) as home:  # Dask's threads stay out of this process
+        home.run("verify", "--resume", "last")
+    assert run.faults() == []
+
+
 def test_a_run_of_format_1_opens_whole(tmp_path):
     outputs = Path(shutil.copytree(RELEASED, tmp_path / "outputs"))
     run = FleetRun.find("last", outputs)
@@ -276,6 +288,32 @@ def test_records_come_home_with_the_chain_between_them(top, store):
             store.fetch(home, directory.name, digest)
     assert [place.name[-1] for place in record.all_of(home)] == ["1", "2", "3"]
     assert all(verification.verify(place).ok for place in record.all_of(home))
+
+
+@pytest.mark.parametrize("fate", ["damaged", "replaced"])
+def test_a_bad_earlier_record_stays_away_and_does_not_keep_a_later_one_away(top, fate):
+    store, home = RecordStore(str(top / "store")), top / "home/a"
+    (first, digest), (middle, _), (last, latest) = (closed_record(top, second) for second in range(3))
+    store.send(first.parent)
+    store.fetch(home, first.name, digest)
+    archive = top / f"store/sites/a/{middle.name}.1.tar"
+    archive.write_bytes(archive.read_bytes()[:3000])
+    if fate == "replaced":  # by one that is intact in itself
+        archive.unlink()
+        closing.close(record.begin(top / "other/a", Site.load(top / "sites/a.yml"), Mode.PLAN, middle.name))
+        store.send(top / "other/a")
+    (problem,) = store.fetch(home, last.name, latest)
+    assert ("ReadError" if fate == "damaged" else "not the one that the worker closed") in problem
+    assert [place.name for place in record.all_of(home)] == [first.name, last.name]
+
+
+def test_a_record_that_was_damaged_at_home_has_not_arrived(top, store):
+    directory, digest = closed_record(top, 0)
+    store.send(directory.parent)
+    store.fetch(top / "home/a", directory.name, digest)
+    (top / "home/a" / directory.name / "report.html").unlink()
+    with pytest.raises(RecordError, match=r"report\.html: removed"):
+        store.fetch(top / "home/a", directory.name, digest)
 
 
 def test_a_resumed_record_replaces_its_earlier_attempt_and_nothing_else(top, store):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 from concurrent.futures import Future
 from contextlib import closing
 from pathlib import Path
@@ -54,7 +55,9 @@ class Scheduler:
         self.beat += 1
         return {"workers": {address: {"last_seen": self.beat} | data for address, data in self.workers.items()}}
 
-    def run(self, function, workers, **_):
+    def run(self, function, *_, workers, **__):
+        if any(self.workers[address].get("is_cut_off") for address in workers):
+            raise TimeoutError
         return {address: self.workers[address] for address in workers}
 
     def submit(self, function, encoded, workers, allow_other_workers, **_):
@@ -71,12 +74,15 @@ def worker(name, **more):
     return {"name": name, "status": "running", "nthreads": 1, "resources": {}} | described | more
 
 
-def run(outputs, scheduler, waves, addresses=None, **order):
-    """Apply waves of sites, each named by a letter, and return the history."""
+def run(outputs, scheduler, waves, addresses=None, resource="", earlier=None, stop=None, **order):
+    """Apply waves of sites, each named by a letter, and return the history. `earlier` has results that sites have."""
     order = FleetOrder(command="apply", options={"mode": "apply"}, **order)
-    members = [[FleetSite(name=name, file=name) for name in wave] for wave in waves]
+    members = [[FleetSite(name=name, file=name, worker=resource) for name in wave] for wave in waves]
     fleet = FleetRecord.begin(outputs, record.new_name("apply"), order, FleetAccess(worker_timeout=0), members)
-    stop, addresses = StopRequest(), addresses or {name: {(name, 22)} for name in "".join(waves)}
+    for name, result in (earlier or {}).items():
+        fleet.add("site_started", site=name, job=1, record=record.new_name(name), station="w", worker="w")
+        fleet.add("site_finished", site=name, result=result)
+    stop, addresses = stop or StopRequest(), addresses or {name: {(name, 22)} for name in "".join(waves)}
     try:
         dispatcher = Dispatcher(scheduler, fleet, None, outputs, addresses, stop)
         return FleetAttempt(fleet, dispatcher, stop, Console(quiet=True)).run().history
@@ -102,6 +108,56 @@ def test_a_failed_first_wave_stops_the_run_although_errors_are_allowed(tmp_path)
 def test_no_site_starts_after_one_error_too_many(tmp_path):
     history = run(tmp_path, Scheduler(lambda job: FAILED, worker("w")), ["abcd"], max_errors="1")
     assert history.counts == {"failed": 2, "not started": 2}
+
+
+@pytest.mark.parametrize(("answer", "sent"), [(FAILED, "b"), (OK, "bac")])
+def test_a_resumed_run_starts_no_new_site_while_its_earlier_errors_are_too_many(tmp_path, answer, sent):
+    scheduler = Scheduler(lambda job: answer, worker("w", nthreads=4))
+    run(tmp_path, scheduler, ["abc"], earlier={"b": SiteResult("unhealthy", 1, record="one")})
+    assert [(job.site.name, job.begun) for job, _ in scheduler.jobs] == [(name, name == "b") for name in sent]
+
+
+def test_no_wave_begins_after_a_signal(tmp_path):
+    earlier = {"a": SiteResult.unknown("lost")}
+    history = run(tmp_path, Scheduler(None, worker("w")), ["a"], earlier=earlier, stop=StopRequest(15))
+    assert history.stopped == "interrupted by SIGTERM"
+    assert "wave_started" not in (FleetRun.find("last", tmp_path).directory / "journal.jsonl").read_text()
+
+
+def test_an_interruption_reaches_a_job_that_gets_its_process_late(tmp_path):
+    stop, interruptions = StopRequest(), []
+
+    def signal_twice(job):
+        stop.signal, stop.is_urgent = 2, True
+
+    class Late(Scheduler):
+        def run(self, function, *arguments, **options):
+            if function is station.interrupt:
+                interruptions.append(arguments)
+            return super().run(function, *arguments, **options)
+
+        def sync(self, identity, **_):
+            if len(interruptions) == 2:
+                self.workers = {}
+            return super().sync(identity)
+
+    assert outcomes(run(tmp_path, Late(signal_twice, worker("w")), ["a"], stop=stop)) == {"a": "unknown"}
+    assert len(interruptions) == 2
+
+
+@pytest.mark.parametrize(("amount", "sent"), [(0.5, 0), (1, 1), (2, 2)])
+def test_no_job_waits_in_dask_for_its_resource(tmp_path, amount, sent):
+    scheduler = Scheduler(lambda job: FAILED, worker("w", nthreads=4, resources={"north": amount}))
+    run(tmp_path, scheduler, ["abcd"], resource="north")
+    assert len(scheduler.jobs) == sent
+
+
+def test_a_worker_that_cannot_be_reached_is_refused_and_the_others_are_used(tmp_path):
+    history = run(tmp_path, Scheduler(lambda job: OK, worker("far", is_cut_off=True), worker("w")), ["a"])
+    assert outcomes(history) == {"a": "ok"}
+    assert history.notes == [
+        "the worker far is refused: the scheduler cannot reach it at tls://far:1: no answer within 30 s"
+    ]
 
 
 @pytest.mark.parametrize(
@@ -214,4 +270,8 @@ def test_a_job_that_is_carried_out_again_begins_no_further_attempt(tmp_path, mon
         assert [attempts(3), attempts(3), attempts(4)] == [2, 2, 2]
         with pytest.raises(RunbookError, match="reached another worker"):
             attempts(5, to="another")
+        shutil.rmtree(tmp_path / "outputs/sites/a" / name)
+        job = SiteJob(run="run", number=6, station=place.name, order=order, site=site, record=name, begun=True)
+        answer = msgspec.json.decode(place.carry_out(job, lambda chapter: None), type=SiteAnswer)
+        assert (answer.begun, "removed from the worker" in answer.error) == (True, True)
     assert applied(tmp_path) == {"a": 1}
