@@ -225,7 +225,7 @@ def _why_kept(item: Backup, backups: Sequence[Backup]) -> str:
         return f"it is the last complete backup of {item.manifest.site}"
     if refuted := [other for other in later if other.manifest.covers(item.manifest)]:
         return f"the proof of {refuted[-1].id}, which would replace it, failed"
-    return "no later complete backup has all its parts, data of apps, and images, or a part has become empty"
+    return "no later complete backup has all its parts, data of apps, images and software, or a part has become empty"
 
 
 @backup.command("prune")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from datetime import datetime
 from typing import Annotated, Any
 
@@ -18,6 +19,11 @@ EntryName = Annotated[str, msgspec.Meta(pattern=r"\A(?!(.*/)?\.\.?(/|\Z))[^/\x00
 
 _CONTENTS = ("database/dump.sql", "registry/manifests/", "znodes/")
 """The entries that are missing or empty if their server is."""
+_COUNTED = ("apps", "database")
+"""The parts whose summary begins with the number of apps or tables. Their entries are not empty if that is 0: a MySQL
+that has lost its data creates its database again, and a Marathon its znodes."""
+_NO_SOFTWARE = re.compile(r"(?:package \S+|ZooKeeper's \S+|Java), which (?:is not|belongs to no) .*")
+"""The end of a text in `uncovered` about software that a host should have, and that could not be saved from it."""
 
 
 class Entry(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -80,12 +86,21 @@ class BackupManifest(msgspec.Struct, frozen=True):
         """What `uncovered` has about images, such as one of which the registry had lost a blob."""
         return {text for text in self.uncovered if text.startswith(("image ", "images "))}
 
+    @property
+    def missed_software(self) -> set[str]:
+        """What `uncovered` has about missing software, such as that of a host with a new disk, without the hosts."""
+        return {match[0] for text in self.uncovered if (match := _NO_SOFTWARE.search(text))}
+
     def covers(self, other: BackupManifest) -> bool:
-        """Return whether it is of the same site as `other`, has its parts and data, and misses no further image.
+        """Return whether it is of the same site as `other`, has its parts and data, and misses no more than it.
 
         A part that is empty does not cover one that is not: a server that has lost its data is saved without an error.
         """
         if any(other._has(prefix) and not self._has(prefix) for prefix in _CONTENTS):
+            return False
+        if any(other._counts(part) and not self._counts(part) for part in _COUNTED):
+            return False
+        if "software" in other.parts and self.missed_software - other.missed_software:
             return False
         if "registry" in other.parts and self.missed_images - other.missed_images:
             return False
@@ -93,6 +108,9 @@ class BackupManifest(msgspec.Struct, frozen=True):
 
     def _has(self, prefix: str) -> bool:
         return any(entry.size and name.startswith(prefix) for name, entry in self.entries.items())
+
+    def _counts(self, part: str) -> bool:
+        return part in self.parts and not str(self.parts[part].get("text")).startswith("0 ")
 
     def serialize(self) -> bytes:
         """Return the content of manifest.json."""

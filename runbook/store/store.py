@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import shutil
 import threading
 import uuid
@@ -35,6 +36,7 @@ MANIFEST = "manifest.json"
 STATEMENT = "manifest.dsse.json"
 _LARGEST = 1 << 30
 _ANOTHER = "use another backup"
+_NAME = re.compile(r"(?P<time>\d{8}T\d{6}Z)-(?P<site>.+)-[0-9a-f]{6}")
 
 
 @dataclass(frozen=True)
@@ -329,8 +331,8 @@ class Store:
     def remove(self, names: Sequence[str]) -> int:
         """Remove backups, and the files that no other backup has. Return the number of bytes that were freed.
 
-        Raises BackupError, before anything is removed, if one of them is protected, if a protected one is damaged, or
-        if the manifest of a backup that stays cannot be read.
+        Raises BackupError, before anything is removed, if one of them is protected or may be the last of its site, if a
+        protected one is damaged, or if the manifest of a backup that stays cannot be read.
         """
         with self.locked():
             readable, damaged = self.backups()
@@ -342,6 +344,10 @@ class Store:
             if unreadable := damaged.keys() - set(names):
                 raise BackupError(damaged[min(unreadable)].message, "remove it too: its files cannot be determined")
             kept = [backup for backup in readable if backup.id not in names]
+            for name in damaged:  # the error may be temporary, and its files may be intact
+                if not _is_followed(name, (backup.manifest for backup in kept if backup.id in protected)):
+                    hint = f"make another one first, or delete {self.root / 'backups' / name} yourself"
+                    raise BackupError(f"{name} cannot be read, and may be the last complete backup of its site", hint)
             for backup in kept:
                 if backup.id in protected and backup.faults():
                     raise BackupError(f"{backup.id}, the last complete backup, is damaged", "make another one first")
@@ -357,6 +363,12 @@ class Store:
                     path.unlink()
                 self.blobs.tidy_index()
             return freed
+
+
+def _is_followed(name: str, others: Iterable[BackupManifest]) -> bool:
+    """Return whether one of `others` is a later backup of the site in a name. True if it is no name of a backup."""
+    match = _NAME.fullmatch(name)
+    return not match or any(other.site == match["site"] and other.id[:16] > match["time"] for other in others)
 
 
 def _statement(manifest: bytes) -> bytes:

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import hashlib
 import socket
+import struct
 import threading
 import uuid
 from collections.abc import Iterator
-from contextlib import nullcontext
+from contextlib import closing, nullcontext
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -16,7 +17,7 @@ import pytest
 import zookeeper_daemon
 from fake_marathon import parameters
 from kazoo.client import KazooClient
-from kazoo.exceptions import ConnectionLoss
+from kazoo.exceptions import ConnectionLoss, ZookeeperError
 from kazoo.protocol.serialization import Exists
 from kazoo.security import OPEN_ACL_UNSAFE, READ_ACL_UNSAFE, make_acl, make_digest_acl
 from test_backup import FORMAT_1
@@ -32,6 +33,7 @@ from runbook.operations.backup.znodes import MarathonZnodes
 from runbook.remote import routed_kazoo
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
+from runbook.remote.presence import Presence
 from runbook.secrets import Secret
 from runbook.services.common.zookeeper_session import session
 from runbook.site import Site
@@ -238,11 +240,11 @@ def test_members_that_grant_no_session_are_passed_over(zookeeper: KazooClient, p
         down.bind(("127.0.0.1", 0))
         without_quorum.settimeout(120)
         others = [f"127.0.0.1:{other.getsockname()[1]}" for other in (without_quorum, down)]
-        closing = threading.Thread(target=lambda: without_quorum.accept()[0].close())
-        closing.start()
+        closer = threading.Thread(target=lambda: without_quorum.accept()[0].close())
+        closer.start()
         client = routed_kazoo.KazooClient(",".join([*others, f"127.0.0.1:{port}"]), first=others)
         assert len(list(ZnodeTree(client, "/marathon/state").read())) == 3
-        closing.join()
+        closer.join()
 
 
 def test_the_answers_to_pings_are_not_taken_for_others(zookeeper: KazooClient) -> None:
@@ -263,3 +265,20 @@ def test_a_backup_without_the_state_says_so_and_deletes_none(
     mesos["frameworks"] = []
     with pytest.raises(BackupError, match="would only delete"):
         part.plan(backup)
+
+
+def test_a_deployment_without_apps_counts(part: MarathonZnodes, monkeypatch: pytest.MonkeyPatch) -> None:
+    marathon = SimpleNamespace(deployments=lambda: [{"id": "d1", "affectedApps": [], "affectedPods": ["/pod"]}])
+    monkeypatch.setattr(znodes, "listening", lambda *_: Presence.PRESENT)
+    monkeypatch.setattr(znodes.Marathon, "of", lambda site: nullcontext(marathon))
+    outcome = part._no_deployment()
+    assert (outcome.holds, outcome.text) == (False, "Marathon is deploying d1")
+
+
+def test_an_error_that_kazoo_does_not_know_is_one_of_zookeeper() -> None:
+    near, far = socket.socketpair()
+    client = routed_kazoo.KazooClient("127.0.0.1:1", connect=lambda timeout: near)
+    with far, closing(ZnodePipeline(client, client.hosts[0])) as pipeline:
+        far.sendall(struct.pack("!iiqi", 16, 1, 0, -9999))
+        with pytest.raises(ZookeeperError, match="error code -9999"):
+            pipeline.exists("/marathon")

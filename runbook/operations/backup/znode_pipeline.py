@@ -16,7 +16,7 @@ from contextlib import closing, contextmanager, suppress
 from typing import Any
 
 from kazoo.client import KazooClient
-from kazoo.exceptions import EXCEPTIONS, ConnectionLoss, NoNodeError
+from kazoo.exceptions import EXCEPTIONS, ConnectionLoss, NoNodeError, ZookeeperError
 from kazoo.protocol.serialization import Auth, CloseInstance, Connect, Exists, PingInstance
 
 SESSION = 40.0
@@ -108,8 +108,8 @@ class ZnodePipeline:
             answered, _, error = _ANSWER.unpack_from(message := self._message())
         if answered != number:
             raise ConnectionLoss(f"{self._name} answered request {answered} instead of {number}")
-        if error:
-            raise EXCEPTIONS[error]()
+        if error:  # later versions have codes for which kazoo raises RuntimeError, such as that of a throttled request
+            raise EXCEPTIONS[error]() if error in EXCEPTIONS else ZookeeperError(f"{self._name}: error code {error}")
         return message
 
     def _message(self) -> bytes:

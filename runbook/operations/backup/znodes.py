@@ -133,9 +133,11 @@ class MarathonZnodes(RestorablePart):
         if all(listening(host.address, port) is Presence.ABSENT for host in self.site.having("marathon")):
             return CheckOutcome(True, "Marathon is stopped")
         with Marathon.of(self.site) as marathon:
-            apps = sorted({app for deployment in marathon.deployments() for app in deployment["affectedApps"]})
+            deployments = marathon.deployments()
+        # That of a pod or a group names no app.
+        names = sorted({name for item in deployments for name in item["affectedApps"] or [item["id"]]})
         hint = "wait until it ends or cancel it; or back up --without znodes"
-        return CheckOutcome(not apps, f"Marathon is deploying {first(apps, 5) or 'nothing'}", hint=hint)
+        return CheckOutcome(not names, f"Marathon is deploying {first(names, 5) or 'nothing'}", hint=hint)
 
     def prove(self, backup: Backup) -> CheckOutcome:
         host = self.site.having("zookeeper")[0]

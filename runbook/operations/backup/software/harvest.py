@@ -5,6 +5,7 @@ from __future__ import annotations
 import tarfile
 from collections.abc import Generator, Iterable, Iterator
 from contextlib import closing
+from datetime import datetime
 from typing import IO, Any
 
 from runbook.errors import BackupError
@@ -28,13 +29,18 @@ class Harvest:
 
     def __init__(self, writer: BackupWriter) -> None:
         self.writer = writer
-        manifests = (backup.manifest for backup in writer.store.backups()[0])
-        entries = (item for manifest in manifests for item in manifest.entries.items())
-        self._earlier = {
-            (name, entry.facts["identity"]): entry
-            for name, entry in entries
-            if name.startswith(entry_name("")) and "identity" in entry.facts
-        }
+        self._earlier: dict[tuple[str, str], Entry] = {}
+        times: dict[tuple[str, str], datetime] = {}
+        for backup in writer.store.ids():  # one at a time: each manifest lists every blob of the registry
+            try:
+                manifest = writer.store.backup(backup).manifest
+            except BackupError:
+                continue
+            for name, entry in manifest.entries.items():
+                if name.startswith(entry_name("")) and "identity" in entry.facts:
+                    key = name, entry.facts["identity"]
+                    if manifest.started >= times.get(key, manifest.started):
+                        self._earlier[key], times[key] = entry, manifest.started
 
     def reuse(self, file: str, identity: str) -> Entry | None:
         """Add a file from an earlier backup, if one has it intact with this identity."""
