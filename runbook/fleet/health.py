@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from runbook.concurrency import poll
 from runbook.findings import Severity
 from runbook.fleet.results import SiteResult
-from runbook.operations.status import ClusterStatus
+from runbook.operations.status import ClusterStatus, PartStatus
 from runbook.services.overview import preflight
 from runbook.site import Site
 
@@ -39,22 +39,28 @@ def check(site: Site) -> SiteResult:
 
 
 def states(site: Site) -> dict[str, str]:
-    """Return the state of each part of the cluster. Raises SecretError."""
-    return {part.part: part.state.value for part in ClusterStatus.ask(site).parts}
+    """Return the state of each part of the cluster, and as `PART: NAME` of each host or app that is not well."""
+    parts = ClusterStatus.ask(site).parts
+    ill = {f"{part.part}: {name}": state for part in parts for name, state in part.ill.items()}
+    return {part.part: part.state.value for part in parts} | ill
 
 
 def worsened(site: Site, before: Mapping[str, str], *, may_reduce: bool) -> tuple[str, ...]:
-    """Return a line for each part that stays worse than `before` for `SETTLING` seconds.
+    """Return a line for each part that stays worse than in the `states` of `before` for `SETTLING` seconds.
 
-    So a member that was down already, or a chapter that was never rolled out, does not count. `may_reduce` accepts a
-    part that works with less than it should have: that is the purpose of an operation such as a drain.
+    So a member that was down already, or a chapter that was never rolled out, does not count; a further one does.
+    `may_reduce` accepts a part that works with less than it should have: that is the purpose of a drain, for instance.
     """
 
+    def is_worse(part: PartStatus) -> bool:
+        earlier = before.get(part.part, Severity.UNKNOWN)
+        if _RANKS[part.state] > max(_RANKS[earlier], may_reduce):
+            return True
+        further = any(f"{part.part}: {name}" not in before for name in part.ill)
+        return further and not may_reduce and earlier != Severity.UNKNOWN
+
     def lines() -> tuple[str, ...]:
-        return tuple(
-            f"{part.part}: {part.state}, was {before[part.part]}: {part.summary}"
-            for part in ClusterStatus.ask(site).parts
-            if _RANKS[part.state] > max(_RANKS[before.get(part.part, Severity.UNKNOWN)], may_reduce)
-        )
+        parts = filter(is_worse, ClusterStatus.ask(site).parts)
+        return tuple(f"{part.part} is worse than before: {part.summary}" for part in parts)
 
     return poll(lines, until=lambda worse: not worse, seconds=SETTLING, interval=2.0)

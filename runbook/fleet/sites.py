@@ -16,7 +16,7 @@ from runbook.paths import upwards
 from runbook.rollout import lock_files, notebooks
 from runbook.rollout.notebooks import Notebook
 from runbook.rollout.scope import Scope
-from runbook.site import Site
+from runbook.site import Role, Site
 
 SUFFIXES = (".yml", ".yaml")
 
@@ -74,6 +74,7 @@ def load(files: Iterable[Path], order: FleetOrder, examine: Callable[[Site], Non
     `examine` may raise ParameterError for a site. Raises ParameterError with the problems of all files.
     """
     chosen, loaded = notebooks_of(order), LoadedSites()
+    needs = {notebook.number: notebooks.needs(notebook.prepare({}, {})) for notebook in chosen}
     first: dict[str, Path] = {}
     problems: set[Problem] = set()
     for file in files:
@@ -83,6 +84,7 @@ def load(files: Iterable[Path], order: FleetOrder, examine: Callable[[Site], Non
                 message = f"{site.name} is also the name in {first[site.name]}"
                 raise ParameterError([site.problem("name", message, "list each site once, under a name of its own")])
             first[site.name] = file
+            _require_roles(site, needs, each="chapters" in order.options)
             examine(site)
         except ParameterError as error:
             problems.update(_naming(file, problem) for problem in error.problems)
@@ -94,6 +96,13 @@ def load(files: Iterable[Path], order: FleetOrder, examine: Callable[[Site], Non
     if problems:
         raise ParameterError(problems)
     return loaded
+
+
+def _require_roles(site: Site, needs: Mapping[str, Sequence[Role]], *, each: bool) -> None:
+    """Raise ParameterError, as a rollout would, unless the site has the roles for any chapter, or for `each`."""
+    lacking = [site.lacking(number, roles) for number, roles in needs.items()]
+    if any(lacking) and (each or all(lacking)):
+        raise ParameterError(problem for problems in lacking for problem in problems)
 
 
 def _naming(file: Path, problem: Problem) -> Problem:

@@ -22,6 +22,7 @@ from runbook.wording import first, plural
 
 NAMED = 5
 """How many hosts or apps a summary names."""
+WELL = ("leader", "follower", "observer", "standalone", "standby", "active", "running", "suspended")
 
 
 @dataclass(frozen=True)
@@ -35,6 +36,11 @@ class PartStatus:
     state: Severity
     summary: str
     members: Mapping[str, str]
+
+    @property
+    def ill(self) -> dict[str, str]:
+        """The members that are not in a state of normal operation."""
+        return {name: state for name, state in self.members.items() if state not in WELL}
 
 
 @dataclass(frozen=True)

@@ -79,6 +79,7 @@ def top(tmp_path, monkeypatch):
         ("backup sites", "Missing option '--to'"),
         ("operate nothing sites", "there is no operation 'nothing'"),
         (f"backup sites --to b --notebooks {ROOT}/notebooks", "sites/b.yml: recipients: a backup contains secrets"),
+        (f"apply sites --chapters 0-1 --notebooks {ROOT}/notebooks", "b.yml:2: hosts: no host has the role zookeeper"),
     ],
 )
 def test_bad_input_is_refused_before_anything_is_written(top, words, message):
@@ -394,4 +395,16 @@ def test_only_what_got_worse_makes_a_site_unhealthy(monkeypatch, before, after, 
     monkeypatch.setattr(ClusterStatus, "ask", lambda site: status)
     monkeypatch.setattr(health, "SETTLING", 0)
     lines = health.worsened(None, {"slaves": before}, may_reduce=may_reduce)
-    assert lines == (f"slaves: {after}, was {before}: 2 of 3",) * is_worse
+    assert lines == ("slaves is worse than before: 2 of 3",) * is_worse
+
+
+def test_a_further_member_that_is_down_makes_a_site_unhealthy(monkeypatch):
+    members = {"node1": "active", "node2": "active", "node3": "inactive"}
+    status = ClusterStatus("a", (PartStatus("slaves", Severity.WARNING, "", members),))
+    monkeypatch.setattr(ClusterStatus, "ask", lambda site: status)
+    monkeypatch.setattr(health, "SETTLING", 0)
+    before = health.states(None)
+    assert not health.worsened(None, before, may_reduce=False)
+    members["node2"] = "not registered"
+    assert health.worsened(None, before, may_reduce=False)
+    assert not health.worsened(None, before, may_reduce=True)

@@ -124,7 +124,8 @@ def remote(home: Machine, **sites: str) -> Remote:
     there = replace(home, directory=Path(shutil.copytree(home.directory, top / "there")))
     there.variables = home.variables | {"ONLY_THERE": "a-secret-of-the-worker"}
     tls = tls_options(top / "tls")
-    scheduler, address = home.scheduler("tls://127.0.0.1:0", *tls)
+    # A scheduler is restarted at this address. Any connection could take a port that the kernel chose meanwhile.
+    scheduler, address = home.scheduler(f"tls://127.86.{os.getpid() // 250 % 250}.{os.getpid() % 250 + 1}:18786", *tls)
     worker = there.worker(address, "--reaches", "north", *tls)
     return Remote(there, address, tls, scheduler, worker, ["--scheduler", address, "--store", top / "store", *tls])
 
