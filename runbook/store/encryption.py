@@ -170,6 +170,9 @@ def _recipient(key: str) -> Any:
 
 
 def _read(path: Path) -> str:
+    if any(mark in str(path) for mark in ("AGE-SECRET-KEY-", "PRIVATE KEY-----")):  # the other messages quote it
+        hint = "give --recipient the public key, and --identity the name of a file with the private one"
+        raise BackupError("a private key was given in place of a file", hint)
     try:
         return decode(read_regular(path, _LARGEST_KEY_FILE))
     except (OSError, NotText) as error:

@@ -150,6 +150,14 @@ def test_a_missing_or_wrong_key_is_named(store: Store, key: Path, tmp_path: Path
     assert "PRIVATE" not in str(refused.value)
 
 
+@pytest.mark.parametrize("kind", [Recipients, Identities])
+def test_a_private_key_in_place_of_its_file_is_not_shown(kind: type[Recipients | Identities], key: Path) -> None:
+    for text in (str(pyrage.x25519.Identity.generate()), key.read_text()):
+        with pytest.raises(BackupError, match="in place of a file") as refused:
+            kind.of([text])
+        assert max(text.split(), key=len) not in str(refused.value)
+
+
 def test_last_is_the_last_complete_backup_and_passes_over_no_damaged_one(store: Store) -> None:
     complete, partial = save(store, Recipients()), save(store, Recipients(), registry="node1 does not answer")
     assert (store.find().id, store.find(partial.id[:-1]).manifest.complete) == (complete.id, False)
