@@ -126,6 +126,16 @@ def test_since_ships_what_is_new_and_needs_the_earlier_bundle(tmp_path: Path) ->
     assert "intact" in bundle("verify out")
 
 
+def test_an_unpacking_that_was_killed_before_its_last_file_continues(tmp_path: Path) -> None:
+    bundle("unpack backups --to out")
+    earlier = Path("out", STATEMENT).read_bytes()
+    back_up(tmp_path / "backups", "shop:1", "shop:2")
+    bundle("unpack backups --to out")
+    Path("out", STATEMENT).write_bytes(earlier)
+    assert "0 new files" in bundle("unpack backups --to out")
+    assert "intact" in bundle("verify out")
+
+
 def test_an_edited_file_is_not_replaced() -> None:
     bundle("unpack backups --to out")
     assert "0 new files" in bundle("unpack backups --to out")

@@ -98,10 +98,10 @@ class SoftwareBundle:
                 f"the bundle is not complete:\n{described(faults)}", f"unpack earlier ones, or {COPY_AGAIN}"
             )
         new = {name for name, file in listed.items() if present.get(name) != file.sha256}
-        unpacked = SoftwareBundle.open(target).contents.files if LIST in present and STATEMENT in present else {}
-        if edited := [
-            name for name in new & present.keys() if name not in unpacked or unpacked[name].sha256 != present[name]
-        ]:
+        replaced = new & present.keys()  # none after a kill between `LIST` and `STATEMENT`, which then do not match
+        has_list = LIST in present and STATEMENT in present
+        unpacked = SoftwareBundle.open(target).contents.files if replaced and has_list else {}
+        if edited := [name for name in replaced if name not in unpacked or unpacked[name].sha256 != present[name]]:
             raise BackupError(f"{paths[min(edited)]} would be replaced", "move it away, or choose another directory")
         try:
             target.mkdir(0o700, parents=True, exist_ok=True)
