@@ -17,6 +17,8 @@ from pathlib import Path
 
 import pytest
 
+from runbook.services.marathon.checks import UNFINISHED
+
 from . import backups, commands, seams, shortcuts
 from .commands import Record, Run
 from .contents import TREE, Shelf
@@ -209,7 +211,8 @@ class Simulation:
         numbered = enumerate(shelf.backups.values(), 1)
         usable = {str(number): saved for number, saved in numbered if saved.is_regular and not shelf.damaged(saved)}
         if cluster.stored is not None:
-            if number := next((number for number, saved in usable.items() if TREE in saved.contents), ""):
+            trees = {number: saved.contents[TREE] for number, saved in usable.items() if TREE in saved.contents}
+            if number := next((number for number, tree in trees.items() if f"/marathon/{UNFINISHED}" not in tree), ""):
                 self._rerun(Command("restore", parts="znodes", backup=number))
             Incident("start").happen(cluster)
             cluster.wait(PAUSE)

@@ -9,6 +9,7 @@ import threading
 import uuid
 from collections.abc import Iterator
 from contextlib import closing, nullcontext
+from itertools import islice
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -33,9 +34,13 @@ from runbook.operations.backup.znodes import MarathonZnodes
 from runbook.remote import routed_kazoo
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
+from runbook.remote.modes import Mode
 from runbook.remote.presence import Presence
 from runbook.secrets import Secret
 from runbook.services.common.zookeeper_session import session
+from runbook.services.marathon.chapter import MarathonChapter
+from runbook.services.marathon.checks import Instances
+from runbook.services.marathon.client import InstanceView
 from runbook.site import Site
 from runbook.store import Store
 
@@ -282,3 +287,53 @@ def test_an_error_that_kazoo_does_not_know_is_one_of_zookeeper() -> None:
         far.sendall(struct.pack("!iiqi", 16, 1, 0, -9999))
         with pytest.raises(ZookeeperError, match="error code -9999"):
             pipeline.exists("/marathon")
+
+
+def test_chapter_4_starts_no_instance_on_half_a_state(
+    zookeeper: KazooClient, part: MarathonZnodes, mesos: dict[str, Any], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def cut(tree: ZnodeTree, given: Iterator[SavedZnode]) -> None:
+        write(tree, islice(given, 3))
+        raise ConnectionLoss
+
+    stopped = Instances({"node1": InstanceView("node1", "node1:8080", problem="refused")}, ())
+    chapter: Any = SimpleNamespace(site=part.site, mode=Mode.APPLY, _instances=lambda: stopped)
+    backup, write = saved(part, tmp_path / "whole"), ZnodeTree.write
+    zookeeper.create("/marathon/state/later")
+    with monkeypatch.context() as patch:
+        patch.setattr(ZnodeTree, "write", cut)
+        with pytest.raises(ServiceError, match="ConnectionLoss"):
+            part.restore(backup, part.plan(backup))
+    outcome = MarathonChapter._may_start(chapter, part.site.hosts[0])
+    assert (outcome.holds, outcome.final) == (False, True)
+    half = saved(part, tmp_path / "half")
+    part.restore(backup, part.plan(backup))
+    assert part.compare(backup) == ()
+    assert MarathonChapter._may_start(chapter, part.site.hosts[0]).holds
+    with pytest.raises(BackupError, match="has half of Marathon's state"):
+        part.plan(half)
+
+
+def test_an_acl_that_would_end_the_restore_is_refused_by_the_plan(
+    zookeeper: KazooClient, part: MarathonZnodes, mesos: dict[str, Any], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    owner = make_digest_acl("marathon", "not:the-present-one", all=True)
+    zookeeper.set_acls("/marathon/state", [make_acl("world", "anyone", read=True, admin=True), owner])
+    try:
+        backup = saved(part, tmp_path)
+    finally:
+        zookeeper.set_acls("/marathon/state", OPEN_ACL_UNSAFE)
+    with pytest.raises(BackupError, match="ACL of /state would deny"):
+        part.plan(backup)
+    monkeypatch.setattr(znodes, "digests_of", lambda site: [Secret("marathon:not:the-present-one")])
+    assert part.plan(backup).requests
+
+
+def test_a_state_that_changes_after_it_was_saved_is_another_difference(
+    zookeeper: KazooClient, part: MarathonZnodes, tmp_path: Path
+) -> None:
+    backup, diffs = saved(part, tmp_path), set()
+    for data in (b"one", b"two"):
+        zookeeper.set(f"/marathon/state/task:{LISTED}", data)
+        diffs |= {difference.diff for difference in part.compare(backup)}
+    assert len(diffs) == 2

@@ -13,18 +13,21 @@ import hashlib
 import json
 from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import dataclass
+from functools import reduce
 from itertools import accumulate, islice
+from operator import or_
 from typing import Any
 
 from kazoo.client import KazooClient
 from kazoo.exceptions import NoNodeError
 from kazoo.protocol.serialization import Create, Delete, Exists, GetACL, GetChildren, GetData, SetACL, SetData, Sync
 from kazoo.protocol.states import ZnodeStat
-from kazoo.security import ACL, OPEN_ACL_UNSAFE, Id
+from kazoo.security import ACL, OPEN_ACL_UNSAFE, Id, Permissions, make_digest_acl_credential
 
 from runbook.errors import BackupError
 from runbook.events import emit
 from runbook.operations.backup.znode_pipeline import ZnodePipeline
+from runbook.secrets import Secret
 from runbook.wording import plural
 
 BATCH = 128
@@ -100,9 +103,7 @@ class ZnodeTree:
         znodes = iter(znodes)
         with ZnodePipeline.beside(self.zookeeper) as pipeline:
             for root in islice(znodes, 1):
-                for path in accumulate(f"/{name}" for name in self.root.split("/")[1:]):
-                    if not pipeline.exists(path):
-                        pipeline.run(Create(path, b"", OPEN_ACL_UNSAFE, 0))
+                _ensure(pipeline, self.root)
                 pipeline.run(SetData(self.root, root.data, _ANY_VERSION), SetACL(self.root, _acl(root), _ANY_VERSION))
             _change(pipeline, (Create(self.root + znode.path, znode.data, _acl(znode), 0) for znode in znodes))
 
@@ -112,6 +113,16 @@ class ZnodeTree:
             pipeline.run(Sync(self.root))
             paths = [path for path, _, _ in self._walk(pipeline, _stats, "list") if path]
             _change(pipeline, (Delete(self.root + path, _ANY_VERSION) for path in reversed(paths)))
+
+    def overwrite(self, znodes: Iterable[SavedZnode], mark: str) -> None:
+        """`clear` and `write`. From before the first change until after the last, the root has the child `mark`."""
+        with ZnodePipeline.beside(self.zookeeper) as pipeline:
+            pipeline.run(Sync(self.root))
+            _ensure(pipeline, f"{self.root}/{mark}")
+        ZnodeTree(self.zookeeper, self.root, (*self.left_out, mark)).clear()
+        self.write(znodes)
+        with ZnodePipeline.beside(self.zookeeper) as pipeline:
+            pipeline.run(Delete(f"{self.root}/{mark}", _ANY_VERSION))
 
     def _walk(self, pipeline: ZnodePipeline, ask: _Question, verb: str) -> Iterator[tuple[str, ZnodeStat, Any]]:
         """Yield the path, stat and content of each znode."""
@@ -130,6 +141,28 @@ class ZnodeTree:
                 left.append((f"{path}/", sorted((n for n in names if path or n not in self.left_out), reverse=True)))
             count += BATCH - room
             emit(event="progress", host="", step=f"{verb} {self.root}: {plural(count, 'znode')}", done=0, total=0)
+
+
+def require_writable(znodes: Iterable[SavedZnode], digests: Iterable[Secret]) -> None:
+    """Raise BackupError if the ACL of a parent shuts out a session with these `user:password`s.
+
+    `write` would fail below it, and could not be repeated. Only the server can judge other schemes than these two.
+    """
+    own = {"anyone", *(make_digest_acl_credential(*digest.reveal().partition(":")[::2]) for digest in digests)}
+    needed, closed = Permissions.READ | Permissions.CREATE | Permissions.DELETE, set()
+    for znode in znodes:
+        if (parent := znode.path.rpartition("/")[0]) in closed:
+            message = f"the saved ACL of {parent or 'the root znode'} would deny this machine access"
+            raise BackupError(message, "set marathon.zk_digest as it was at the backup, or use a later backup")
+        granted = (bits for bits, scheme, name in znode.acl if name in own or scheme not in ("world", "digest"))
+        if reduce(or_, granted, 0) & needed != needed:
+            closed.add(znode.path)
+
+
+def _ensure(pipeline: ZnodePipeline, path: str) -> None:
+    for part in accumulate(f"/{name}" for name in path.split("/")[1:]):
+        if not pipeline.exists(part):
+            pipeline.run(Create(part, b"", OPEN_ACL_UNSAFE, 0))
 
 
 def _popped(stack: list[tuple[str, list[str]]]) -> Iterator[str]:

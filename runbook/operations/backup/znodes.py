@@ -20,13 +20,15 @@ import pandas as pd
 from runbook.errors import BackupError, StepFailed
 from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
 from runbook.operations.backup.scratch_zookeeper import scratch_zookeeper
-from runbook.operations.backup.znode_tree import SavedZnode, TreeChanged, ZnodeTree, parsed
+from runbook.operations.backup.znode_tree import SavedZnode, TreeChanged, ZnodeTree, parsed, require_writable
 from runbook.remote.checks import CheckOutcome, Precondition, wait_for
+from runbook.remote.diff import before_after
 from runbook.remote.gate_request import GateRequest
 from runbook.remote.presence import Presence, listening
 from runbook.remote.shell import facts
 from runbook.services.common.host_data import host_data
-from runbook.services.common.zookeeper_session import read_children, session_of
+from runbook.services.common.zookeeper_session import digests_of, read_children, session_of
+from runbook.services.marathon.checks import UNFINISHED
 from runbook.services.marathon.client import Marathon
 from runbook.services.mesos.checks import masters_of
 from runbook.services.mesos.client import State
@@ -57,6 +59,7 @@ class _StateSummary:
     count: int = 0
     framework: str | None = None
     sha256: str = ""
+    is_unfinished: bool = False
 
     @classmethod
     def of(cls, znodes: Iterable[SavedZnode]) -> _StateSummary:
@@ -69,6 +72,7 @@ class _StateSummary:
         digest = hashlib.sha256()
         for znode in znodes:
             self.count += 1
+            self.is_unfinished |= znode.path == f"/{UNFINISHED}"
             if _FRAMEWORK_ZNODE.fullmatch(znode.path) and (match := _FRAMEWORK_ID.search(znode.data or b"")):
                 self.framework = match[0].decode()
             digest.update(line := znode.line())
@@ -163,7 +167,9 @@ class MarathonZnodes(RestorablePart):
         if current.sha256 == backup.entry(ENTRY).sha256:
             return ()
         summary = f"replace {current} by {backup.manifest.parts[self.name]['text']}"
-        return (Difference("zookeeper", self.site.marathon.zk_path, summary, overwrites=current.count > 0),)
+        # With the digests, a state that changes after it was saved is saved again.
+        diff = before_after({"SHA-256": (current.sha256, backup.entry(ENTRY).sha256)})
+        return (Difference("zookeeper", self.site.marathon.zk_path, summary, diff, overwrites=current.count > 0),)
 
     def plan(self, backup: Backup) -> RestorePlan:
         current = self._current()
@@ -173,6 +179,10 @@ class MarathonZnodes(RestorablePart):
         if not saved.count:
             message = f"backup {backup.id} has no znode, so its restore would only delete Marathon's state"
             raise BackupError(message, "name a backup from before the state was lost with --backup")
+        if saved.is_unfinished:
+            message = f"backup {backup.id} has half of Marathon's state: it was made before a restore had finished"
+            raise BackupError(message, "name an earlier backup with --backup")
+        require_writable(parsed(backup.chunks(ENTRY)), digests_of(self.site))
         with masters_of(self.site) as masters:
             state = masters.state()
         _require_framework(state, saved.framework, current.framework)
@@ -216,8 +226,7 @@ class MarathonZnodes(RestorablePart):
 
     def restore(self, backup: Backup, plan: RestorePlan) -> None:
         with self._tree() as tree:
-            tree.clear()
-            tree.write(parsed(backup.chunks(ENTRY)))
+            tree.overwrite(parsed(backup.chunks(ENTRY)), UNFINISHED)
 
 
 def _live_tasks(state: State, frameworks: set[str | None]) -> list[Any]:

@@ -138,13 +138,20 @@ class MarathonChapter(ChapterWithApps):
         return self.members.rolling(
             lambda host: self._start_steps(host, upgrade),
             deadline=UPLOAD_DEADLINE if upgrade else DEADLINE,
-            before=lambda host: self._instances().can_spare(host.name),
+            before=self._may_start,
             until=lambda host: self._instances().is_back(host.name),
             all_well=lambda hosts: self._instances().are_back(hosts),
             order=lambda hosts: self._instances().order(hosts),
             name="service marathon start",
             patience=90.0,
         )
+
+    def _may_start(self, host: HostParameters) -> CheckOutcome:
+        instances = self._instances()
+        is_first = self.mode is Mode.APPLY and not instances.answering
+        if is_first and not (whole := checks.state_is_whole(self.site)).holds:
+            return whole
+        return instances.can_spare(host.name)
 
     @section("4.2 leader", "One instance leads")
     def one_leader(self) -> CheckResult:

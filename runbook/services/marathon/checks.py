@@ -55,6 +55,8 @@ def _outcome(findings: Sequence[Finding], table: pd.DataFrame, *, evaluated: boo
 # the instances
 
 FOREIGN = "an instance that does not belong to this site"
+UNFINISHED = "runbook-restoring"
+"""The child of `marathon.zk_path` that exists while a restore has written only a part of the znodes."""
 _CHECK_ACCESS = "check the network, marathon.credentials and marathon.ca"
 
 
@@ -80,6 +82,18 @@ class MarathonMember:
 def members_of(site: Site) -> tuple[MarathonMember, ...]:
     """Return the members of the election, the leader first. Raises ServiceError if ZooKeeper does not answer."""
     return _election(site)[1]
+
+
+def state_is_whole(site: Site) -> CheckOutcome:
+    """Check that no restore of the znodes is unfinished. Raises ServiceError if ZooKeeper does not answer.
+
+    On half of its state, Marathon kills the tasks that it lacks, or starts all a second time under a new framework id.
+    """
+    with session_of(site) as zookeeper:
+        if not zookeeper.exists(path := f"{site.marathon.zk_path}/{UNFINISHED}"):
+            return CheckOutcome(True, "no restore of the znodes is unfinished")
+    hint = "keep Marathon stopped, and run that restore again"
+    return CheckOutcome(False, f"a restore of Marathon's znodes has not finished: {path} exists", hint=hint, final=True)
 
 
 def _election(site: Site) -> tuple[str, tuple[MarathonMember, ...]]:
