@@ -38,6 +38,8 @@ FIRST = ("ipykernel.ipkernel", "ipykernel.kernelapp", "ipykernel.zmqshell", "ipy
 """Modules that are imported before the first kernel is forked."""
 LIBRARIES = ("pandas",)
 """Modules that every chapter needs. Like the chapters, they are imported while no kernel is requested."""
+LAST = b"l"
+"""The request for a kernel that no other one is expected to follow."""
 
 
 def relevant(environment: Mapping[str, str]) -> dict[str, str]:
@@ -46,12 +48,16 @@ def relevant(environment: Mapping[str, str]) -> dict[str, str]:
 
 
 @contextlib.contextmanager
-def started(preloaded: Sequence[str] = ()) -> Iterator[ForkServer | None]:
-    """Run a `ForkServer` during the `with` block; none on systems whose libraries do not support fork, like macOS."""
+def started(preloaded: Sequence[str] = (), *, one_kernel: bool = False) -> Iterator[ForkServer | None]:
+    """Run a `ForkServer` during the `with` block; none on systems whose libraries do not support fork, like macOS.
+
+    With `one_kernel`, the server imports nothing more once it has forked: that would only take memory.
+    """
     if sys.platform != "linux":
         yield None
         return
     with ForkServer(preloaded) as server:
+        server.one_kernel = one_kernel
         yield server
 
 
@@ -61,6 +67,8 @@ class ForkServer:
     `preloaded` is what the kernels will import, as `MODULE` or `MODULE:NAME`. `program` is the module that the server
     runs; another one forks other processes than kernels.
     """
+
+    one_kernel = False
 
     def __init__(self, preloaded: Sequence[str] = (), program: str = "runbook.rollout.fork_server") -> None:
         self.environment = relevant(os.environ)
@@ -93,7 +101,7 @@ class ForkServer:
         ours, theirs = socket.socketpair()
         try:
             with theirs:
-                socket.send_fds(self._socket, [b"k"], [theirs.fileno(), stdout, stderr])
+                socket.send_fds(self._socket, [LAST if self.one_kernel else b"k"], [theirs.fileno(), stdout, stderr])
             request = {"arguments": arguments, "environment": dict(environment), "cwd": cwd}
             ours.sendall(json.dumps(request).encode() + b"\n")
             return Kernel(ours, _number(ours, b"ready"))
@@ -238,6 +246,8 @@ def serve(control: socket.socket, preloaded: Sequence[str] = ()) -> Request | No
                 if (pid := os.fork()) == 0:
                     return request
                 running[pid] = request.connection
+                if message == LAST:
+                    later.clear()
                 for stream in streams:
                     os.close(stream)
             elif later:

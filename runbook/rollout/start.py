@@ -8,7 +8,7 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Mapping
-from contextlib import nullcontext
+from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -39,8 +39,7 @@ def start(site_file: Path, options: Options, resumed: Resumption | None = None) 
     plan: ReviewedPlan | None = options.get("plan")
     options = plan.options(options, resumed=resumed is not None) if plan else options
     asked = not options.get("no_input", False)
-    serving = nullcontext(options["server"]) if "server" in options else fork_server.started(_imports(options))
-    with serving as server:  # it imports at the same time as this process
+    with _server(options) as server:  # it imports at the same time as this process
         from runbook.rollout import run
         from runbook.rollout.approving import Approving
 
@@ -107,6 +106,12 @@ def operation_of(directory: Path) -> str | None:
     """Return the name of the operation that left a record; None for a rollout of chapters. Raises RecordError."""
     name: str | None = _history(directory).inputs["options"].get("operation")
     return name
+
+
+def _server(options: Options) -> AbstractContextManager[fork_server.ForkServer | None]:
+    if "server" in options:
+        return nullcontext(options["server"])
+    return fork_server.started(_imports(options), one_kernel=bool(options.get("operation")))
 
 
 def _imports(options: Options) -> list[str]:
