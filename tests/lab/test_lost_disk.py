@@ -5,6 +5,7 @@ Backup and restore pass a bastion, so that every kind of stream does.
 
 from __future__ import annotations
 
+from contextlib import suppress
 from pathlib import Path
 
 import pyrage
@@ -13,18 +14,31 @@ from bastion import firewalled
 from chapters import Operate, changed, is_settled
 from filling import APP, REPOSITORY, ROWS, contents, empty, fill, without_packages
 
-from rehearsal import Lab
+from rehearsal import Lab, Node
+from runbook.errors import ServiceError
 from runbook.operations.backup.parts import PARTS
 from runbook.operations.bundle.reading import SoftwareBundle
-from runbook.services.mesos.checks import masters_of
+from runbook.services.marathon.client import Marathon
+from runbook.services.mesos.checks import Registrations, masters_of
 from runbook.site import Site
 from runbook.store import Identities, Store
 
 REBUILT = "rpm -q --qf '%{BUILDHOST}\n' mesos docker-engine"
 
 
+def is_given_up(site: Site, node: Node) -> bool:
+    """Return whether Mesos has removed the slave of a node, and its tasks run elsewhere."""
+    slaves = Registrations.ask(site)
+    if slaves.problem is not None or node.name in slaves.entries:
+        return False
+    with suppress(ServiceError), Marathon.of(site) as marathon:
+        has_left = all(task["host"] != node.address for task in marathon.tasks())
+        return has_left and all(app["tasksRunning"] == app["instances"] for app in marathon.apps())
+    return False
+
+
 def test_a_node_and_the_data_come_back(operate: Operate, site: Site, lab: Lab, ask: Ask, tmp_path: Path) -> None:
-    with masters_of(site) as masters:  # after the loss of the leader, Mesos would wait 10 minutes for its slave
+    with masters_of(site) as masters:  # a failover would only take time
         leader = masters.leader().address.partition(":")[0]
     node = next(node for node in lab.nodes[1:] if node.address != leader)  # the first has MySQL and the registry
     (key := tmp_path / "key").write_text(str(identity := pyrage.x25519.Identity.generate()))
@@ -41,6 +55,9 @@ def test_a_node_and_the_data_come_back(operate: Operate, site: Site, lab: Lab, a
         assert backup.manifest.parts.keys() == {kind.name for kind in PARTS}
 
         empty(site, ask, node)
+        # On a busy machine the loss may cost the leader its session. The next would wait 10 minutes for this slave.
+        ask(node, "systemctl stop mesos-slave")
+        wait_for(lambda: is_given_up(site, node))
         lab.reset(node)
         SoftwareBundle.of(backup).unpack(unpacked)
         rebuilt = changed(behind, unpacked, software=str(unpacked / "software"))
