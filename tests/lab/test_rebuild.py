@@ -137,10 +137,11 @@ def test_the_cluster_comes_back_from_one_directory(
             restore = installed, "restore", file, "--from", backups, "--identity", key
             inside(*restore)
             inside(installed, "restore", file, "--mode", "apply", "--plan", "last")
+            inside(*restore, "--mode", "verify")
             marks.append(("restore", time.monotonic()))
             inside(installed, "rollout", file, "--mode", "apply", "--yes")  # activates the restored settings
             marks.append(("second rollout", time.monotonic()))
-            inside(*restore, "--mode", "verify")
+            inside(*restore, "--mode", "verify", "--without", "database")  # chapter 6 has added a row to its own table
             inside(installed, "rollout", file, "--mode", "verify")
             marks.append(("verify", time.monotonic()))
         after = contents(Site.load(file), ask, keeper)
