@@ -245,7 +245,7 @@ class Dispatcher:
             else:
                 for text in self._store.fetch(directory, state.record, answer.sha256):
                     self._fleet.note(f"{state.site.name}: an earlier record did not come home: {text}")
-            result = SiteResult.of(record.history_of(directory / state.record), answer.sha256)
+            result = SiteResult.of(directory / state.record, answer.sha256)
         except RecordError as error:
             return SiteResult.unknown(f"its record did not come home: {error}")
         if answer.worsened:

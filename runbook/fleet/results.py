@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from pathlib import Path
 
 import msgspec
 
 from runbook import outcomes
 from runbook.outcomes import Outcome
+from runbook.records import journal, record
 from runbook.records.coverage import Coverage
 from runbook.records.history import History, expected_gates
 
@@ -53,8 +55,9 @@ class SiteResult(msgspec.Struct, frozen=True, omit_defaults=True):
         return cls(Outcome.FAILED.value, 1, f"nothing was done: {reason}")
 
     @classmethod
-    def of(cls, history: History, sha256: str) -> SiteResult:
-        """Return the result in a closed record."""
+    def of(cls, directory: Path, sha256: str) -> SiteResult:
+        """Return the result in a closed record. Raises RecordError."""
+        history = record.history_of(directory)
         counts = history.counts
         failures = [f"{chapter.number} {chapter.outcome}: {reason}" for chapter, reason in history.failures]
         versions: dict[str, set[str]] = {}
@@ -68,7 +71,7 @@ class SiteResult(msgspec.Struct, frozen=True, omit_defaults=True):
             sha256,
             changed=counts["changed"],
             differing=counts["would_change"],
-            causes=tuple(dict.fromkeys(_causes(history))),
+            causes=tuple(dict.fromkeys(_causes(history, directory))),
             gates=tuple(
                 f"{gate['name']} in {gate['section']}{', OUTAGE' if gate['outage'] else ''}: {gate['question']}"
                 for gate in expected_gates(history.sections)
@@ -88,7 +91,7 @@ def worst(statuses: Iterable[int]) -> int:
     return max(statuses, key=STATUSES.index, default=0)
 
 
-def _causes(history: History) -> Iterator[str]:
+def _causes(history: History, directory: Path) -> Iterator[str]:
     for section in (section for chapter in history.last_runs for section in chapter.counted):
         place = f"{section.number} {section.title}".strip()
         for event in (*section.steps, *section.checks):
@@ -98,4 +101,13 @@ def _causes(history: History) -> Iterator[str]:
             elif outcome is Outcome.FAILED and event["event"] == "check":
                 yield f"{place}: does not hold: {event['name']}"
         if section.drift:
-            yield place
+            yield from _findings(directory, section.number) or [place]
+
+
+def _findings(directory: Path, section: str) -> list[str]:
+    """Return the causes of the findings with which a section of an operation has reported its drift."""
+    from runbook.records import results  # imports pandas
+
+    reported = results.of_last_attempt(journal.read(directory / journal.NAME))
+    findings = (result for result in reported if (result["section"], result["kind"]) == (section, "findings"))
+    return [row["cause"] for result in findings for row in result["rows"]]

@@ -177,6 +177,17 @@ def test_drift_is_grouped_by_cause_in_the_terminal_and_on_the_page(tmp_path):
     assert "&lt;b&gt;it&lt;/b&gt; failed" in page
 
 
+def test_the_drift_of_an_operation_is_grouped_by_its_findings(top):
+    directory = record.begin(top / "outputs", Site.load(top / "sites/a.yml"), Mode.VERIFY)
+    place = {"chapter": "cluster_check", "section": "1", "title": "Findings"}
+    rows = [{"subject": host, "cause": "a disk is full"} for host in ("node1", "node2")]
+    with record.journal_of(directory) as journal:
+        journal.append({"event": "section_started", **place})
+        journal.append({"event": "result", **place, "kind": "findings", "rows": rows})
+        journal.append({"event": "section_finished", **place, "outcome": "drift", "drift": "2 found", "seconds": 1})
+    assert SiteResult.of(directory, "").causes == ("a disk is full",)
+
+
 def test_the_live_table_shows_the_sites_that_run(tmp_path):
     history = fleet_record.read(fleet_run(tmp_path, close=False, a=OK, b=..., c=None).directory)
     history.states["b"].doing = "1 ZooKeeper"
