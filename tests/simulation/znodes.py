@@ -62,7 +62,7 @@ class Kazoo:
                 raise answer
             yield answer
 
-    def run(self, *requests: Any) -> list[Any]:
+    def ask_all(self, *requests: Any) -> list[Any]:
         return list(self.ask(requests))
 
     def _answer(self, request: Any) -> Any:

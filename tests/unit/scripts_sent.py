@@ -619,7 +619,8 @@ def kinds() -> set[type[Step]]:
 
 HOSTS_RUN = (
     r"(?!(?:asyncio|invocation|preflight|subprocess|running|action|api|step|registry|web)\.)"
-    r"(?!(?:Invocation\.of|_RollingSlaves|DeployedApp|ScaledApp|MovedTasks|AppImage)\().*\.run(_checked)?"
+    r"(?!self\.(?:_client|dispatcher)\.)"
+    r"(?!(?:FleetAttempt|Invocation\.of|_RollingSlaves|DeployedApp|ScaledApp|MovedTasks|AppImage)\().*\.run(_checked)?"
 )
 """Calls of `Hosts.run`; other things in the package have a `run` as well."""
 

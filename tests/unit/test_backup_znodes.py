@@ -256,7 +256,7 @@ def test_the_answers_to_pings_are_not_taken_for_others(zookeeper: KazooClient) -
     with ZnodePipeline.beside(zookeeper) as pipeline:
         pipeline._ping_interval = -1
         for _ in range(2):
-            stats = pipeline.run(Exists("/marathon/state", None), Exists("/marathon/leader", None))
+            stats = pipeline.ask_all(Exists("/marathon/state", None), Exists("/marathon/leader", None))
             assert [stat.numChildren for stat in stats] == [2, 0]
 
 

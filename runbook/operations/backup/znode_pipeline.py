@@ -75,13 +75,13 @@ class ZnodePipeline:
         for number, request in zip(numbers, requests, strict=True):
             yield request.deserialize(self._answer(number), _ANSWER.size)
 
-    def run(self, *requests: Any) -> list[Any]:
+    def ask_all(self, *requests: Any) -> list[Any]:
         """Like `ask`, but return all answers."""
         return list(self.ask(requests))
 
     def exists(self, path: str) -> bool:
         try:
-            self.run(Exists(path, None))
+            self.ask_all(Exists(path, None))
         except NoNodeError:
             return False
         return True

@@ -84,7 +84,7 @@ class ZnodeTree:
         first, second = hashlib.sha256(), hashlib.sha256()
         changed = TreeChanged(f"{self.root} changed while it was read")
         with ZnodePipeline.beside(self.zookeeper) as pipeline:
-            pipeline.run(Sync(self.root))  # the member may lag behind its leader
+            pipeline.ask_all(Sync(self.root))  # the member may lag behind its leader
             try:
                 for path, stat, (data, acl) in self._walk(pipeline, _contents, "read"):
                     first.update(_version(path, stat))
@@ -104,25 +104,27 @@ class ZnodeTree:
         with ZnodePipeline.beside(self.zookeeper) as pipeline:
             for root in islice(znodes, 1):
                 _ensure(pipeline, self.root)
-                pipeline.run(SetData(self.root, root.data, _ANY_VERSION), SetACL(self.root, _acl(root), _ANY_VERSION))
+                pipeline.ask_all(
+                    SetData(self.root, root.data, _ANY_VERSION), SetACL(self.root, _acl(root), _ANY_VERSION)
+                )
             _change(pipeline, (Create(self.root + znode.path, znode.data, _acl(znode), 0) for znode in znodes))
 
     def clear(self) -> None:
         """Delete everything below the root."""
         with ZnodePipeline.beside(self.zookeeper) as pipeline:
-            pipeline.run(Sync(self.root))
+            pipeline.ask_all(Sync(self.root))
             paths = [path for path, _, _ in self._walk(pipeline, _stats, "list") if path]
             _change(pipeline, (Delete(self.root + path, _ANY_VERSION) for path in reversed(paths)))
 
     def overwrite(self, znodes: Iterable[SavedZnode], mark: str) -> None:
         """`clear` and `write`. From before the first change until after the last, the root has the child `mark`."""
         with ZnodePipeline.beside(self.zookeeper) as pipeline:
-            pipeline.run(Sync(self.root))
+            pipeline.ask_all(Sync(self.root))
             _ensure(pipeline, f"{self.root}/{mark}")
         ZnodeTree(self.zookeeper, self.root, (*self.left_out, mark)).clear()
         self.write(znodes)
         with ZnodePipeline.beside(self.zookeeper) as pipeline:
-            pipeline.run(Delete(f"{self.root}/{mark}", _ANY_VERSION))
+            pipeline.ask_all(Delete(f"{self.root}/{mark}", _ANY_VERSION))
 
     def _walk(self, pipeline: ZnodePipeline, ask: _Question, verb: str) -> Iterator[tuple[str, ZnodeStat, Any]]:
         """Yield the path, stat and content of each znode."""
@@ -162,7 +164,7 @@ def require_writable(znodes: Iterable[SavedZnode], digests: Iterable[Secret]) ->
 def _ensure(pipeline: ZnodePipeline, path: str) -> None:
     for part in accumulate(f"/{name}" for name in path.split("/")[1:]):
         if not pipeline.exists(part):
-            pipeline.run(Create(part, b"", OPEN_ACL_UNSAFE, 0))
+            pipeline.ask_all(Create(part, b"", OPEN_ACL_UNSAFE, 0))
 
 
 def _popped(stack: list[tuple[str, list[str]]]) -> Iterator[str]:
@@ -203,6 +205,6 @@ def _acl(znode: SavedZnode) -> list[ACL]:
 
 def _change(pipeline: ZnodePipeline, requests: Iterator[Any]) -> None:
     count = 0
-    while answers := pipeline.run(*islice(requests, BATCH)):
+    while answers := pipeline.ask_all(*islice(requests, BATCH)):
         count += len(answers)
         emit(event="progress", host="", step=f"{plural(count, 'znode')} changed", done=0, total=0)
