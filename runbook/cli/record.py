@@ -58,6 +58,10 @@ def record_verify(
     path = path or upwards("outputs")
     close_dead(path)
     several = records.all_of(path)
+    if any((directory / "fleet.json").exists() for directory in (path, *several)):
+        raise click.UsageError(f"{path}: fleet runs are verified by `runbook fleet show RUN`")
+    if (path / "sites").is_dir():
+        echo(f"not verified here: the records of fleet runs; name {path / 'sites' / 'SITE'} for those", err=True)
     # A parsed journal is thousands of objects without cycles: a search for garbage need not visit them.
     ctx.call_on_close(functools.partial(gc.set_threshold, *gc.get_threshold()))
     gc.set_threshold(100_000)

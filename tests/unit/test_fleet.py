@@ -216,6 +216,12 @@ def test_a_modified_record_is_found_and_not_continued(tmp_path, name, old, new):
         FleetRecord.claim(run.directory)
 
 
+def test_the_verification_of_records_does_not_misjudge_a_fleet_run(tmp_path):
+    outputs = shutil.copytree(RELEASED, tmp_path / "outputs")
+    for directory, text in (("fleet", "runbook fleet show RUN"), ("", "not verified here"), ("sites/a", "intact")):
+        assert text in CliRunner().invoke(main, ["record", "verify", str(outputs / directory)]).output
+
+
 def test_one_process_writes_a_run(tmp_path):
     run = fleet_run(tmp_path, close=False, a=...)
     first = FleetRecord.claim(run.directory)
