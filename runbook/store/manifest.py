@@ -100,11 +100,18 @@ class BackupManifest(msgspec.Struct, frozen=True):
             return False
         if any(other._counts(part) and not self._counts(part) for part in _COUNTED):
             return False
+        if "znodes" in other.parts and self._has_half_a_state and not other._has_half_a_state:
+            return False
         if "software" in other.parts and self.missed_software - other.missed_software:
             return False
         if "registry" in other.parts and self.missed_images - other.missed_images:
             return False
         return self.site == other.site and self.parts.keys() >= other.parts.keys() and self.data_apps >= other.data_apps
+
+    @property
+    def _has_half_a_state(self) -> bool:
+        """Whether its znodes were saved before a restore of them had finished."""
+        return bool(self.parts.get("znodes", {}).get("unfinished"))
 
     def _has(self, prefix: str) -> bool:
         return any(entry.size and name.startswith(prefix) for name, entry in self.entries.items())

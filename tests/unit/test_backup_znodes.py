@@ -307,6 +307,8 @@ def test_chapter_4_starts_no_instance_on_half_a_state(
     outcome = MarathonChapter._may_start(chapter, part.site.hosts[0])
     assert (outcome.holds, outcome.final) == (False, True)
     half = saved(part, tmp_path / "half")
+    assert half.manifest.uncovered == ("Marathon's state: a restore of its znodes has not finished",)
+    assert (half.manifest.covers(backup.manifest), backup.manifest.covers(half.manifest)) == (False, True)
     part.restore(backup, part.plan(backup))
     assert part.compare(backup) == ()
     assert MarathonChapter._may_start(chapter, part.site.hosts[0]).holds

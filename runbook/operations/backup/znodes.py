@@ -128,7 +128,11 @@ class MarathonZnodes(RestorablePart):
             else:
                 if not summary.count:
                     writer.uncovered.append(f"Marathon's state: ZooKeeper has no {self.site.marathon.zk_path}")
-                return {"text": str(summary), "znodes": summary.count, "framework": summary.framework}
+                saved = {"text": str(summary), "znodes": summary.count, "framework": summary.framework}
+                if summary.is_unfinished:  # no error: the restore that finishes it first saves what it overwrites
+                    writer.uncovered.append("Marathon's state: a restore of its znodes has not finished")
+                    saved |= {"text": f"{summary}; half of a state, which cannot be restored", "unfinished": True}
+                return saved
         hint = "suspend apps whose tasks keep failing, or stop all instances of Marathon, and back up again"
         raise BackupError(f"no consistent copy in {ATTEMPTS} attempts: {reason}", hint)
 
