@@ -39,7 +39,8 @@ def without_demonstrations(operate: Operate, site: Site) -> Iterator[None]:
             {**app, "id": f"/{name}", "instances": marathon.app(name)["instances"]} for name, app in site.apps.items()
         ]
         try:
-            for name in site.apps:
+            # test_by_hand.py leaves a further one on the lab
+            for name in (*site.apps, *filter(marathon.find, ["test2"])):
                 follow(marathon, marathon.delete(name))
             yield
         finally:
