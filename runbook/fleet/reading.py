@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class FleetRun:
-    """The record of a fleet run. Each method reads it anew, and raises RecordError if it cannot be read.
+    """The record of a fleet run. Each method reads it again, and raises RecordError if it cannot be read.
 
     run = FleetRun.find("last")
     run.sites().frame.query("outcome == 'drift'")

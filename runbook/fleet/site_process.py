@@ -141,7 +141,7 @@ class SiteProcess:
             start.resume(self._record, self._file, given)
 
     def _given(self, before: Mapping[str, str]) -> dict[str, Any]:
-        """Return the options that each attempt is given anew. `before` has the states before the first one."""
+        """Return the options that no attempt inherits. `before` has the states before the first one."""
         job = self._job
         mark = {"run": job.run, "job": job.number, "record": job.record, "before": before}
         given: dict[str, Any] = {"fleet": mark, "server": self._server, "no_input": True}

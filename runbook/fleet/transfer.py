@@ -76,7 +76,7 @@ class RecordStore:
     def fetch(self, directory: Path, name: str, sha256: str) -> list[str]:
         """Bring the record `name` with this digest home to a site's directory, and those that its chain there lacks.
 
-        Returns why any of the latter did not arrive. That says nothing about the record `name`.
+        Returns an error message for each earlier record that did not arrive; these do not affect `name`.
         """
         with self._reached():
             stored = self._attempts(directory.name)

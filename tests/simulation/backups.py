@@ -144,7 +144,7 @@ class BackupJudge(Judge):
         self._unrecorded.add(place)
 
     def _came_late(self, place: Place, value: object) -> bool:
-        """Return whether somebody else wrote a value too late to be saved: as the manual says, for apps any time."""
+        """Return whether another client wrote a value too late to be saved. For apps, any time in the run is."""
         part = part_of(place)
         return (self._states[0] if part == "apps" else self._begun[part]).get(place) != value
 

@@ -137,7 +137,7 @@ def _backup_and_restore(choose: Choose, simulation: Simulation) -> Iterator[Move
 
 
 def _drift(choose: Choose, part: str) -> Incident:
-    """Return a change that somebody else makes to a part."""
+    """Return a change that another client makes to a part."""
     if part == "mesos":
         return choose(
             [Incident("schedule", "node1", number=choose([1, 2, 3, 0])), Incident("quota", number=choose([1, 2, 3, 0]))]
