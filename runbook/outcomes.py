@@ -42,6 +42,9 @@ class Outcome(StrEnum):
         return self in (Outcome.SKIPPED, Outcome.NOT_EVALUATED, Outcome.PARTIAL)
 
 
+EXIT_STATUSES = {Outcome.FAILED: 1, Outcome.DRIFT: 3, Outcome.DIED: 4}
+"""Exit statuses of the command by outcome; 0 for other outcomes."""
+
 _OF_STEP = {
     Status.OK: Outcome.OK,
     Status.SKIPPED: Outcome.OK,

@@ -11,13 +11,13 @@ from runbook import outcomes
 from runbook.outcomes import Outcome
 from runbook.records import journal, record
 from runbook.records.coverage import Coverage
-from runbook.records.history import History, expected_gates
+from runbook.records.history import History
+from runbook.records.section_history import describe_gate, expected_gates
 
 NOT_STARTED, RUNNING, UNKNOWN, UNHEALTHY = "not started", "running", "unknown", "unhealthy"
 """The states of a site besides the outcomes of records. `unhealthy`: the run ended well, the cluster works worse."""
 STATUSES = (0, 3, 1, 4)
 """Exit statuses from best to worst: none, drift, failed, died or unknown."""
-_OF_OUTCOME = {Outcome.DRIFT: 3, Outcome.FAILED: 1, Outcome.DIED: 4}
 
 
 class SiteResult(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -65,17 +65,14 @@ class SiteResult(msgspec.Struct, frozen=True, omit_defaults=True):
             versions.setdefault(program, set()).add(version)
         return cls(
             history.outcome.value,
-            _OF_OUTCOME.get(history.outcome, 0),
+            outcomes.EXIT_STATUSES.get(history.outcome, 0),
             history.stopped or next(iter(failures), ""),
             history.opened["record"],
             sha256,
             changed=counts["changed"],
             differing=counts["would_change"],
             causes=tuple(dict.fromkeys(_causes(history, directory))),
-            gates=tuple(
-                f"{gate['name']} in {gate['section']}{', OUTAGE' if gate['outage'] else ''}: {gate['question']}"
-                for gate in expected_gates(history.sections)
-            ),
+            gates=tuple(map(describe_gate, expected_gates(history.sections))),
             limits=(*history.unknown, *Coverage.of(history).lines()),
             versions={program: sorted(values) for program, values in versions.items()},
         )

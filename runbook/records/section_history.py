@@ -123,6 +123,11 @@ def expected_gates(sections: Iterable[SectionHistory]) -> list[Entry]:
     return sorted(gates, key=lambda gate: not gate.get("outage"))
 
 
+def describe_gate(gate: Entry) -> str:
+    """Return one of the `expected_gates` as a line: its name, its section, whether it is an outage, its question."""
+    return f"{gate['name']} in {gate['section']}{', OUTAGE' if gate['outage'] else ''}: {gate['question']}"
+
+
 def last_runs(sections: Iterable[SectionHistory]) -> list[SectionHistory]:
     """Return the runs that decide the outcome of a chapter. A run takes the place of an earlier one of the same call.
 

@@ -12,7 +12,7 @@ from runbook.hashing import file_sha256
 from runbook.records import record, verification
 from runbook.records.history import History
 from runbook.records.journal import Entry
-from runbook.records.section_history import expected_gates
+from runbook.records.section_history import describe_gate, expected_gates
 from runbook.remote.gate_request import RECORDED
 from runbook.remote.modes import Mode
 from runbook.secrets import MASK
@@ -96,7 +96,7 @@ def gate_lines(directory: Path, history: History, printed: Sequence[Mapping[str,
         return
     yield f"gates that the apply will meet (--mode apply --plan {directory} approves exactly these):"
     for gate in gates:
-        yield f"  {gate['name']} in {gate['section']}{', OUTAGE' if gate['outage'] else ''}: {gate['question']}"
+        yield f"  {describe_gate(gate)}"
         if printed and all(_is_among(row, printed) for row in gate["table"]):
             continue
         for row in gate["table"][:RECORDED]:

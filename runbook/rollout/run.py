@@ -29,6 +29,7 @@ from rich.console import Console
 
 from runbook import own, settings
 from runbook.errors import LockHeld, LockUnavailable, ParameterError, Problem, RecordError
+from runbook.outcomes import EXIT_STATUSES as EXIT_STATUSES
 from runbook.outcomes import Outcome
 from runbook.paths import upwards
 from runbook.records import files, journal, record
@@ -58,8 +59,6 @@ from runbook.views.terminal import SafeConsole
 
 CELL_TIMEOUT = 3600
 """Seconds for which a cell may give no sign of life (`Pulse`). Work that reports its progress may take any time."""
-EXIT_STATUSES = {Outcome.FAILED: 1, Outcome.DRIFT: 3, Outcome.DIED: 4}
-"""Exit statuses of the command by outcome; 0 for other outcomes."""
 
 
 CLOSING = (
