@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 import click
 from rich.console import Console
-from rich.table import Table
+from rich.table import Column, Table
 
 from rehearsal import profile
 from rehearsal.directory import LIMIT
@@ -40,7 +40,8 @@ def lab() -> None:
 @click.option(
     "--packages",
     type=click.Path(exists=True, file_okay=False, path_type=Path),
-    help="Directory of RPMs that replace the lab's packages of the same names.  [default: RUNBOOK_LAB_PACKAGES]",
+    help="Directory of real programs that replace the lab's own: RPMs, zookeeper-*.tar.gz, java.tar.gz, bash, and the "
+    "images mysql.tar.gz, registry.tar.gz and registry_web.tar.gz.  [default: RUNBOOK_LAB_PACKAGES]",
 )
 @click.option(
     "--profile",
@@ -92,11 +93,18 @@ def down(everything: bool) -> None:
 
 @lab.command()
 def status() -> None:
-    """Show address, state and SSH reachability of each node."""
-    from rehearsal import cluster
+    """Show address, state and SSH reachability of each node, and whether each program is real or a double."""
+    from rehearsal import cluster, stack
 
+    console = Console()
     with _attached() as running:
-        Console().print(_table(cluster.status(running), running.engine.address))
+        console.print(_table(cluster.status(running), running.engine.address))
+        programs = stack.load(running.directory)
+    if programs:
+        table = Table("system", "program", Column("origin", overflow="fold"), show_edge=False)
+        for program in programs:
+            table.add_row(program.system, program.kind, program.origin)
+        console.print("", table)
 
 
 @lab.command()

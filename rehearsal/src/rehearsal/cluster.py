@@ -21,13 +21,14 @@ from docker.models.containers import Container
 from filelock import FileLock, Timeout
 
 from rehearsal import engine as engines
-from rehearsal import image, images, keys, network, nodes, parameters, rpms
+from rehearsal import image, images, keys, network, nodes, parameters, rpms, stack
 from rehearsal import profile as profiles
 from rehearsal.directory import LIMIT, LabDirectory, site_file
 from rehearsal.engine import Engine, Output, Progress
 from rehearsal.errors import LabError
 from rehearsal.nodes import LABEL, Blueprint, Node
 from rehearsal.profile import Profile
+from rehearsal.programs import Programs
 from rehearsal.waiting import in_background
 
 T = TypeVar("T")
@@ -131,14 +132,14 @@ def up(
 ) -> Lab:
     """Start a lab with `count` nodes and write its parameter file. Nodes beyond `count` are removed.
 
-    `packages`: a directory of RPMs that replace the lab's packages of the same names [RUNBOOK_LAB_PACKAGES]
+    `packages`: a directory of programs that replace the lab's own, see `rehearsal.programs` [RUNBOOK_LAB_PACKAGES]
     `progress`: called with a description of each stage when it begins
     `profile`: the system that nodes imitate over SSH, `centos7` or `debian` [RUNBOOK_LAB_PROFILE, else centos7]
     `shell`: a bash binary to install as /bin/sh on the nodes [RUNBOOK_LAB_SHELL]
     `releases`: those of Mesos and Marathon in the repository, `document` or `later` [RUNBOOK_LAB_RELEASES]
 
-    An argument that is not given is read from the environment variable in brackets. Existing nodes with another profile
-    or shell are recreated. Raises LabError.
+    An argument that is not given is read from the environment variable in brackets. Existing nodes with another
+    profile, shell, ZooKeeper or Java are recreated. Raises LabError.
     """
     if not 1 <= count <= LIMIT:
         raise LabError(f"a lab has 1 to {LIMIT} nodes, not {count}")
@@ -146,10 +147,11 @@ def up(
     packages = packages or _path_in("RUNBOOK_LAB_PACKAGES")
     shell = shell or _path_in("RUNBOOK_LAB_SHELL")
     releases = releases or os.environ.get("RUNBOOK_LAB_RELEASES") or rpms.RELEASES[0]
-    chosen = Profile(
-        profile or os.environ.get("RUNBOOK_LAB_PROFILE") or profiles.DEFAULT, shell.absolute() if shell else None
-    )
-    chosen.files()  # fails before anything is started
+    given = Programs(packages.absolute() if packages else None)
+    profile = profile or os.environ.get("RUNBOOK_LAB_PROFILE") or profiles.DEFAULT
+    chosen = Profile(profile, shell.absolute() if shell else None, given)
+    chosen.files()  # these two fail before anything is started
+    given.check()
     with _locked(directory), contextlib.ExitStack() as on_error:
         engine = engines.ensure(directory, progress)
         on_error.callback(engine.client.close)
@@ -169,7 +171,11 @@ def up(
         progress("starting the nodes")
         _ensure_nodes(Blueprint(engine, directory, subnetwork, tag, chosen), members)
         image.prune(engine, directory)
-        parameters.save(parameters.document(addresses, repository, archives.result(), directory, target), target)
+        loadable = images.with_given(archives.result(), given)
+        programs = stack.describe(given, repository, loadable, shell)
+        real_mesos = any(program.system == "Mesos" and program.kind == stack.REAL for program in programs)
+        parameters.save(parameters.document(addresses, repository, loadable, directory, target, real_mesos), target)
+        stack.save(directory, programs)
         on_error.pop_all()
     return Lab(engine, directory, members, target)
 
@@ -235,6 +241,7 @@ def down(*, everything: bool = False, progress: Progress = lambda stage: None) -
             engines.remove(directory)
             keys.remove(directory)
             rpms.remove(directory)
+            directory.stack.unlink(missing_ok=True)
             site_file().unlink(missing_ok=True)
     return count
 

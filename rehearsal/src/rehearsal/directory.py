@@ -89,6 +89,11 @@ class LabDirectory:
         return self.path / "images"
 
     @property
+    def stack(self) -> Path:
+        """The file that lists the program of each system."""
+        return self.path / "stack.json"
+
+    @property
     def engine_config(self) -> Path:
         """The configuration of the lab's own engine. It exists only if the lab has one."""
         return self.path / "engine.json"

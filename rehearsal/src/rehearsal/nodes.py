@@ -98,6 +98,7 @@ class Blueprint:
     def fingerprint(self, node: Node) -> str:
         """Return a digest of the image, the network, the container's configuration, and the files that are added."""
         parts = [self.image, str(self.network.id), json.dumps(self._host_config(), sort_keys=True)]
+        parts += filter(None, [self.profile.programs.fingerprint()])
         files = (_own_files(node, self.directory), self.profile.files())
         return digest([*(part.encode() for part in parts), *map(pack, files)])
 
@@ -135,8 +136,9 @@ def start(container: Container, node: Node, directory: LabDirectory) -> None:
     """Start a node if it is not running, restart it if SSH does not answer, and wait until it has booted."""
     container.reload()
     if container.status == "created":
-        files = Profile.of(container.labels).files()
-        container.put_archive("/", pack({**files, **_own_files(node, directory)}))
+        profile = Profile.of(container.labels)
+        files = {**profile.programs.files(), **profile.files(), **_own_files(node, directory)}
+        container.put_archive("/", pack(files))
     if container.status == "paused":
         container.unpause()
         container.reload()

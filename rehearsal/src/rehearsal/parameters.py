@@ -10,7 +10,7 @@ from typing import Any
 import yaml
 
 from rehearsal.directory import LabDirectory
-from rehearsal.images import TAGS, USERLAND, Archive
+from rehearsal.images import KEYS, TAGS, USERLAND, Archive
 from rehearsal.keys import write
 from rehearsal.rpms import Package
 
@@ -22,9 +22,6 @@ MEMBERS = 3
 EVERYWHERE = ["mesos_slave", "docker"]
 MEMBER = ["zookeeper", "mesos_master", "mesos_slave", "marathon", "docker"]
 FIRST = [*MEMBER, "registry", "registry_web"]
-
-KEYS = {"mariadb": "mysql"}
-"""Keys under `images` that differ from the name of the recipe: MariaDB replaces MySQL."""
 
 OFFER = {"cpus": 2, "mem": 768}
 """The resources that each slave offers (mem in MB). Mesos only counts them: rehearsal tasks use far less."""
@@ -46,11 +43,12 @@ def document(
     archives: tuple[Archive, ...],
     directory: LabDirectory,
     target: Path,
+    real_mesos: bool = False,
 ) -> dict[str, Any]:
     """Return the parameters of a lab with `nodes` (name -> address).
 
     `target` is the parameter file: paths are relative to its directory. Parameters that do not depend on the lab are
-    left out, because runbook's defaults are the document's values.
+    left out, because runbook's defaults are the document's values. `real_mesos`: the package is not the double.
     """
 
     def path(file: Path) -> str:
@@ -78,7 +76,7 @@ def document(
         "apps": _apps(),
     }
     parameters["hosts"][0]["slave"] = {**MYSQL_OFFER}
-    if not Path("/sys/fs/cgroup/systemd").is_dir():  # the double of the slave does not need cgroup v1
+    if not real_mesos:  # the double of the slave reads no cgroups
         parameters["mesos"]["slave"]["allow_cgroup_v2"] = True
     if len(nodes) < MEMBERS:
         parameters["zookeeper"] = {"allow_even": True}

@@ -13,11 +13,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from rehearsal.archive import Entry, tree
 from rehearsal.errors import LabError
+from rehearsal.programs import Programs, read_program
 
 PROFILES = Path(__file__).parent / "profiles"
 DEFAULT = "centos7"
@@ -25,6 +26,7 @@ NAMES = (DEFAULT, "debian")
 
 LABEL = "runbook.lab.profile"
 SHELL = "runbook.lab.shell"
+PROGRAMS = "runbook.lab.programs"
 
 SHIMS = "opt/centos7/bin"
 COREUTILS = "opt/centos7/lib/coreutils.sh"
@@ -32,20 +34,24 @@ COREUTILS = "opt/centos7/lib/coreutils.sh"
 
 @dataclass(frozen=True)
 class Profile:
-    """A profile, and optionally the path of a local bash binary to install as /bin/sh on the nodes."""
+    """A profile, and optionally the path of a local bash binary to install as /bin/sh on the nodes.
+
+    `programs`: the user's ZooKeeper, Java and bash. They are not among `files`, because they are large.
+    """
 
     name: str = DEFAULT
     shell: Path | None = None
+    programs: Programs = field(default_factory=Programs)
 
     @classmethod
     def of(cls, labels: Mapping[str, str]) -> Profile:
         """Return the profile of a node from the labels of its container."""
-        shell = labels.get(SHELL)
-        return cls(labels.get(LABEL, "debian"), Path(shell) if shell else None)
+        shell, programs = (Path(path) if (path := labels.get(label)) else None for label in (SHELL, PROGRAMS))
+        return cls(labels.get(LABEL, "debian"), shell, Programs(programs))
 
     @property
     def labels(self) -> dict[str, str]:
-        return {LABEL: self.name, SHELL: str(self.shell or "")}
+        return {LABEL: self.name, SHELL: str(self.shell or ""), PROGRAMS: str(self.programs.directory or "")}
 
     def __str__(self) -> str:
         return f"{self.name} with {self.shell.name}" if self.shell else self.name
@@ -63,15 +69,5 @@ class Profile:
                 files |= {f"{SHIMS}/{name}": Entry(None, 0o777, link="coreutils") for name in names.split(" | ")}
             files["usr/bin/sh"] = Entry(None, 0o777, link="bash")
         if self.shell:
-            files["usr/bin/sh"] = Entry(_read_program(self.shell), 0o755)
+            files["usr/bin/sh"] = Entry(read_program(self.shell), 0o755)
         return files
-
-
-def _read_program(path: Path) -> bytes:
-    try:
-        content = path.read_bytes()
-    except OSError as error:
-        raise LabError(f"the shell {path} cannot be read: {error.strerror}", "correct --shell") from error
-    if not content.startswith(b"\x7fELF"):
-        raise LabError(f"the shell {path} is not a Linux program", "give the path of a bash binary, such as /bin/bash")
-    return content

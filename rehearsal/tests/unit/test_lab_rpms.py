@@ -76,11 +76,6 @@ def test_the_recipes_of_the_lab_are_complete() -> None:
         assert name[1] == spec.parent.name
 
 
-def test_a_directory_without_rpms_is_refused(tmp_path: Path) -> None:
-    with pytest.raises(LabError, match="contains no RPM"):
-        rpms._find_rpms(tmp_path)
-
-
 def test_the_repository_is_replaced_atomically(tmp_path: Path) -> None:
     link = tmp_path / "current"
     rpms._link(link, Path("sets/one"))

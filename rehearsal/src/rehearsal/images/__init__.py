@@ -14,7 +14,6 @@ An archive is built again only when its content changes.
 from __future__ import annotations
 
 import gzip
-import hashlib
 import io
 import json
 import shutil
@@ -30,6 +29,7 @@ from rehearsal.archive import Entry, digest, pack, tree
 from rehearsal.directory import LabDirectory
 from rehearsal.engine import Engine, Progress
 from rehearsal.keys import write
+from rehearsal.programs import Programs, checksum, image_tag
 
 RECIPES = Path(__file__).parent
 DOUBLES = RECIPES.parent / "doubles"
@@ -42,6 +42,9 @@ TAGS = {
     "registry_web": "lab/registry-web:0.1",
 }
 """The tag of each image in its archive, by the name of the image's directory. `userland` must be the first."""
+
+KEYS = {"mariadb": "mysql"}
+"""Keys under `images` in the parameters that differ from the name of the recipe: MariaDB replaces MySQL."""
 
 COMPRESSION = 3
 """The gzip level. Higher levels take seconds longer for each percent that they save."""
@@ -105,6 +108,15 @@ def ensure(engine: Engine, directory: LabDirectory, progress: Progress) -> tuple
     )
 
 
+def with_given(archives: tuple[Archive, ...], given: Programs) -> tuple[Archive, ...]:
+    """Return the archives with the user's images in place of the lab's. Raises LabError."""
+    replaced = []
+    for archive in archives:
+        path = given.images.get(KEYS.get(archive.name, archive.name))
+        replaced.append(Archive(archive.name, image_tag(path), path, checksum(path)) if path else archive)
+    return tuple(replaced)
+
+
 def remove(engine: Engine, directory: LabDirectory) -> None:
     """Remove all archives of the lab, and the images and stages of their builds."""
     _remove_builds(engine, directory, keep=None)
@@ -134,12 +146,10 @@ def _save(engine: Engine, directory: LabDirectory, recipe: ImageRecipe, tag: str
         for chunk in engine.client.api.get_image(tag):
             saved.write(chunk)
         saved.seek(0)
-        with part.open("w+b") as file:
+        with part.open("wb") as file:
             rename(saved, file, recipe.tag)
-            file.seek(0)
-            checksum = hashlib.file_digest(file, "sha256").hexdigest()
     part.replace(target)
-    write(_checksum(directory, recipe), checksum.encode(), mode=0o644)
+    write(_checksum(directory, recipe), checksum(target).encode(), mode=0o644)
 
 
 def rename(saved: IO[bytes], target: IO[bytes], tag: str) -> None:

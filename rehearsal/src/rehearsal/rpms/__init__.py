@@ -28,6 +28,7 @@ from rehearsal.archive import Entry, digest, pack, tree
 from rehearsal.directory import LabDirectory
 from rehearsal.engine import Engine, Progress, execute, last_lines
 from rehearsal.errors import LabError
+from rehearsal.programs import Programs
 
 RECIPES = Path(__file__).parent
 DOUBLES = RECIPES.parent / "doubles"
@@ -116,7 +117,7 @@ def ensure(
     of the same names. Raises LabError.
     """
     current = {recipe.key(image): recipe for recipe in recipes(releases)}
-    given = _find_rpms(replacements)
+    given = Programs(replacements).rpms
     name = digest([key.encode() for key in (*current, *NOT_IN_REPOSITORY)] + [path.read_bytes() for path in given])
     target = directory.packages / "sets" / name
     if not (target / "index.json").exists():
@@ -135,15 +136,6 @@ def ensure(
 def remove(directory: LabDirectory) -> None:
     """Remove all packages of the lab."""
     shutil.rmtree(directory.packages, ignore_errors=True)
-
-
-def _find_rpms(replacements: Path | None) -> list[Path]:
-    if replacements is None:
-        return []
-    files = sorted(replacements.glob("*.rpm"))
-    if not files:
-        raise LabError(f"{replacements} contains no RPM", "give --packages a directory with *.rpm files")
-    return files
 
 
 @contextmanager
