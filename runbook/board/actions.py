@@ -27,6 +27,8 @@ from runbook.wording import plural
 
 CANCELLED = 30.0
 """Seconds that Marathon may take to cancel a deployment that is rolled back."""
+ENDED = 30.0
+"""Seconds that a killed task may take to end."""
 
 
 @dataclass(frozen=True)
@@ -143,7 +145,12 @@ class KillTask(_BoardStep[App | None]):
         client.kill_task(self.app, self.task)
 
     def verify(self, client: Marathon, change: Change | None, applied: None) -> None:
-        """Do nothing: a task may take some time to end, and the board shows when it has."""
+        """Wait until the task has ended. Raises StepFailed if it has not after `ENDED` s."""
+        if change is not None and not poll(lambda: self.plan(self.read(client)) is None, seconds=ENDED):
+            raise StepFailed(
+                f"Marathon accepted the request, but still lists {self.task} after {ENDED:.0f} s",
+                "it ignores a kill while a deployment locks the app: wait until that ends; otherwise check the slave",
+            )
 
 
 _Rollback = tuple[Mapping[str, Any], list[AppTransition]]

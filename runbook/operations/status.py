@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from runbook.concurrency import run_concurrently
@@ -94,7 +94,10 @@ def _ask_mesos(site: Site) -> Iterator[PartStatus]:
 
 def _ask_marathon(site: Site) -> Iterator[PartStatus]:
     with Marathon.of(site) as marathon:
-        instances = marathon_status(marathon.views())
+        views = marathon.views()
+    instances = marathon_status(views)
+    if lost := _lost_framework(site, views):
+        instances = replace(instances, state=Severity.PROBLEM, summary=f"{instances.summary}; {lost}")
     yield instances
     serving = [host for host in site.having("marathon") if instances.members[host.name] != "no answer"]
     if not serving:
@@ -105,6 +108,26 @@ def _ask_marathon(site: Site) -> Iterator[PartStatus]:
             yield apps_status(marathon.apps(), own_apps(site))
         except ServiceError as error:
             yield _unknown("apps", error.message)
+
+
+def _lost_framework(site: Site, views: Sequence[InstanceView]) -> str:
+    """Return why Marathon, which answers and lists its old tasks all the same, gets nothing from Mesos; or ""."""
+    answering = [view for view in views if not view.problem]
+    if not answering or not site.having("mesos_master"):
+        return ""
+    try:
+        with masters_of(site) as masters:
+            return framework_problem(answering[0].framework_id, masters.state())
+    except ServiceError:
+        return ""  # the part `masters` reports it
+
+
+def framework_problem(framework_id: str | None, leader: State) -> str:
+    """Return what is wrong with Marathon's framework in the state of the leading master; empty if it is active."""
+    if any(item["id"] == framework_id and item["active"] for item in leader["frameworks"]):
+        return ""
+    removed = any(item["id"] == framework_id for item in leader.get("completed_frameworks", ()))
+    return "Mesos has removed its framework" if removed else "its framework is not active in Mesos"
 
 
 def _ask_registry(site: Site) -> Iterator[PartStatus]:

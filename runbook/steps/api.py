@@ -76,6 +76,9 @@ class ApiStep(ABC, Generic[Client, State]):
         Called in plan mode, so that a plan fails where `apply` would.
         """
 
+    def require_accepted(self, client: Client, state: State) -> None:
+        """Like `validate`, for rules that depend on the service. Also called in apply mode, before the gate."""
+
     def prepare(self, client: Client) -> None:
         """Wait, in apply mode, until the service can accept changes, such as after an election."""
 
@@ -127,6 +130,8 @@ def run(
             step.prepare(client)
         state = step.read(client)
         change = step.plan(state)
+        if change and mode is not Mode.VERIFY:
+            step.require_accepted(client, state)
         if change and mode is Mode.PLAN:
             step.validate(state)
             if request := _request(change):

@@ -100,6 +100,11 @@ def starts(change: Change) -> bool:
     return not {"start", "restart"}.isdisjoint(change.actions)
 
 
+def interrupts(change: Change) -> bool:
+    """Return whether the change of a service ends a process. The summary calls the restart of a crashed one `start`."""
+    return "stop" in change.actions or "restart" in change.summary
+
+
 def pending_paths(change: Change) -> frozenset[str]:
     """Return the paths that earlier steps will have changed when the change of a guarded service is made."""
     return frozenset(change.observed.splitlines())
@@ -263,6 +268,8 @@ class Service(_Guarded):
             if action in ("start", "restart"):
                 lines.append(f"systemctl reset-failed {name} 2>/dev/null")  # lifts the limit on starts
             lines.append(f"systemctl {action} {name} || {{ {status}; exit 1; }}")
+            if action == "stop":  # a JVM exits with 143, which leaves its unit failed
+                lines.append(f"systemctl reset-failed {name} 2>/dev/null || :")
         if starts(change):
             lines += [
                 f"{steady()}state() {{ systemctl show -p ActiveState,SubState,MainPID {name}; }}",

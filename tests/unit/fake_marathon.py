@@ -21,7 +21,8 @@ class FakeMarathon:
 
     `runs`: whether tasks of deployed apps start. `locked`: answer every change with 409. `elections`: how many requests
     for the leader are answered with 404. `deployments`: those that run. `asked`: the requests so far.
-    `versions`: the earlier definitions of each app, by version.
+    `versions`: the earlier definitions of each app, by version. `killing`: how many changes are answered with the 409
+    that has no deployment. `sent`: the bodies of the changes so far.
     """
 
     def __init__(self) -> None:
@@ -29,7 +30,9 @@ class FakeMarathon:
         self.versions: dict[str, dict[str, Json]] = {}
         self.runs = True
         self.locked = False
+        self.killing = 0
         self.elections = 0
+        self.sent: list[Json] = []
         self.deployments: list[Json] = []
         self.asked: list[str] = []
         self.info: Json = {"version": "1.1.1", "leader": "m:8080", "frameworkId": "F", "elected": True}
@@ -51,7 +54,18 @@ class FakeMarathon:
         changed = {"version": VERSION, "deploymentId": "d1"}
         if method != "GET" and self.locked:
             return answer(409, LOCKED)
+        if method != "GET" and self.killing:
+            self.killing -= 1
+            return answer(409, {**LOCKED, "deployments": []})
+        self.sent += [body] if method != "GET" else []
+        group = path.removeprefix("/v2/groups")
         match method, path:
+            case "GET", _ if path.startswith("/v2/groups/"):
+                return answer(200, {"apps": [app for key, app in self.apps.items() if key.rpartition("/")[0] == group]})
+            case "PUT", _ if path.startswith("/v2/groups/"):
+                for app in body["apps"]:
+                    self.put(app)
+                return answer(200, changed)
             case "GET", "/v2/info":
                 return answer(200, self.info)
             case "GET", "/v2/leader":

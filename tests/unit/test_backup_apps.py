@@ -255,3 +255,23 @@ def test_windows_and_quotas_are_restored_and_later_ones_kept(tmp_path: Path) -> 
         [window("127.0.0.1"), window("127.0.0.3")],
         {"web", "batch", "later"},
     )
+
+
+def test_a_service_port_that_another_app_has_got_is_left_to_marathon(apps: Apps) -> None:
+    apps.put("/old", ports=[10001, 10002])
+    backup = apps.save()
+    apps.fake.apps.clear()
+    apps.put("/new", ports=[10001])
+    assert "/old does not get its service port 10001 back: /new has it" in apps.part().plan(backup).notes
+    apps.restore(backup)
+    assert [definition["port"] for definition in apps.fake.sent[0]["portDefinitions"]] == [0, 10002]
+
+
+def test_an_app_returns_without_a_dependency_that_marathon_refuses(apps: Apps) -> None:
+    apps.put("/db")
+    apps.put("/shop/worker", dependencies=["/db"])
+    backup = apps.save()
+    apps.fake.apps.clear()
+    assert "/shop/worker: the dependency on /db sets the order, but is not sent" in apps.part().plan(backup).notes[0]
+    apps.restore(backup)
+    assert [(app["id"], app["dependencies"]) for app in apps.fake.sent] == [("/db", []), ("/shop/worker", [])]

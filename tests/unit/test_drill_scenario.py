@@ -19,7 +19,7 @@ BEFORE = ClusterSnapshot(
     ("drill", "victims", "outages"),
     [
         ("zookeeper-leader", ["node2"], [20, 42, 44]),
-        ("master-leader", ["node1"], [0, 22, 0]),
+        ("master-leader", ["node1"], [0, 22, 32]),
         ("marathon-leader", ["node3"], [0, 0, 24]),
         ("quorum", ["node2", "node1"], [32, 54, 56]),
     ],

@@ -344,8 +344,16 @@ def test_after_such_a_restart_the_next_one_asks(rollout: Rollout) -> None:
     assert (rollout.is_back().holds, str(MYSQL) in rollout.is_back().text) == (True, True)
 
 
-def test_the_unified_hierarchy_is_only_a_warning(rollout: Rollout) -> None:
+def test_on_the_unified_hierarchy_the_first_restart_asks_for_docker_tasks(rollout: Rollout) -> None:
     rollout.forecast = replace(RESTARTING, docker=True, unified_cgroup=True)
+    service = rollout.begin()
+    assert service.gate == "interrupt-tasks"
+    assert (str(MYSQL) in service.consequence, "hello." in service.consequence) == (True, False)
+
+
+def test_without_docker_tasks_the_unified_hierarchy_is_only_a_warning(rollout: Rollout) -> None:
+    commands = tuple(task for task in RESTARTING.live if not task.in_docker)
+    rollout.forecast = replace(RESTARTING, docker=True, unified_cgroup=True, live=commands)
     assert rollout.forecast.outcome.startswith("⚠ restarts; /proc/self/cgroup has a line `0::`")
     service = rollout.begin()
     assert service.gate is None

@@ -21,6 +21,7 @@ from runbook.findings import Severity
 from runbook.operations.status import (
     ClusterStatus,
     apps_status,
+    framework_problem,
     marathon_status,
     masters_status,
     slaves_status,
@@ -163,3 +164,15 @@ def test_the_command_reports_what_does_not_answer_and_leaves_no_record(working_d
     states = {part["part"]: part["state"] for part in json.loads(data.output)["parts"]}
     assert states == {"ZooKeeper": "problem", "masters": "problem", "Marathon": "ok", "apps": "ok"}
     assert not list((working_directory / "outputs").iterdir())
+
+
+@pytest.mark.parametrize(
+    ("listed", "completed", "problem"),
+    [
+        ([{"id": "F", "active": True}], [], ""),
+        ([{"id": "F", "active": False}], [], "its framework is not active in Mesos"),
+        ([{"id": "other", "active": True}], [{"id": "F"}], "Mesos has removed its framework"),
+    ],
+)
+def test_a_marathon_that_answers_needs_its_framework(listed: list[Any], completed: list[Any], problem: str) -> None:
+    assert framework_problem("F", {"frameworks": listed, "completed_frameworks": completed}) == problem

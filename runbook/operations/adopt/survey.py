@@ -64,7 +64,9 @@ if [ -n "$pid" ]; then
   cfg=$(command_of "$pid" | sed 's/.* //')
 fi
 if [ -r "$cfg" ]; then
-  echo "conf=$cfg"; echo "cfg=$(base64 < "$cfg" | tr -d '\\n')"
+  conf=$(cd -P "${{cfg%/*}}" && pwd)  # zkServer.sh names it through a link in its home
+  [ ! "$conf" -ef /etc/zookeeper/conf ] || conf=/etc/zookeeper/conf
+  echo "conf=$conf/${{cfg##*/}}"; echo "cfg=$(base64 < "$cfg" | tr -d '\\n')"
   data=$(setting dataDir "$cfg"); pids=$data/zookeeper_server.pid
   for f in "$data" /var/run/zookeeper /run/zookeeper; do
     if [ -n "$pid" ] && [ "$(cat "$f/zookeeper_server.pid" 2>/dev/null)" = "$pid" ]; then echo "pid_dir=$f"; fi

@@ -16,6 +16,7 @@ from typing import Any
 import pandas as pd
 
 from runbook.errors import ApplyFailed, BackupError, CheckFailed, ServiceError, StepFailed
+from runbook.operations.backup import service_ports
 from runbook.operations.backup.addresses import MovedAddresses
 from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
 from runbook.remote.checks import Precondition, require
@@ -37,8 +38,10 @@ from runbook.services.marathon.apps import (
     without_fields,
 )
 from runbook.services.marathon.client import Marathon
+from runbook.services.marathon.completeness import is_complete, with_known_health
 from runbook.services.marathon.deployments import CHANGE, DeployedApp, only_scales
-from runbook.services.marathon.own_apps import NAMED, dependency_runs, is_complete
+from runbook.services.marathon.own_apps import NAMED, dependency_runs
+from runbook.services.marathon.validity import require_valid
 from runbook.steps.api import SILENT
 from runbook.store import Backup, BackupWriter
 from runbook.wording import first, plural
@@ -94,13 +97,14 @@ class AppDefinitions(RestorablePart):
 
     def save(self, writer: BackupWriter) -> dict[str, Any]:
         with Marathon.of(self.site) as marathon:
-            apps, groups, pods = _with_tasks(marathon), marathon.group_dependencies(), marathon.pods()
+            apps = with_known_health(_with_tasks(marathon).values(), lambda: _with_tasks(marathon).values())
+            groups, pods = marathon.group_dependencies(), marathon.pods()
         saved = {
-            name: {"definition": without_fields(app, STATE), "hosts": hosts_of(app), "ran": is_complete(app)}
-            for name, app in apps.items()
+            app["id"]: {"definition": without_fields(app, STATE), "hosts": hosts_of(app), "ran": is_complete(app)}
+            for app in apps
         }
         writer.add_json(ENTRY, {"apps": saved, "groups": groups, "registry": self.site.registry_address})
-        writer.uncovered += [*self._uncovered_data(list(apps.values())), *(f"the pod {pod['id']}" for pod in pods)]
+        writer.uncovered += [*self._uncovered_data(list(apps)), *(f"the pod {pod['id']}" for pod in pods)]
         return {"text": plural(len(apps), "app")}
 
     def _uncovered_data(self, apps: Sequence[App]) -> list[str]:
@@ -133,8 +137,9 @@ class AppDefinitions(RestorablePart):
         chosen = [app for app in chosen if app.id != self._mysql]
         with Marathon.of(self.site) as marathon:
             current = _with_tasks(marathon)
+            chosen, notes = _adapted(marathon, chosen, current)
             restores = [item for app in chosen if (item := self._restore_of(marathon, app, current.get(app.id)))]
-        notes = [note for item in restores if item.sends for note in self._notes(item, backup, content, moved)]
+        notes += [note for item in restores if item.sends for note in self._notes(item, backup, content, moved)]
         if not self.selection.apps and (others := sorted(current.keys() - saved.keys() - {self._mysql})):
             notes.append(f"not in the backup, and left as they are: {first(others, NAMED)}")
         rows = (
@@ -167,12 +172,15 @@ class AppDefinitions(RestorablePart):
     def _restore_of(self, marathon: Marathon, app: _SavedApp, current: App | None) -> _AppRestore | None:
         """Return what the restore of an app would do; None if it is as in the backup. Raises AppInvalid."""
         if current is None:
+            require_valid(app.definition, None, marathon.info(), list)
             return self._creation(app)
         desired = without_fields(app.definition, marathon.dropped_fields(app.definition))
         if not (differing := differences(desired, current)):
             waits = app.ran and (current["deployments"] or not is_complete(current))
             return _AppRestore(app, "wait until its instances run", sends=False) if waits else None
         update_of(desired, differing)
+        if not only_scales(differing):
+            require_valid(desired, current, marathon.info(), list)
         transition = replace(AppTransition.between(current, desired), restarts=not only_scales(differing))
         summary = f"change {first([item.field for item in differing], NAMED)}; {transition.cost}"
         gate = transition.gate or (CHANGE if transition.ending else None)
@@ -251,6 +259,25 @@ def _with_tasks(marathon: Marathon) -> dict[str, App]:
     for task in marathon.tasks():
         tasks[task["appId"]].append(task)
     return {app["id"]: {**app, "tasks": tasks[app["id"]]} for app in marathon.apps()}
+
+
+def _adapted(
+    marathon: Marathon, apps: Sequence[_SavedApp], current: Mapping[str, App]
+) -> tuple[list[_SavedApp], list[str]]:
+    """Return the apps without what Marathon would refuse now, and a note for each such deviation from the backup."""
+    adapted, notes = [], []
+    holders = service_ports.holders(current.values())
+    for app in apps:
+        existing = current.get(app.id)
+        if withheld := marathon.withheld_dependencies(app.definition, existing):
+            notes.append(
+                f"{app.id}: the dependency on {', '.join(withheld)} sets the order, but is not sent: this version of "
+                "Marathon refuses one outside the app's group"
+            )
+        definition, taken = service_ports.without_taken(marathon.sendable(app.definition, existing), existing, holders)
+        notes += (f"{app.id} does not get its service port {port} back: {holders[port]} has it" for port in taken)
+        adapted.append(replace(app, definition=definition))
+    return adapted, notes
 
 
 def _is_in(app: str, app_or_group: str) -> bool:

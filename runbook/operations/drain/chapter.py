@@ -207,7 +207,10 @@ def _surpluses(sizes: OriginalSizes, forecast: DrainForecast, host: HostParamete
 
 
 def _accepts_tasks(site: Site, host: HostParameters) -> CheckOutcome:
-    """Check that a slave is active, and that the tasks which waited for its return have started."""
+    """Check that a slave is active, and that the tasks which waited for its return have started.
+
+    One with a health check must have its first result: the next host must not be drained while a database recovers.
+    """
     registrations = Registrations.ask(site)
     outcome = registrations.registered([host.name])
     if registrations.state is None or not outcome.holds or not site.having("marathon"):
@@ -215,7 +218,9 @@ def _accepts_tasks(site: Site, host: HostParameters) -> CheckOutcome:
     slaves, slave_id = slaves_table(registrations.state), registrations.entries[host.name]["id"]
     with Marathon.of(site) as marathon:
         queue, tasks, slaves = marathon.queue(), marathon.tasks(), seen_by(marathon, slaves)
-    waiting = [task["appId"] for task in tasks if task.get("slaveId") == slave_id and task_state(task) == "staging"]
+        checked = {app["id"] for app in marathon.apps() if app.get("healthChecks")}
+    states = [(task["appId"], task_state(task)) for task in tasks if task.get("slaveId") == slave_id]
+    waiting = [app for app, state in states if state == "staging" or (state == "running" and app in checked)]
     for app in (item["app"] for item in queue if item["count"] and not item["delay"]["timeLeftSeconds"]):
         fits = fit_table(app, slaves, [task for task in tasks if task["appId"] == app["id"]])["fits"]
         waiting += [app["id"]] if fits[slaves["id"] == slave_id].any() else []

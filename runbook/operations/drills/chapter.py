@@ -25,6 +25,7 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import BAD, StepResult
 from runbook.services.marathon.client import Marathon
+from runbook.services.marathon.completeness import is_complete, with_known_health
 from runbook.services.mesos.client import MesosMaster
 from runbook.services.zookeeper.marathon import canary
 from runbook.site import HostParameters, Role, Site
@@ -215,12 +216,8 @@ def _health(site: Site) -> CheckOutcome:
     if not outcome.holds:
         return outcome
     with Marathon.of(site) as marathon:
-        incomplete = [
-            app["id"]
-            for app in marathon.apps()
-            if app["deployments"]
-            or app["tasksHealthy" if app.get("healthChecks") else "tasksRunning"] < app["instances"]
-        ]
+        apps = with_known_health(marathon.apps(), marathon.apps)
+    incomplete = [app["id"] for app in apps if app["deployments"] or not is_complete(app)]
     if incomplete:
         text = f"{', '.join(incomplete)}: deploying, or without all instances"
         return CheckOutcome(False, text, hint="run the operation cluster_check")

@@ -146,7 +146,10 @@ class Scenario:
         inherited = 0.0 if role == "zookeeper" else self.outage("zookeeper")
         # Any client may be connected to the silent member, and lose its session before it finds another one.
         exposed = role != "zookeeper" and self.hosts("zookeeper")
-        return inherited + detection[role] + TAKEOVER if exposed or self.before.leaders[role] in self.hosts(role) else 0
+        if exposed or self.before.leaders[role] in self.hosts(role):
+            return inherited + detection[role] + TAKEOVER
+        # Marathon's leader abdicates when it loses the master, and its successor registers with the next one.
+        return self.outage("mesos_master") + TAKEOVER if role == "marathon" and self.outage("mesos_master") else 0
 
     @property
     def awaits_removal(self) -> bool:

@@ -21,6 +21,7 @@ from runbook.remote.gate_request import GateRequest
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.services.common.addresses import ip_of
+from runbook.services.common.deployments import before_interruption
 from runbook.services.docker.chapter import DockerHosts
 from runbook.services.marathon.chapter import MarathonChapter
 from runbook.services.marathon.checks import Instances
@@ -121,7 +122,7 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
         if affected := change.affected("marathon"):
             self.include(MarathonChapter, site, affected).start()
         self.on(change.alive(change.leaving("marathon"))).rolling(
-            [Service("marathon", running=False, enabled=False)],
+            [Service("marathon", running=False, enabled=False, guard=lambda _, stop: before_interruption(site, stop))],
             before=lambda host: Instances.ask(site).can_spare(host.name),
             until=lambda host: Instances.ask(site).led(),
         )

@@ -11,7 +11,9 @@
 - `temporary`: the apps that stand in for the document's demonstrations.
 - `diagnose`: why Marathon or an app does not run as it should.
 - `recovery`: tasks that crash or lose their host, and their replacements.
-- `client`: the HTTP API, through all instances of a site.
+- `validity`, `groups`: definitions that Marathon 1.1 refuses, and dependencies outside an app's group.
+- `completeness`: whether the tasks of an app are what its definition asks for.
+- `client`, `exchange`: the HTTP API, through all instances of a site, and the errors of one request.
 - `tables`: apps and tasks as DataFrames.
 """
 

@@ -10,6 +10,8 @@ them:
   defaults in all versions).
 - All other fields that the desired definition omits are left to Marathon. If it omits `instances`, others may scale the
   app.
+- If the definitions agree, tasks that still run an earlier one are a difference (`TASKS`). A forced cancel of a
+  deployment leaves such tasks.
 
 Marathon silently ignores unknown fields: those at the wrong level (`container.forcePullImage` in its own
 examples/Docker.json) and those of a later version (`gpus`, `secrets`). `dropped_fields` returns them. Its table,
@@ -26,6 +28,7 @@ import posixpath
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
+from datetime import datetime
 from functools import cache
 from importlib.resources import files
 from pathlib import Path
@@ -46,6 +49,10 @@ If the app's `secrets` defines `name`, `{secret: "name"}` refers to Marathon's o
 
 STATE = app_fields.STATE
 """Fields that Marathon sets: they describe the state of an app and are not part of its definition."""
+TASKS = "tasks"
+"""The `field` of the difference that only a restart removes."""
+LIVE = frozenset({"TASK_STAGING", "TASK_STARTING", "TASK_RUNNING", "TASK_KILLING"})
+"""The states of a task that has not ended and is not lost."""
 
 
 # definitions from the parameters and from files
@@ -146,6 +153,24 @@ def hosts_of(app: App) -> list[str]:
     return sorted({task["host"] for task in app.get("tasks") or ()} or {tied_to(app)} - {""})
 
 
+def is_instance(task: Mapping[str, Any]) -> bool:
+    """Whether a task counts as an instance of its app, started or not.
+
+    Marathon 1.1.2 and later list a task that was lost with its host for a while, in addition to its replacement. From
+    1.2 on they also list reservations, which have no version.
+    """
+    return bool(task.get("version")) and task.get("state", "TASK_RUNNING") in LIVE
+
+
+def outdated_tasks(app: App) -> list[App]:
+    """Return the instances that were started with an earlier definition; none if the app is listed without tasks."""
+    changed = (app.get("versionInfo") or {}).get("lastConfigChangeAt")
+    if changed is None:
+        return []
+    instances = filter(is_instance, app.get("tasks") or ())
+    return [task for task in instances if datetime.fromisoformat(task["version"]) < datetime.fromisoformat(changed)]
+
+
 # differences
 
 
@@ -186,7 +211,7 @@ _OMITTED: Mapping[str, Any] = {
     "mem": 128.0,
     "disk": 0.0,
     "gpus": 0,
-    **dict.fromkeys(("cmd", "args", "user", "container", "acceptedResourceRoles")),
+    **dict.fromkeys(("cmd", "args", "user", "container", "acceptedResourceRoles", "ipAddress")),
     **{name: {} for name in ("env", "labels", "secrets")},
     **{name: [] for name in ("constraints", "healthChecks", "dependencies", "fetch", "storeUrls", "readinessChecks")},
 }
@@ -203,11 +228,18 @@ def differences(desired: App, current: App) -> list[AppDifference]:
         new.get("container", {}).pop("portMappings", None)  # no effect on the host's network; some versions omit them
     else:
         new.pop("requirePorts", None)  # no effect on other networks; false from 1.5 on
-    return [
+    if current.get("networks") is not None:  # from 1.5 on, `ipAddress` is converted to `networks`
+        new.pop("ipAddress", None)
+    found = [
         difference
         for name in sorted(new.keys() | (old.keys() & _OMITTED.keys()))
         for difference in _compare(name, old.get(name, _OMITTED.get(name)), new.get(name, _OMITTED.get(name)))
     ]
+    keeps_tasks = all(difference.field == "instances" for difference in found)
+    has_instances = current.get("instances") and new.get("instances") != 0
+    if keeps_tasks and has_instances and not current.get("deployments") and (outdated := outdated_tasks(current)):
+        found.append(AppDifference(TASKS, f"{len(outdated)} outdated", "up to date"))
+    return found
 
 
 def _compare(field: str, current: Any, desired: Any) -> Iterator[AppDifference]:
@@ -281,6 +313,9 @@ def _shown(value: Any) -> str:
 
 # requests
 
+_ARCHIVES = (".tgz", ".tar.gz", ".tbz2", ".tar.bz2", ".txz", ".tar.xz", ".zip")
+"""The endings of the `uris` that Marathon extracts (`isExtract` in FetchUri.scala)."""
+
 
 def update_of(desired: App, found: Iterable[AppDifference]) -> App:
     """Return the body of the PUT that removes the differences `found`: the desired definition and the fields to reset.
@@ -288,8 +323,8 @@ def update_of(desired: App, found: Iterable[AppDifference]) -> App:
     The body contains secrets in plain text: use it for the request only. Raises AppInvalid if a PUT cannot reset a
     field.
     """
-    fields = {difference.field.partition(".")[0] for difference in found}
-    if fields == {"instances"}:  # a whole definition may restart tasks: PUT and POST have different defaults for `uris`
+    fields = {difference.field.partition(".")[0] for difference in found} - {TASKS}
+    if fields == {"instances"}:  # a whole definition may restart tasks, if it differs in what is not compared
         return {"id": app_id(desired["id"]), "instances": desired["instances"]}
     given = {"fetch" if name == "uris" else name for name, value in desired.items() if value is not None}
     reset = {name: _OMITTED[name] for name in fields - given if name in _OMITTED}
@@ -300,7 +335,13 @@ def update_of(desired: App, found: Iterable[AppDifference]) -> App:
             "omitted",
             "delete the app, then create it",
         )
-    return body_of({**reset, **desired})
+    body = body_of({**reset, **desired})
+    if uris := body.pop("uris", None):  # a PUT would extract every file, and a POST only the archives
+        if "fetch" in fields:
+            body["fetch"] = [{"uri": uri, "extract": uri.endswith(_ARCHIVES)} for uri in uris]
+    elif uris is not None:
+        body["fetch"] = []
+    return body
 
 
 def body_of(app: App) -> App:
@@ -308,7 +349,13 @@ def body_of(app: App) -> App:
 
     Raises SecretError if a reference cannot be resolved.
     """
-    body: App = secrets.reveal({name: value for name, value in app.items() if name not in STATE and value is not None})
+    body: App = secrets.reveal(as_request(app))
+    return body
+
+
+def as_request(app: App) -> App:
+    """Return a definition, or an app as Marathon lists it, in the form that Marathon accepts."""
+    body = {name: value for name, value in app.items() if name not in STATE and value is not None}
     for newer, older in (("fetch", "uris"), ("portDefinitions", "ports")):
         if newer in body and older in body:  # answers have both, but up to 1.4 a request with both is refused
             body.pop(older if body[newer] or not body[older] else newer)
@@ -351,13 +398,17 @@ def _normalized(app: App) -> App:
         normalized.pop("args", None)
     if normalized.get("acceptedResourceRoles") in ([], ["*"]):
         del normalized["acceptedResourceRoles"]  # all resources, which is the default
+    if "acceptedResourceRoles" in normalized:
+        normalized["acceptedResourceRoles"] = sorted(set(normalized["acceptedResourceRoles"]))
     normalized |= {
         "id": app_id(app["id"]),
         "networks": networks,
         "container": _container(container, docker, mappings),
         "env": app.get("env") or {},
-        "constraints": sorted([word for word in c if word != ""] for c in app.get("constraints") or []),
-        "healthChecks": [_health_check(check) for check in app.get("healthChecks") or []],
+        "constraints": sorted(_distinct([word for word in c if word != ""] for c in app.get("constraints") or [])),
+        "healthChecks": _distinct(map(_health_check, app.get("healthChecks") or [])),
+        "readinessChecks": [_readiness_check(check) for check in app.get("readinessChecks") or []],
+        "ipAddress": _ip_address(app.get("ipAddress")),
         "dependencies": dependencies_of(app),
         "fetch": _fetch(app),
     }
@@ -373,7 +424,7 @@ def _networks(app: App, docker: App) -> list[str]:
     """
     networks = app.get("networks")
     if networks is None:
-        mode = docker.get("network") or ("USER" if app.get("ipAddress") else None)
+        mode = docker.get("network") or (None if app.get("ipAddress") is None else "USER")
         networks = [{"mode": _MODES[mode], "name": (app.get("ipAddress") or {}).get("networkName")}]
     names = (":".join(filter(None, [item.get("mode", "container"), item.get("name")])) for item in networks)
     return sorted(names) or ["host"]
@@ -422,6 +473,28 @@ def _health_check(check: App) -> App:
     if isinstance(normalized.get("command"), str):
         normalized["command"] = {"value": normalized["command"]}
     return normalized
+
+
+def _readiness_check(check: App) -> App:
+    codes = check.get("httpStatusCodesForReady")
+    return {**check, "httpStatusCodesForReady": sorted(set(codes))} if codes else check
+
+
+def _ip_address(address: App | None) -> App | None:
+    """Return `ipAddress` with its defaults. Its `networkName` is compared as a part of the networks."""
+    if address is None:
+        return None
+    ports = (address.get("discovery") or {}).get("ports") or []
+    return {"groups": address.get("groups") or [], "labels": address.get("labels") or {}, "discovery": {"ports": ports}}
+
+
+def _distinct(items: Iterable[Any]) -> list[Any]:
+    """Return the items without repetitions: Marathon keeps them in a set."""
+    distinct: list[Any] = []
+    for item in items:
+        if item not in distinct:
+            distinct.append(item)
+    return distinct
 
 
 def _fetch(app: App) -> list[App]:

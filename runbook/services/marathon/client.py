@@ -4,55 +4,49 @@ Every instance answers: standbys pass requests on to the leader. If an instance 
 leader, the next one is asked. Each cause of an error has its own exception, whose message contains Marathon's reason.
 Changes are forced only if the caller asks for it. A deletion always sends `force`, because Marathon's default is true.
 
-Differences between versions are handled here, in `apps` and in `tables`:
+Differences between versions are handled here, in `exchange`, in `apps` and in `tables`:
 
 - The name of a deployment's action is in `type` in 1.1.1 and in `action` later. Up to 0.15 a step was a list of
   actions.
 - Later versions report the state of a task and also list lost tasks, from 1.4 on without times, ports and version.
 - From 1.4 on there are pods in addition to apps.
-- A standby without a leader answers 503 up to 1.7.50 and 502 from 1.7.149 on. If its request to the leader times out,
-  a standby answers 500 up to 1.3.12, 1.4.7 and 1.5.0, and 504 later.
+- Marathon 1.1.1 refuses dependencies outside an app's group (`groups`).
 
-Sources: Marathon's REST API documentation of 1.0 and later (`queue.raml`); `LeaderProxyFilter.scala`,
-`LimitConcurrentRequestsFilter.scala`, `MarathonExceptionMapper.scala`, `Exception.scala`, `Formats.scala`.
+Sources: Marathon's REST API documentation of 1.0 and later (`queue.raml`); `Formats.scala`.
 """
 
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from datetime import datetime
-from typing import Any, Literal, NoReturn, Self
+from typing import Any, Literal, Self
 from urllib.parse import quote
 
-from runbook.concurrency import run_concurrently
+from runbook.concurrency import poll, run_concurrently
 from runbook.errors import (
-    AppExists,
-    AppInvalid,
     AppLocked,
     ConnectionCut,
-    DeploymentLimit,
     EndpointTimeout,
     EndpointUnreachable,
     LeaderUnreachable,
     NoLeader,
     NotFound,
     NotReady,
-    RequestMalformed,
     ServiceError,
     TlsFailed,
     TunnelFailed,
-    UnexpectedAnswer,
 )
 from runbook.remote import routes
 from runbook.remote.presence import Presence, presence_of
-from runbook.secrets import mask
-from runbook.services.common.http import SUCCESS, Answer, Endpoint, HttpClient, Timeouts
+from runbook.services.common.deployments import instance_url as instance_url
+from runbook.services.common.http import Answer, Endpoint, HttpClient, Timeouts
 from runbook.services.common.protection import OPEN, Protection
+from runbook.services.marathon import groups
 from runbook.services.marathon.apps import (
+    TASKS,
     App,
     AppDifference,
     app_id,
@@ -65,6 +59,7 @@ from runbook.services.marathon.apps import (
     update_of,
     without_fields,
 )
+from runbook.services.marathon.exchange import AWAIT_ELECTION, ask, not_marathon
 from runbook.site import HostParameters, Site
 
 Json = dict[str, Any]
@@ -74,6 +69,8 @@ TIMEOUTS = Timeouts(connect=2.0, read=10.0, whole=30.0)
 SILENCE = 30.0
 """Seconds without an event or a heartbeat after which a stream counts as broken. Marathon sends a heartbeat every
 10 s (HttpEventStreamServlet)."""
+KILLING = 20.0
+"""Seconds for which a change is repeated while Marathon locks the app until a killed task has ended."""
 ELECTING = (NoLeader, NotReady, LeaderUnreachable, ConnectionCut)
 """Errors during an election: the same request may succeed later."""
 _POSSIBLY_RECEIVED = (EndpointTimeout, ConnectionCut, LeaderUnreachable)
@@ -86,13 +83,14 @@ class AppChange:
     """The result of a request to change an app.
 
     `deployment` is the id of the deployment to wait for: the one that the change started or, if nothing differed, a
-    deployment of the app that is still in progress.
+    deployment of the app that is still in progress. `restarts`: no task from before `version` may remain.
     """
 
     app_id: str
     outcome: Literal["created", "changed", "unchanged", "deleted"]
     deployment: str | None = None
     version: str | None = None
+    restarts: bool = field(default=False, compare=False)
 
     @classmethod
     def unchanged(cls, app: App) -> AppChange:
@@ -117,11 +115,6 @@ class InstanceView:
     problem: str | None = None
     silent: bool = False
     """Whether it may serve others: it neither answered nor refused the connection, or did not let this client in."""
-
-
-def instance_url(site: Site, host: HostParameters) -> str:
-    """Return the base URL of the instance on a host."""
-    return f"{'https' if site.marathon.https_port else 'http'}://{host.address}:{site.marathon.api_port}"
 
 
 class Marathon(HttpClient):
@@ -210,12 +203,12 @@ class Marathon(HttpClient):
     def group_dependencies(self) -> dict[str, list[str]]:
         """Return the absolute ids of the dependencies of each group that has any."""
         try:
-            groups, dependencies = [self._object(self._send("GET", "/v2/groups"), "id")], {}
+            unread, dependencies = [self._object(self._send("GET", "/v2/groups"), "id")], {}
         except NotFound:
             return {}
-        while groups:
-            group = groups.pop()
-            groups += group.get("groups") or ()
+        while unread:
+            group = unread.pop()
+            unread += group.get("groups") or ()
             dependencies[group["id"]] = dependencies_of(group)
         return {name: needed for name, needed in dependencies.items() if needed}
 
@@ -233,7 +226,7 @@ class Marathon(HttpClient):
         answer = self._send("GET", "/v2/deployments")
         deployments = answer.json()
         if not isinstance(deployments, list):
-            raise _not_marathon(answer)
+            raise not_marathon(answer)
         return [{**item, "steps": [_actions(step) for step in item.get("steps", ())]} for item in deployments]
 
     def queue(self) -> list[Json]:
@@ -254,7 +247,7 @@ class Marathon(HttpClient):
         try:
             return str(self._object(self._send("GET", "/v2/leader"), "leader")["leader"])
         except NotFound as error:
-            raise NoLeader(error.message, _AWAIT_ELECTION, answer=error.answer) from error
+            raise NoLeader(error.message, AWAIT_ELECTION, answer=error.answer) from error
 
     def views(self) -> list[InstanceView]:
         """Ask all instances at once, and return what each answers."""
@@ -278,8 +271,8 @@ class Marathon(HttpClient):
                     continue
                 yield None
                 for line in lines:
-                    field, _, value = line.partition(b":")
-                    if field == b"data":
+                    kind, _, value = line.partition(b":")
+                    if kind == b"data":
                         yield json.loads(value)
                     elif not line:
                         yield None
@@ -300,17 +293,34 @@ class Marathon(HttpClient):
         """Return the fields of a definition that this version of Marathon ignores."""
         return dropped_fields(desired, str(self.info()["version"])) if depends_on_version(desired) else ()
 
+    def withheld_dependencies(self, desired: App, current: App | None) -> list[str]:
+        """Return the dependencies of a definition that are not sent, because this version of Marathon refuses them.
+
+        Those that the `current` app has already are kept: removing one would restart its tasks.
+        """
+        new = [name for name in groups.outside(desired) if current is None or name not in dependencies_of(current)]
+        return new if new and self._confines_dependencies() else []
+
+    def _confines_dependencies(self) -> bool:
+        return groups.confines_dependencies(str(self.info()["version"]))
+
+    def sendable(self, desired: App, current: App | None) -> App:
+        """Return a definition without its `withheld_dependencies`."""
+        if withheld := self.withheld_dependencies(desired, current):
+            return {**desired, "dependencies": [name for name in dependencies_of(desired) if name not in withheld]}
+        return desired
+
     def compare(self, desired: App, *, keep_instances: bool = False) -> tuple[App | None, list[AppDifference]]:
         """Return the current app, or None if it does not exist, and its differences from the desired definition.
 
-        With `keep_instances` the number of instances is not compared. Fields that this version of Marathon
-        ignores are not compared.
+        With `keep_instances` the number of instances is not compared. Neither are the fields that this version of
+        Marathon ignores, nor the dependencies that it refuses.
         """
         current = self.find(desired["id"])
         if current is None:
             return None, []
         ignored = (*self.dropped_fields(desired), *(["instances"] if keep_instances else []))
-        return current, differences(without_fields(desired, ignored), current)
+        return current, differences(without_fields(self.sendable(desired, current), ignored), current)
 
     # changes
 
@@ -321,7 +331,7 @@ class Marathon(HttpClient):
         prevents the change; `force` cancels that deployment.
         """
         current, differing = self.compare(desired, keep_instances=keep_instances)
-        name = app_id(desired["id"])
+        name, desired = app_id(desired["id"]), self.sendable(desired, current)
         if current is None:
             answer = self._send("POST", "/v2/apps", body_of(desired), force=force or None)
             created = self._object(answer, "id", "version")
@@ -329,32 +339,47 @@ class Marathon(HttpClient):
             return AppChange(name, "created", deployment, created["version"])
         if not differing:
             return AppChange.unchanged(current)
+        if [difference.field for difference in differing] == [TASKS]:
+            return self.restart(name, force=force)
         desired = without_fields(desired, ["instances"]) if keep_instances else desired
-        return self._change(name, self._send("PUT", _path(name), update_of(desired, differing), force=force))
+        return self._update(current, update_of(desired, differing), force=force)
 
     def scale(self, name: str, instances: int, *, force: bool = False) -> AppChange:
         """Set the number of instances of an app. Raises NotFound."""
         current = self.app(name)
         if current["instances"] == instances:
             return AppChange.unchanged(current)
-        return self._change(name, self._send("PUT", _path(name), {"instances": instances}, force=force))
+        return self._update(current, {"instances": instances}, force=force)
 
     def set_image(self, name: str, image: str) -> AppChange:
         """Change the Docker image of an app, and nothing else. Raises NotFound."""
-        container = self.app(name)["container"]
-        body = {"container": {**container, "docker": {**container["docker"], "image": image}}}
-        return self._change(name, self._send("PUT", _path(name), body))
+        current = self.app(name)
+        container = current["container"]
+        return self._update(current, {"container": {**container, "docker": {**container["docker"], "image": image}}})
+
+    def _update(self, current: App, update: App, *, force: bool | None = None) -> AppChange:
+        """Replace fields of the app `current`; through its group, if Marathon accepts no other update of that app."""
+        name = current["id"]
+        if not (groups.outside({**current, **update}) and self._confines_dependencies()):
+            return self._change(name, self._send("PUT", _path(name), update, force=force))
+        path = f"/v2/groups{quote(groups.group_of(name), safe='/')}"
+        members = self._list(self._send("GET", path), "apps")
+        return self._change(name, self._send("PUT", path, groups.update_of(members, name, update), force=force))
 
     def deploy_unchanged(self, name: str) -> AppChange:
         """Send an update without any field. Its deployment has nothing to do and ends at once."""
         return self._change(name, self._send("PUT", _path(name), {}))
 
-    def restart(self, name: str) -> AppChange:
+    def restart(self, name: str, *, force: bool = False) -> AppChange:
         """Replace all tasks of an app, as its upgrade strategy allows."""
-        return self._change(name, self._send("POST", f"{_path(name)}/restart", force=False))
+        change = self._change(name, self._send("POST", f"{_path(name)}/restart", force=force))
+        return replace(change, restarts=True)
 
     def kill_task(self, name: str, task: str) -> None:
-        """End one task of an app, which Marathon then replaces. Raises NotFound if there is no such task."""
+        """Ask Marathon to end one task of an app, and to replace it. Raises NotFound if there is no such task.
+
+        While a deployment locks the app, Marathon 1.1.1 accepts the request and does nothing.
+        """
         self._send("DELETE", f"{_path(name)}/tasks/{quote(task, safe='')}")
 
     def kill_and_scale(self, name: str, tasks: Sequence[str]) -> AppChange:
@@ -382,6 +407,22 @@ class Marathon(HttpClient):
     # requests
 
     def _send(self, method: str, path: str, body: object = None, **query: bool | list[str] | None) -> Answer:
+        """Send a request and return the answer. It is repeated while the app is locked by no deployment (`KILLING`)."""
+
+        def attempt() -> Answer | AppLocked:
+            try:
+                return self._send_once(method, path, body, query)
+            except AppLocked as locked:
+                if locked.deployments:
+                    raise
+                return locked
+
+        answer = poll(attempt, until=lambda answer: isinstance(answer, Answer), seconds=KILLING, interval=0.5)
+        if isinstance(answer, AppLocked):
+            raise answer
+        return answer
+
+    def _send_once(self, method: str, path: str, body: object, query: Mapping[str, bool | list[str] | None]) -> Answer:
         """Send a request to one instance after the other until one answers, and return the answer.
 
         The instance that answered last is asked first. If an instance or its leader does not answer, a GET is always
@@ -395,7 +436,7 @@ class Marathon(HttpClient):
         errors: list[ServiceError] = []
         for name in sorted(self.instances, key=lambda name: name != self._preferred):
             try:
-                answer = _ask(self.instances[name], method, path, body, params)
+                answer = ask(self.instances[name], method, path, body, params)
             except _UNANSWERED as error:
                 if method != "GET" and isinstance(error, _POSSIBLY_RECEIVED):
                     raise
@@ -413,7 +454,7 @@ class Marathon(HttpClient):
 
     def _view(self, name: str, endpoint: Endpoint) -> InstanceView:
         try:
-            info = self._object(_ask(endpoint, "GET", "/v2/info", None, {}), "version", "leader")
+            info = self._object(ask(endpoint, "GET", "/v2/info", None, {}), "version", "leader")
         except ServiceError as error:
             return InstanceView(name, self.announced(name), problem=error.message, silent=_may_serve(error))
         framework = info.get("frameworkId")
@@ -423,14 +464,14 @@ class Marathon(HttpClient):
     def _object(answer: Answer, *needed: str) -> Json:
         content = answer.json()
         if not isinstance(content, dict) or not content.keys() >= set(needed):
-            raise _not_marathon(answer)
+            raise not_marathon(answer)
         return content
 
     @classmethod
     def _list(cls, answer: Answer, name: str) -> list[Any]:
         content = cls._object(answer, name)[name]
         if not isinstance(content, list):
-            raise _not_marathon(answer)
+            raise not_marathon(answer)
         return content
 
 
@@ -455,119 +496,3 @@ def _may_serve(error: ServiceError) -> bool:
     if isinstance(error.answer, Answer):
         return error.answer.status in range(300, 500) and error.answer.status != 404
     return presence_of(error) is not Presence.ABSENT
-
-
-def _ask(endpoint: Endpoint, method: str, path: str, body: object, params: Mapping[str, str | list[str]]) -> Answer:
-    """Send a request to one instance and return its answer. Raises the exception that matches an error (`_refuse`)."""
-    headers = {"Accept": "application/json"}
-    answer = endpoint.request(method, path, params=params, body=body, headers=headers, expect=_NO_REDIRECT)
-    if answer.status not in SUCCESS:
-        _refuse(_reason(endpoint, method, path, answer), answer)
-    return answer
-
-
-# refusals
-
-_NO_REDIRECT = frozenset([*SUCCESS, *range(400, 600)])
-"""Every status but redirects, which are followed."""
-
-_AWAIT_ELECTION = "wait 10 s for an election; then check ZooKeeper's quorum, and restart the instance that leads"
-_CHECK_LEADER = "check that the leader runs and that this host reaches its address; then restart it"
-
-_NO_LEADER = "could not determine the current leader"  # LeaderProxyFilter.scala: status 503, from 1.7.149 on 502
-_REFUSED = "connection to leader refused"  # status 502; 503 in late releases of 1.3 and 1.4
-_WHILE_PROXYING = "while proxying"  # status 500, up to 1.3.12, 1.4.7 and 1.5.0
-_NOT_RECEIVED = (_NO_LEADER, _REFUSED, "too many concurrent requests")  # the last: LimitConcurrentRequestsFilter.scala
-_TOO_MANY_DEPLOYMENTS = re.compile(r"Max number \(\d+\) of running deployments")  # Exception.scala: status 403
-
-
-def _refuse(reason: str, answer: Answer) -> NoReturn:
-    """Raise the exception that matches an error answer, with `reason` in its message."""
-    content, text = _json(answer), answer.text.lower()
-    match answer.status:
-        case 400:
-            raise RequestMalformed(reason, "correct the definition", answer=answer)
-        case 403 if _TOO_MANY_DEPLOYMENTS.search(answer.text):
-            hint = "wait until a deployment ends, or cancel one; --max_running_deployments of Marathon sets the limit"
-            raise DeploymentLimit(reason, hint, answer=answer)
-        case 404 if content:
-            raise NotFound(reason, "check the name against the list of apps or deployments", answer=answer)
-        case 404:
-            raise _not_marathon(answer)
-        case 409 if content and "deployments" in content:
-            ids = tuple(str(deployment["id"]) for deployment in content["deployments"])
-            raise AppLocked(
-                f"{reason} (locked by {', '.join(ids)})",
-                "wait until that deployment ends, or cancel it; `force` cancels it and continues from its state",
-                answer=answer,
-                deployments=ids,
-            )
-        case 409:
-            raise AppExists(reason, "change the existing app, or choose another id", answer=answer)
-        case 422:
-            raise AppInvalid(reason, "correct the definition", answer=answer)
-        case 502 | 503 if _NO_LEADER in text or (answer.status == 503 and _REFUSED in text):
-            raise NoLeader(reason, _AWAIT_ELECTION, answer=answer)
-        case 502 | 504:
-            raise LeaderUnreachable(reason, _CHECK_LEADER, answer=answer)
-        case 500 if _WHILE_PROXYING in text:
-            raise LeaderUnreachable(reason, _CHECK_LEADER, answer=answer)
-        case 503 if _possibly_received(answer, text):
-            raise EndpointTimeout(
-                f"{reason}; the leader may have received the request and carry it out later",
-                "check the app and the deployments before you send it again; check the leader's load",
-                answer=answer,
-            )
-        case 503:
-            raise NotReady(reason, "it is starting, recovering or busy: wait, then read its log", answer=answer)
-        case _:
-            raise UnexpectedAnswer(reason, "read the log of Marathon", answer=answer)
-
-
-def _possibly_received(answer: Answer, text: str) -> bool:
-    """Whether a leader may have received a request that was answered with 503.
-
-    An answer in HTML or without a body comes from Marathon's filters or from Jetty, which refuse a request before a
-    leader receives it. A leader whose own processing timed out (`TimeoutException`) answers with JSON. After any other
-    answer, the leader may have received the request.
-    """
-    if any(reason in text for reason in _NOT_RECEIVED):
-        return False
-    html = "html" in answer.headers.get("content-type", "").lower() or text.lstrip().startswith(("<!doctype", "<html"))
-    return bool(text.strip()) and not html
-
-
-def _reason(endpoint: Endpoint, method: str, path: str, answer: Answer) -> str:
-    """Return the refused request and Marathon's reason in one line.
-
-    Secrets are masked, because the reason may quote the request.
-    """
-    content = _json(answer)
-    if content is None:
-        reason = f"{answer.status} {answer.excerpt()}"
-    else:
-        details = content.get("details")
-        if isinstance(details, list):
-            details = "; ".join(map(_detail, details))
-        reason = str(content.get("message", json.dumps(content))) + (f": {details}" if details else "")
-    return mask(f"{endpoint.name} ({endpoint.url}): {method} {path}: {reason}")
-
-
-def _detail(detail: Any) -> str:
-    if not isinstance(detail, dict):
-        return str(detail)
-    return f"{detail.get('path', '')} {', '.join(map(str, detail.get('errors', ())))}".strip()
-
-
-def _json(answer: Answer) -> Json | None:
-    """Return the JSON object in the body of an answer; None if there is none or it is empty."""
-    content = answer.json_or_none()
-    return content if isinstance(content, dict) and content else None
-
-
-def _not_marathon(answer: Answer) -> UnexpectedAnswer:
-    return UnexpectedAnswer(
-        f"{answer.url} does not answer like Marathon: {answer.status} {answer.excerpt()}",
-        "check that the address and port belong to Marathon",
-        answer=answer,
-    )

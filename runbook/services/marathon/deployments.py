@@ -31,13 +31,24 @@ from runbook.remote.results import ApplyResult
 from runbook.remote.step import Change
 from runbook.secrets import mask, names_of_secrets, references
 from runbook.services.marathon.app_data import AppTransition, fingerprint, guarded
-from runbook.services.marathon.apps import App, AppDifference, app_id, body_of, field_values, update_of, without_fields
+from runbook.services.marathon.apps import (
+    TASKS,
+    App,
+    AppDifference,
+    app_id,
+    app_of,
+    body_of,
+    field_values,
+    update_of,
+    without_fields,
+)
 from runbook.services.marathon.client import ELECTING, AppChange, Marathon
-from runbook.services.marathon.diagnose import explain_app, explain_lock, slaves_of
+from runbook.services.marathon.diagnose import STUCK, explain_app, explain_lock, slaves_of
 from runbook.services.marathon.tables import is_instance, named_tasks, task_state
+from runbook.services.marathon.validity import require_addressable, require_valid
 from runbook.site import Site
 from runbook.site.app_chapters import is_demonstration
-from runbook.steps.api import ApiStep, State, run
+from runbook.steps.api import SILENT, ApiStep, State, run
 from runbook.wording import plural
 
 CHANGE = "change-app"
@@ -167,7 +178,9 @@ class AppStep(ApiStep[Marathon, State]):
         try:
             follow(client, applied, deadline=self.deadline, slaves=lambda: slaves_of(self.site), report=report)
         except DeploymentFailed as error:
-            hint = "; ".join(filter(None, [error.hint, previous_version(client, applied)]))
+            hint = error.hint or ""
+            if not _is_stuck(error.result):  # otherwise the new version is good
+                hint = "; ".join(filter(None, [hint, previous_version(client, applied)]))
             raise ApplyFailed(mask(error.message), mask(hint)) from error
 
     def _report(self, text: str, done: int, total: int) -> None:
@@ -195,8 +208,16 @@ class DeployedApp(AppStep[tuple[App | None, list[AppDifference]]]):
     def read(self, client: Marathon) -> tuple[App | None, list[AppDifference]]:
         """Return the current app, or None if it does not exist, and its differences from the definition.
 
-        Emits a note if `env` exposes secrets, and another if this version of Marathon ignores fields of the definition.
+        Emits a note if `env` exposes secrets, and others for what this version of Marathon ignores or does not get.
+        While Marathon does not answer, raises AppInvalid if the version in the parameters would refuse the definition.
         """
+        try:
+            return self._read(client)
+        except SILENT:
+            self._require_valid(None, {"version": self.site.marathon.version}, list)
+            raise
+
+    def _read(self, client: Marathon) -> tuple[App | None, list[AppDifference]]:
         names = names_of_secrets(self.app)
         if exposed := [name for name, value in self.app.get("env", {}).items() if any(references(value, names))]:
             self._note(
@@ -208,7 +229,13 @@ class DeployedApp(AppStep[tuple[App | None, list[AppDifference]]]):
                 f"this version of Marathon ignores {', '.join(ignored)}, which is not compared: correct the place or "
                 "the name of the field, or remove it"
             )
-        return client.compare(self.app, keep_instances=self.keep_instances)
+        current, differences = client.compare(self.app, keep_instances=self.keep_instances)
+        if withheld := client.withheld_dependencies(self.app, current):
+            self._note(
+                f"the dependency on {', '.join(withheld)} is not sent: this version of Marathon refuses one outside "
+                "the app's group"
+            )
+        return current, differences
 
     def _note(self, text: str) -> None:
         emit(event="note", text=f"{self.label}: {text}")
@@ -233,7 +260,34 @@ class DeployedApp(AppStep[tuple[App | None, list[AppDifference]]]):
         if current is not None:
             update_of(self.app, differences)
 
+    def require_accepted(self, client: Marathon, state: tuple[App | None, list[AppDifference]]) -> None:
+        current, differences = state
+        if current is None or _changes_definition(differences):
+            self._require_valid(current, client.info(), client.apps)
+
+    def _require_valid(self, current: App | None, info: Mapping[str, Any], listed: Callable[[], list[App]]) -> None:
+        def others() -> list[App]:
+            """Return the apps as they will be: the declared ones, and those that only Marathon has."""
+            declared = [app_of(self.site, name) for name in self.site.apps]
+            return list({app["id"]: app for app in [*listed(), *declared]}.values())
+
+        require_addressable(self.name)
+        require_valid(self.app, current, info, others)
+
     def request(self, client: Marathon) -> AppChange:
+        """Request the change. Two kinds need a deployment before it, which is awaited here.
+
+        A request that changes the definition and scales to 0 leaves the tasks running for up to 5 minutes in 1.1.1.
+        One that only scales leaves outdated tasks as they are.
+        """
+        current, differences = client.compare(self.app, keep_instances=self.keep_instances)
+        fields = {difference.field for difference in differences}
+        if current is not None and "instances" in fields:
+            if self.app["instances"] == 0 and _changes_definition(differences):
+                update_of(self.app, differences)  # raises before any task ends
+                self.verify(client, None, client.scale(self.name, 0, force=self.force))
+            elif TASKS in fields:
+                self.verify(client, None, client.restart(self.name, force=self.force))
         return client.put(self.app, force=self.force, keep_instances=self.keep_instances)
 
 
@@ -311,6 +365,10 @@ class AbsentApp(NamedAppStep[App | None]):
 def only_scales(differences: Sequence[AppDifference]) -> bool:
     """Return whether nothing but the number of instances differs."""
     return all(difference.field == "instances" for difference in differences)
+
+
+def _changes_definition(differences: Sequence[AppDifference]) -> bool:
+    return any(difference.field not in ("instances", TASKS) for difference in differences)
 
 
 def _change_of(differences: Sequence[AppDifference]) -> Change | None:
@@ -408,8 +466,14 @@ def follow(
     else:
         state = error.message if error else str(progress)
         message = f"{change.app_id}: the deployment did not end within {deadline:.0f} s: {state}"
-        hint = "fix the cause and run it again, or cancel the deployment: Marathon keeps trying until then"
+        hint = "fix the cause and run it again, or roll the deployment back: Marathon keeps trying until then"
+        if _is_stuck(findings):
+            hint = "end the deployment as described, and run it again"
     raise DeploymentFailed(f"{message}\n{findings}", hint, result=findings)
+
+
+def _is_stuck(findings: Any) -> bool:
+    return any(finding.cause == STUCK for finding in findings)
 
 
 def previous_version(marathon: Marathon, change: AppChange) -> str:
@@ -445,7 +509,7 @@ def _progress_of(marathon: Marathon, change: AppChange) -> Progress:
     if app is None:
         problem = "" if deployment else "the app does not exist: it was deleted, or its deployment rolled back"
         return replace(progress, problem=problem)
-    progress = _with_counts(progress, app, deployment)
+    progress = _with_counts(progress, app, deployment, change)
     item = next((item for item in marathon.queue() if item["app"]["id"] == change.app_id), None)
     if item is not None:
         progress = replace(progress, waiting=item["count"], delay=float(item["delay"]["timeLeftSeconds"]))
@@ -457,7 +521,7 @@ def _progress_of(marathon: Marathon, change: AppChange) -> Progress:
     return replace(progress, done=complete and not progress.old)
 
 
-def _with_counts(progress: Progress, app: App, deployment: Mapping[str, Any] | None) -> Progress:
+def _with_counts(progress: Progress, app: App, deployment: Mapping[str, Any] | None, change: AppChange) -> Progress:
     """Return the progress with the counts of an app's tasks.
 
     Tasks are old if their version is from before the last change of the app's configuration. During a restart, all
@@ -470,6 +534,8 @@ def _with_counts(progress: Progress, app: App, deployment: Mapping[str, Any] | N
         for action in step
     ):
         since = max(since, _time(deployment["version"]))
+    if change.restarts and change.version:  # its deployment may not be listed yet
+        since = max(since, _time(change.version))
     tasks = [task for task in app.get("tasks", ()) if is_instance(task)]
     states = [task_state(task) for task in tasks if _time(task["version"]) >= since]
     return replace(

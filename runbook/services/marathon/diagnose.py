@@ -21,7 +21,7 @@ from runbook.errors import AppLocked, ServiceError
 from runbook.findings import Finding, Findings
 from runbook.secrets import mask
 from runbook.services.common.known_failures import FailureKey, KnownFailure, find_failures, select
-from runbook.services.marathon.apps import App, app_id
+from runbook.services.marathon.apps import App, app_id, is_instance, outdated_tasks
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.fit import FIT as FIT
 from runbook.services.marathon.fit import fit_table as fit_table
@@ -91,10 +91,27 @@ KNOWN: tuple[KnownFailure, ...] = (
     ),
     KnownFailure(
         "ZooKeeper unreachable",
-        re.compile(r"[Uu]nable to connect to Zoo[Kk]eeper|KeeperErrorCode = ConnectionLoss|is not of the form zk://"),
-        cause="ZooKeeper does not answer at the addresses in Marathon's flag zk, or one of them has no port",
-        hint="run the check of chapter 1; each address needs its :port",
-        source="Marathon's Main.scala",
+        re.compile(
+            r"[Uu]nable to connect to Zoo[Kk]eeper|KeeperErrorCode = ConnectionLoss(?!.*group:root)"
+            r"|Session 0x0 for server null, unexpected error"
+        ),
+        cause="ZooKeeper does not answer at an address in Marathon's flag zk; without any, 1.1 opens no HTTP port",
+        hint="run the check of chapter 1",
+        source="the log of Marathon 1.1.1; Marathon's Main.scala",
+    ),
+    KnownFailure(
+        "invalid address of ZooKeeper",
+        re.compile(r"expected host:port for zk servers|Validation failure for 'zk' option|is not of the form zk://"),
+        cause="Marathon's flag zk has an address without a port, or no path",
+        hint="run section 4.2, which writes zk://HOST:PORT,HOST:PORT/PATH",
+        source="the log of Marathon 1.1.1",
+    ),
+    KnownFailure(
+        "framework failed over",
+        re.compile(r"Error: Framework failed over"),
+        cause="another instance registered as the leader while this one was paused or cut off, so this one exited",
+        hint="wait: systemd restarts it; keep the znode framework:id, although the log suggests deleting it",
+        source="the log of Marathon 1.1.1",
     ),
     KnownFailure(
         "framework removed",
@@ -155,9 +172,12 @@ KNOWN: tuple[KnownFailure, ...] = (
     KnownFailure(
         "ZooKeeper denies access",
         re.compile(r"KeeperErrorCode = (?:NoAuth|AuthFailed)"),
-        cause="the ACL of Marathon's znodes does not admit the credentials in its flag zk",
-        hint="use the credentials with which the znodes were created; do not remove them: they hold all apps",
-        source="ZooKeeper, KeeperException.java",
+        cause="the ACL of Marathon's znodes does not admit it; 1.1.1 ignores the credentials in its flag zk",
+        hint=(
+            "for 1.1.1 open the ACL of its znodes, and for later versions use the credentials with which they were "
+            "created; do not remove the znodes: they hold all apps"
+        ),
+        source="the log of Marathon 1.1.1; ZooKeeper, KeeperException.java",
     ),
     *REGISTRATION,
 )
@@ -165,6 +185,8 @@ KNOWN: tuple[KnownFailure, ...] = (
 
 
 # an app that does not run as it should
+
+STUCK = "a deployment does not end, although all tasks are new and well"
 
 
 def explain_app(
@@ -177,15 +199,43 @@ def explain_app(
     """
     try:
         app, queue = marathon.find(name), marathon.queue()
+        deployments = marathon.deployments() if app and app.get("deployments") else []
     except ServiceError as error:
         return Findings(app_id(name), (Finding("", "Marathon does not answer", error.message, error.hint or ""),))
     if app is None:
         return Findings(app_id(name), ())
+    of_deployments = [
+        finding for deployment in deployments for finding in _explain_actions(app, deployment, marathon.url)
+    ]
     try:
-        return explain(app, queue, slaves() if slaves else None, since=since)
+        findings = [*explain(app, queue, slaves() if slaves else None, since=since), *of_deployments]
     except ServiceError as error:
         unknown = Finding("", "Mesos does not answer", error.message, error.hint or "")
-        return Findings(app_id(name), (*explain(app, queue, since=since), unknown))
+        findings = [*explain(app, queue, since=since), *of_deployments, unknown]
+    return Findings(app_id(name), tuple(findings))
+
+
+def _explain_actions(app: App, deployment: Mapping[str, Any], url: str) -> Iterator[Finding]:
+    """Explain why the current actions of a deployment on an app do not end, if its tasks do not show the cause."""
+    tasks = {task["id"]: task for task in app.get("tasks", ()) if is_instance(task)}
+    for action in (action for action in deployment["currentActions"] if action.get("app") == app["id"]):
+        unready = [result for result in action.get("readinessCheckResults") or () if not result["ready"]]
+        for result in unready:
+            host = tasks.get(result["taskId"], {}).get("host", "")
+            hint = "request the path of the check at the task's port, and read the task's output"
+            yield Finding(host, "a task is not ready", f"{result['taskId']}: {result['name']} fails", hint)
+        if action["action"] == "RestartApplication" and not unready and _are_replaced(app, tasks, deployment):
+            hint = (
+                "if this lasts, end it without a rollback: "
+                f"curl -X DELETE '{url}/v2/deployments/{deployment['id']}?force=true'"
+            )
+            yield Finding("", STUCK, f"{deployment['id']}: 1.1.1 can lose count when its leader changes", hint)
+
+
+def _are_replaced(app: App, tasks: Mapping[str, Task], deployment: Mapping[str, Any]) -> bool:
+    good, began = "healthy" if app.get("healthChecks") else "running", seconds(deployment["version"]) or 0.0
+    new = [task for task in tasks.values() if task_state(task) == good and (seconds(task["version"]) or 0.0) >= began]
+    return bool(len(new) == len(tasks) == app["instances"])
 
 
 def explain(
@@ -210,6 +260,10 @@ def explain(
         evidence = f"{plural(item['count'], 'task')} to be launched, next attempt in {delay} s"
         findings.append(Finding("", "tasks wait to be launched", evidence, "check which slave has room for one"))
     findings += (finding for task in app.get("tasks", ()) if (finding := _explain_task(app, task)))
+    if not app.get("deployments") and (outdated := outdated_tasks(app)):
+        evidence = f"{plural(len(outdated), 'task')}, and no deployment replaces them"
+        hint = "restart the app" if app["instances"] else "wait: Marathon ends them within 5 minutes"
+        findings.append(Finding("", "tasks run an earlier definition", evidence, hint))
     return Findings(name, tuple(findings))
 
 

@@ -10,9 +10,9 @@ from runbook.services.marathon.client import Json, Marathon
 
 
 class AppListing(Marathon):
-    """A client that answers `find`, `compare` and `info` from the state at its first request. Use it only to read.
+    """A client that answers `apps`, `find`, `compare` and `info` from the state at its first request.
 
-    If that request fails, later calls raise the same error at once.
+    Use it only to read. If that request fails, later calls raise the same error at once.
     """
 
     def by_id(self) -> dict[str, App]:
@@ -20,6 +20,9 @@ class AppListing(Marathon):
         if isinstance(self._listed, ServiceError):
             raise self._listed.with_traceback(None)
         return self._listed
+
+    def apps(self) -> list[App]:
+        return list(self.by_id().values())
 
     def find(self, name: str) -> App | None:
         return self.by_id().get(app_id(name))

@@ -6,7 +6,7 @@ of its own, so that its gate, its result and its failure concern that app alone.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 
@@ -18,8 +18,10 @@ from runbook.remote.results import ApplyResult, StepResult
 from runbook.remote.step import Change
 from runbook.rollout.scope import Scope
 from runbook.services.marathon.app_data import AppTransition
-from runbook.services.marathon.apps import App, AppDifference, app_id, app_of
+from runbook.services.marathon.apps import App, AppDifference, app_id, app_of, outdated_tasks
 from runbook.services.marathon.client import Marathon
+from runbook.services.marathon.completeness import is_complete as is_complete
+from runbook.services.marathon.completeness import with_known_health
 from runbook.services.marathon.deployments import DeployedApp, only_scales
 from runbook.services.marathon.fit import slaves_of
 from runbook.services.marathon.listing import AppListing
@@ -78,11 +80,6 @@ class OwnApp(DeployedApp):
         probes = ((name, partial(dependency_runs, client, name)) for name in self.dependencies)
         waits = (Precondition(f"{name} runs before {self.name}", probe) for name, probe in probes)
         return *waits, *super().preconditions(client, change)
-
-
-def is_complete(app: App) -> bool:
-    """Return whether all instances of a listed app run, and are healthy if it has health checks."""
-    return bool(app.get("tasksHealthy" if app.get("healthChecks") else "tasksRunning", 0) >= app["instances"])
 
 
 def dependency_runs(marathon: Marathon, name: str) -> CheckOutcome:
@@ -158,19 +155,23 @@ class AppRollout:
 
     def _check_instances(self) -> None:
         """Check the apps that exist: a missing one is drift already. Only a repeated attempt makes a request."""
-        listings = [self._listing.by_id()]
+        listings = [self._own(self._listing)]
+
+        def read() -> list[App]:
+            with AppListing.of(self._site) as listing:
+                return self._own(listing)
 
         def probe() -> CheckOutcome:
-            if listings:
-                return self._instances_run(listings.pop())
-            with Marathon.of(self._site) as marathon:
-                return self._instances_run({app["id"]: app for app in marathon.apps()})
+            return self._instances_run(with_known_health(listings.pop(), read) if listings else read())
 
-        if any(step.name in listings[0] for step in self._steps):
+        if listings[0]:
             check("the own apps in Marathon run all their instances", probe, mode=self._mode, interval=2.0)
 
-    def _instances_run(self, listed: Mapping[str, App]) -> CheckOutcome:
-        apps = [listed[step.name] for step in self._steps if step.name in listed]
+    def _own(self, listing: AppListing) -> list[App]:
+        listed = listing.by_id()
+        return [listed[step.name] for step in self._steps if step.name in listed]
+
+    def _instances_run(self, apps: Sequence[App]) -> CheckOutcome:
         if short := [app for app in apps if not is_complete(app)]:
             hint = "run in mode apply: it waits for the instances, and explains what keeps them from running"
             return CheckOutcome(False, _counts(short), blank_missing(apps_table(short)), hint)
@@ -194,6 +195,8 @@ def _counts(apps: Sequence[App]) -> str:
     def count(app: App) -> str:
         healthy = f", {app.get('tasksHealthy', 0)} healthy" if app.get("healthChecks") else ""
         deploying = ", deploying" if app["deployments"] else ""
-        return f"{app['id']} ({app.get('tasksRunning', 0)} of {app['instances']} running{healthy}{deploying})"
+        outdated = f", {len(tasks)} of earlier versions" if (tasks := outdated_tasks(app)) else ""
+        running = f"{app.get('tasksRunning', 0)} of {app['instances']} running"
+        return f"{app['id']} ({running}{healthy}{outdated}{deploying})"
 
     return first([count(app) for app in apps], NAMED)

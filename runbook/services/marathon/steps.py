@@ -23,6 +23,7 @@ from runbook.remote.step import Step
 from runbook.services.common.addresses import ip_of
 from runbook.services.common.daemon import ConfiguredDaemon
 from runbook.services.common.daemon_drift import DaemonPaths, StrayDaemons
+from runbook.services.common.deployments import before_interruption
 from runbook.services.common.flag_directory import FlagDirectory
 from runbook.services.common.flags import FlagSource, ForeignFlags
 from runbook.services.common.protection import AsksForCredentials, UrlVariables, url_file, with_digest
@@ -162,12 +163,13 @@ pid=$(systemctl show -p MainPID {PROGRAM} 2>/dev/null | sed -n 's/^MainPID=//p')
 def service(site: Site, host: HostParameters, hosts: Hosts | None = None) -> ConfiguredDaemon:
     """Return the step that runs Marathon with its current configuration. Tasks continue to run during a restart.
 
-    A start is refused unless its version fits the cluster. `hosts`: open connections, for that check.
+    A start is refused unless its version fits the cluster, and a restart while a deployment runs.
+    `hosts`: open connections, for these checks.
     """
     paths = (step.path for step in settings(site, host) if isinstance(step, File | Absent | Lines | Directory))
     return MarathonService(
         PROGRAM,
-        guard=UpgradeOrder(site, "marathon", hosts),
+        guard=UpgradeOrder(site, "marathon", hosts, lambda _, change: before_interruption(site, change)),
         restart_if_newer=tuple(paths),
         package=site.marathon.package,
         allowed_drop_ins=site.marathon.allowed_drop_ins,

@@ -15,7 +15,8 @@ import pandas as pd
 from runbook.errors import NotFound
 from runbook.secrets import mask, mask_data
 from runbook.services.common.typed_table import TIME, Schema, typed_table
-from runbook.services.marathon.apps import image_of
+from runbook.services.marathon.apps import LIVE, image_of
+from runbook.services.marathon.apps import is_instance as is_instance
 from runbook.services.marathon.client import Marathon
 from runbook.site import Site
 
@@ -114,8 +115,6 @@ def task_place(task: Task, names: Mapping[str, str]) -> str:
 STARTED = frozenset({"running", "healthy", "unhealthy"})
 """The states (`task_state`) of tasks that have started and not ended."""
 
-_LIVE = frozenset({"TASK_STAGING", "TASK_STARTING", "TASK_RUNNING", "TASK_KILLING"})
-
 
 def task_state(task: Task) -> str:
     """Return the state of a task: `staging`, `running`, or, with results of health checks, `healthy` or `unhealthy`.
@@ -123,7 +122,7 @@ def task_state(task: Task) -> str:
     These are derived from other fields, because Marathon 1.1 does not report a state. For a task that has ended or was
     lost, the state that later versions report is returned: `lost`, `unreachable`, ….
     """
-    if task.get("state", "TASK_RUNNING") not in _LIVE:
+    if task.get("state", "TASK_RUNNING") not in LIVE:
         return str(task["state"]).removeprefix("TASK_").lower()
     if not task.get("startedAt"):
         return "staging"
@@ -131,15 +130,6 @@ def task_state(task: Task) -> str:
     if not results:
         return "running"
     return "healthy" if all(result["alive"] for result in results) else "unhealthy"
-
-
-def is_instance(task: Task) -> bool:
-    """Whether a task counts as an instance of its app, started or not.
-
-    Marathon 1.1.2 and later list a task that was lost with its host for a while, in addition to its replacement. From
-    1.2 on they also list reservations, which have no version.
-    """
-    return bool(task.get("version")) and task.get("state", "TASK_RUNNING") in _LIVE
 
 
 def runs(task: Task) -> bool:

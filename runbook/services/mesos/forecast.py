@@ -53,7 +53,8 @@ class Forecast:
     be started or restarted. `known_from`: where its registered settings were read from; empty if they are
     unknown. `differences`: the changes that Mesos would refuse. `work_dir`: the current work_dir. `docker`: whether
     Docker is installed. `tasks`: the tasks on the slave; None if no leader can list them. `problem`: why there is no
-    forecast. `live`: the same tasks as data. `unified_cgroup`: whether its kernel has the cgroup line `0::`.
+    forecast. `live`: the same tasks as data. `unified_cgroup`: whether its kernel has the cgroup line `0::`, and
+    its Mesos is one that then ends Docker tasks.
     `has_destroyed`: whether the last start of the slave ended a task. `executors`: what the host shows to be running.
     """
 
@@ -78,7 +79,11 @@ class Forecast:
 
     def endangered(self, destructive: bool = False) -> tuple[SlaveTask, ...]:
         """Return the listed tasks that a start may end. `destructive`: restarts have ended tasks on this cluster."""
-        return tuple(task for task in self.live if destructive or not task.checkpointed)
+        return tuple(
+            task
+            for task in self.live
+            if destructive or not task.checkpointed or (self.unified_cgroup and task.in_docker)
+        )
 
     def interruption(self, destructive: bool = False) -> str:
         """Describe the tasks that a start with the current registration may end, and why; empty if there are none."""
@@ -88,6 +93,8 @@ class Forecast:
         tasks = "; ".join(map(str, self.endangered(destructive)))
         if destructive:
             return tasks and f"the restart of a slave has ended tasks on this cluster, and may end: {tasks}"
+        if self.unified_cgroup and any(task.in_docker for task in self.live):
+            return f"{UNIFIED_CGROUP}; this start may end: {tasks}"
         return tasks and f"the restart ends the tasks of frameworks without checkpointing: {tasks}"
 
     @property
@@ -292,10 +299,15 @@ def forecast_host(
         work_dir,
         docker,
         lost,
-        unified_cgroup="unified_cgroup" in current,
+        unified_cgroup="unified_cgroup" in current and _misreads_cgroups(site),
         has_destroyed="destroyed" in current,
         executors=running_executors(output.stdout, slave_id),
     )
+
+
+def _misreads_cgroups(site: Site) -> bool:
+    """Return whether the site's slaves fail on the cgroup line `0::`, as 0.28.0 was seen to."""
+    return version_numbers(site.mesos.version) < (1,) and not site.mesos.slave.allow_cgroup_v2
 
 
 def _files(output: str) -> tuple[dict[str, str], set[str]]:

@@ -10,6 +10,7 @@ from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.hosts import Hosts
 from runbook.remote.step import Change, Step
 from runbook.services.common.configured import connected, in_place
+from runbook.services.common.deployments import before_interruption
 from runbook.services.mesos.checks import MasterEnsemble, catching_up
 from runbook.services.mesos.flags import MASTER, SLAVE
 from runbook.services.mesos.forecast import Forecast, forecasts
@@ -59,7 +60,8 @@ class MasterGuard:
         configured = Precondition(f"{MASTER} on {host} has its settings", partial(self._has_settings, host, change))
         if not starts(change):
             return (configured,)
-        return configured, Precondition(f"the cluster can do without {host}", partial(self._can_spare, host))
+        spared = Precondition(f"the cluster can do without {host}", partial(self._can_spare, host))
+        return configured, *before_interruption(self.site, change), spared
 
     def _has_settings(self, host: str, change: Change) -> CheckOutcome:
         member = next((member for member in self.site.having("mesos_master") if member.name == host), None)
@@ -85,7 +87,9 @@ def before_stop_of_master(site: Site | None, host: str, change: Change) -> Seque
         return with_votes(site, ensemble).can_stop(host)
 
     claim = f"the other masters keep their quorum without {host}"
-    return [Precondition(claim, can_stop)] if "stop" in change.actions else []
+    if "stop" not in change.actions:
+        return []
+    return [*(before_interruption(site, change) if site else ()), Precondition(claim, can_stop)]
 
 
 def led(site: Site) -> Precondition:

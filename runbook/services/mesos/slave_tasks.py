@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from runbook.services.common.host_data import host_data
 from runbook.services.mesos.client import State
@@ -15,7 +15,7 @@ class SlaveTask:
     """A task that has not ended. `data` describes what it writes outside its sandbox.
 
     `checkpointed`: its framework has checkpointing enabled. Otherwise the task ends when its slave stops ('Slave
-    Recovery' in the documentation of Mesos).
+    Recovery' in the documentation of Mesos). `in_docker`: it runs in a Docker container.
     """
 
     id: str
@@ -23,6 +23,7 @@ class SlaveTask:
     framework: str
     data: tuple[str, ...] = ()
     checkpointed: bool = True
+    in_docker: bool = field(default=False, compare=False)
 
     def __str__(self) -> str:
         return f"{self.id} ({self.state}, {self.framework}){with_data(self.data)}"
@@ -40,7 +41,8 @@ def live_tasks(leader: State) -> dict[str, tuple[SlaveTask, ...]]:
     for framework, task in listed_tasks(leader):
         if task["state"] not in TERMINAL:
             name, checkpointed = framework or task["framework_id"], task.get("framework_id") not in volatile
-            live = SlaveTask(task["id"], task["state"], name, host_data(task), checkpointed)
+            in_docker = (task.get("container") or {}).get("type") == "DOCKER"
+            live = SlaveTask(task["id"], task["state"], name, host_data(task), checkpointed, in_docker)
             tasks.setdefault(task["slave_id"], []).append(live)
     return {slave_id: tuple(sorted(group)) for slave_id, group in tasks.items()}
 

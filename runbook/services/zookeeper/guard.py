@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from runbook.errors import StepFailed
 from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.hosts import Hosts
 from runbook.remote.step import Change
 from runbook.services.common.configured import connected
+from runbook.services.common.deployments import before_interruption, none_runs
 from runbook.services.zookeeper.config import member_differences, myid_path, server_lines, zoo_cfg_path
 from runbook.services.zookeeper.running import RunningMember, ensemble_of, refuse_split, running_members
 from runbook.site import HostParameters, Site
@@ -26,9 +27,22 @@ class MemberGuard:
 
     def __call__(self, host: str, change: Change) -> Sequence[Precondition]:
         spared = Precondition(f"the cluster can do without {host}", lambda: self.can_spare(host))
+        # The wait for deployments comes first, so that it does not outdate what the others have read.
+        idle = [replace(claim, probe=self._no_deployment) for claim in before_interruption(self.site, change)]
         if "start" not in change.actions:
-            return (spared,)
-        return Precondition(f"{host} may run as a member", lambda: self.may_run(host, pending_paths(change))), spared
+            return *idle, spared
+        member = Precondition(f"{host} may run as a member", lambda: self.may_run(host, pending_paths(change)))
+        return *idle, member, spared
+
+    def _no_deployment(self) -> CheckOutcome:
+        """Without a quorum, Marathon may not answer at all. That must not prevent the repair of the ensemble."""
+        outcome = none_runs(self.site)
+        if outcome.evaluated:
+            return outcome
+        ensemble = ensemble_of(self.site, self._running())
+        if ensemble.leaders or ensemble.followers or ensemble.unknown:
+            return outcome
+        return CheckOutcome(True, "no member of ZooKeeper serves, so Marathon cannot deploy")
 
     def may_run(self, host: str, pending: frozenset[str]) -> CheckOutcome:
         """Check that `host` will start with its id and the site's members, and that these cannot split the ensemble.

@@ -15,6 +15,7 @@ from runbook.remote.checks import CheckOutcome, CheckResult, check, wait_for
 from runbook.remote.gates import Approval
 from runbook.remote.modes import Mode
 from runbook.remote.step import Change
+from runbook.services.marathon import groups
 from runbook.services.marathon.checks import MarathonFramework
 from runbook.services.marathon.client import AppChange, Marathon
 from runbook.services.marathon.deployments import ELECTION, follow
@@ -173,7 +174,8 @@ class MarathonProbe:
 
     def _check_deployment(self, marathon: Marathon, text: str, hint: str) -> CheckOutcome:
         if self._deployment is None:
-            idle = [app["id"] for app in marathon.apps() if not app.get("deployments") and app["id"] != CANARY]
+            updatable = (app for app in marathon.apps() if app["id"] != CANARY and not groups.outside(app))
+            idle = [app["id"] for app in updatable if not app.get("deployments")]
             if not idle:
                 return CheckOutcome(True, f"{text}; no idle app to test a deployment with")
             try:

@@ -1,0 +1,79 @@
+"""The precondition of every restart that can change Marathon's leader: no deployment runs.
+
+Marathon 1.1.1 abdicates when its connection to ZooKeeper drops or the master changes. Its successor can lose count of
+a rolling upgrade, which then never ends and keeps the app locked. This module has a request of its own, because the
+packages of ZooKeeper and Mesos need it, and Marathon's package builds on that of Mesos.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from runbook.concurrency import run_concurrently
+from runbook.errors import ServiceError
+from runbook.remote import routes
+from runbook.remote.checks import CheckOutcome, Precondition
+from runbook.remote.presence import Presence, presence_of
+from runbook.remote.step import Change
+from runbook.services.common.http import Timeouts
+from runbook.services.common.protection import Protection
+from runbook.site import HostParameters, Site
+from runbook.steps.services import interrupts
+from runbook.wording import first
+
+CLAIM = "no deployment of Marathon runs"
+PATIENCE = 120.0
+"""Seconds to wait for running deployments."""
+
+_TIMEOUTS = Timeouts(connect=2.0, read=12.0, whole=15.0)
+"""A standby waits 10 s for a silent leader."""
+_NO_LEADER = CheckOutcome(True, "Marathon has no leader")
+_DOWN = CheckOutcome(True, "Marathon does not run")
+
+
+def instance_url(site: Site, host: HostParameters) -> str:
+    """Return the base URL of the instance of Marathon on a host."""
+    return f"{'https' if site.marathon.https_port else 'http'}://{host.address}:{site.marathon.api_port}"
+
+
+def before_interruption(site: Site, change: Change) -> Sequence[Precondition]:
+    """Return what must hold before `change` of a member of ZooKeeper, a master or Marathon; nothing for a start."""
+    if interrupts(change) and site.having("marathon"):
+        return [Precondition(CLAIM, lambda: none_runs(site), PATIENCE)]
+    return []
+
+
+def none_runs(site: Site) -> CheckOutcome:
+    """Check that Marathon lists no deployment, has no leader, or does not run. Raises SecretError."""
+    routes.use(site)
+    outcomes = run_concurrently(lambda host: _ask(site, host), site.having("marathon"))
+    listed = [outcome for outcome in outcomes if outcome.evaluated and outcome not in (_NO_LEADER, _DOWN)]
+    if listed:
+        return min(listed, key=lambda outcome: outcome.holds)
+    if _NO_LEADER in outcomes:
+        return _NO_LEADER
+    return next((outcome for outcome in outcomes if not outcome.evaluated), _DOWN)
+
+
+def _ask(site: Site, host: HostParameters) -> CheckOutcome:
+    url, protection = instance_url(site, host), Protection.of_marathon(site)
+    try:
+        with protection.endpoint(url, name=f"marathon on {host.name}", timeouts=_TIMEOUTS) as endpoint:
+            answer = endpoint.request("GET", "/v2/deployments", expect=range(200, 600))
+    except ServiceError as error:
+        return _DOWN if presence_of(error) is Presence.ABSENT else _unknown(error.message)
+    if "could not determine the current leader" in answer.text.lower():
+        return _NO_LEADER
+    deployments = answer.json_or_none()
+    if answer.status != 200 or not isinstance(deployments, list):
+        return _unknown(f"marathon on {host.name} answered {answer.status} {answer.excerpt()}")
+    if not deployments:
+        return CheckOutcome(True, "Marathon lists none")
+    running = [f"{item['id']} of {', '.join(item.get('affectedApps') or ['no app'])}" for item in deployments]
+    hint = "wait until it ends, or roll it back in `runbook board`: a change of Marathon's leader can leave it stuck"
+    return CheckOutcome(False, f"running: {first(running, 5)}", hint=hint)
+
+
+def _unknown(reason: str) -> CheckOutcome:
+    hint = "check the network and marathon.credentials; if Marathon hangs, run systemctl stop marathon on its hosts"
+    return CheckOutcome(False, f"could not list the deployments: {reason}", hint=hint, evaluated=False)

@@ -1,0 +1,157 @@
+"""One request to one instance of Marathon, and the exception for each way in which it can fail.
+
+- A standby without a leader answers 503 up to 1.7.50 and 502 from 1.7.149 on.
+- If its request to the leader times out, a standby of 1.1.1 answers 200 without a body, although its source means to
+  answer 500. Releases after 1.3.12, 1.4.7 and 1.5.0 answer 504.
+- A standby gives a POST without `Content-Type` the type of a form, which the leader refuses.
+
+Sources: the recorded answers of 1.1.1; `LeaderProxyFilter.scala`, `LimitConcurrentRequestsFilter.scala`,
+`MarathonExceptionMapper.scala`, `Exception.scala`.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Mapping
+from typing import Any, NoReturn
+
+from runbook.errors import (
+    AppExists,
+    AppInvalid,
+    AppLocked,
+    DeploymentLimit,
+    EndpointTimeout,
+    LeaderUnreachable,
+    NoLeader,
+    NotFound,
+    NotReady,
+    RequestMalformed,
+    UnexpectedAnswer,
+)
+from runbook.secrets import mask
+from runbook.services.common.http import SUCCESS, Answer, Endpoint
+
+
+def ask(endpoint: Endpoint, method: str, path: str, body: object, params: Mapping[str, str | list[str]]) -> Answer:
+    """Send a request to one instance and return its answer. Raises the exception that matches an error (`_refuse`)."""
+    headers = {"Accept": "application/json"} | ({} if method == "GET" else {"Content-Type": "application/json"})
+    answer = endpoint.request(method, path, params=params, body=body, headers=headers, expect=_NO_REDIRECT)
+    if answer.status not in SUCCESS:
+        _refuse(_reason(endpoint, method, path, answer), answer)
+    if answer.status == 200 and not answer.text and "x-marathon-leader" not in answer.headers:
+        reason = f"{endpoint.name} ({endpoint.url}): {method} {path}: the leader did not answer this standby"
+        raise LeaderUnreachable(reason, _CHECK_LEADER, answer=answer)
+    return answer
+
+
+# refusals
+
+_NO_REDIRECT = frozenset([*SUCCESS, *range(400, 600)])
+"""Every status but redirects, which are followed."""
+
+AWAIT_ELECTION = "wait 10 s for an election; then check ZooKeeper's quorum, and restart the instance that leads"
+_CHECK_LEADER = "check that the leader runs and that this host reaches its address; then restart it"
+
+_NO_LEADER = "could not determine the current leader"  # LeaderProxyFilter.scala: status 503, from 1.7.149 on 502
+_REFUSED = "connection to leader refused"  # status 502; 503 in late releases of 1.3 and 1.4
+_WHILE_PROXYING = "while proxying"  # status 500, up to 1.3.12, 1.4.7 and 1.5.0
+_NOT_RECEIVED = (_NO_LEADER, _REFUSED, "too many concurrent requests")  # the last: LimitConcurrentRequestsFilter.scala
+_TOO_MANY_DEPLOYMENTS = re.compile(r"Max number \(\d+\) of running deployments")  # Exception.scala: status 403
+
+
+def _refuse(reason: str, answer: Answer) -> NoReturn:
+    """Raise the exception that matches an error answer, with `reason` in its message."""
+    content, text = _json(answer), answer.text.lower()
+    match answer.status:
+        case 400:
+            raise RequestMalformed(reason, "correct the definition", answer=answer)
+        case 401:
+            raise UnexpectedAnswer(reason, "set marathon.credentials to what this Marathon accepts", answer=answer)
+        case 403 if _TOO_MANY_DEPLOYMENTS.search(answer.text):
+            hint = "wait until a deployment ends, or cancel one; --max_running_deployments of Marathon sets the limit"
+            raise DeploymentLimit(reason, hint, answer=answer)
+        case 404 if content:
+            raise NotFound(reason, "check the name against the list of apps or deployments", answer=answer)
+        case 404:
+            raise not_marathon(answer)
+        case 409 if content and content.get("deployments") == []:
+            hint = "wait until the task has ended, and run it again"
+            raise AppLocked(f"{reason} (locked while a killed task ends)", hint, answer=answer)
+        case 409 if content and "deployments" in content:
+            ids = tuple(str(deployment["id"]) for deployment in content["deployments"])
+            raise AppLocked(
+                f"{reason} (locked by {', '.join(ids)})",
+                "wait until that deployment ends, or cancel it; `force` cancels it and continues from its state",
+                answer=answer,
+                deployments=ids,
+            )
+        case 409:
+            raise AppExists(reason, "change the existing app, or choose another id", answer=answer)
+        case 422:
+            raise AppInvalid(reason, "correct the definition", answer=answer)
+        case 502 | 503 if _NO_LEADER in text or (answer.status == 503 and _REFUSED in text):
+            raise NoLeader(reason, AWAIT_ELECTION, answer=answer)
+        case 502 | 504:
+            raise LeaderUnreachable(reason, _CHECK_LEADER, answer=answer)
+        case 500 if _WHILE_PROXYING in text:
+            raise LeaderUnreachable(reason, _CHECK_LEADER, answer=answer)
+        case 503 if _possibly_received(answer, text):
+            raise EndpointTimeout(
+                f"{reason}; the leader may have received the request and carry it out later",
+                "check the app and the deployments before you send it again; check the leader's load",
+                answer=answer,
+            )
+        case 503:
+            raise NotReady(reason, "it is starting, recovering or busy: wait, then read its log", answer=answer)
+        case _:
+            raise UnexpectedAnswer(reason, "read the log of Marathon", answer=answer)
+
+
+def _possibly_received(answer: Answer, text: str) -> bool:
+    """Whether a leader may have received a request that was answered with 503.
+
+    An answer in HTML or without a body comes from Marathon's filters or from Jetty, which refuse a request before a
+    leader receives it. A leader whose own processing timed out (`TimeoutException`) answers with JSON. After any other
+    answer, the leader may have received the request.
+    """
+    if any(reason in text for reason in _NOT_RECEIVED):
+        return False
+    html = "html" in answer.headers.get("content-type", "").lower() or text.lstrip().startswith(("<!doctype", "<html"))
+    return bool(text.strip()) and not html
+
+
+def _reason(endpoint: Endpoint, method: str, path: str, answer: Answer) -> str:
+    """Return the refused request and Marathon's reason in one line.
+
+    Secrets are masked, because the reason may quote the request.
+    """
+    content = _json(answer)
+    if content is None:
+        reason = f"{answer.status} {answer.excerpt()}"
+    else:
+        details = content.get("details")
+        if isinstance(details, list):
+            details = "; ".join(map(_detail, details))
+        reason = str(content.get("message", json.dumps(content))) + (f": {details}" if details else "")
+    return mask(f"{endpoint.name} ({endpoint.url}): {method} {path}: {reason}")
+
+
+def _detail(detail: Any) -> str:
+    if not isinstance(detail, dict):
+        return str(detail)
+    return f"{detail.get('path', '')} {', '.join(map(str, detail.get('errors', ())))}".strip()
+
+
+def _json(answer: Answer) -> dict[str, Any] | None:
+    """Return the JSON object in the body of an answer; None if there is none or it is empty."""
+    content = answer.json_or_none()
+    return content if isinstance(content, dict) and content else None
+
+
+def not_marathon(answer: Answer) -> UnexpectedAnswer:
+    return UnexpectedAnswer(
+        f"{answer.url} does not answer like Marathon: {answer.status} {answer.excerpt()}",
+        "check that the address and port belong to Marathon",
+        answer=answer,
+    )
