@@ -28,6 +28,11 @@ class _Output(io.TextIOWrapper):
         with _failures():
             super().flush()
 
+    def close(self) -> None:
+        """Flush only. The buffer belongs to the original stream, which is still in use when this one is collected."""
+        if not self.closed:
+            self.flush()
+
 
 @contextlib.contextmanager
 def _failures() -> Iterator[None]:
@@ -44,7 +49,7 @@ def robust_output() -> Iterator[None]:
     """Run a command with standard output and error that accept every text, even if they are closed.
 
     Characters that an encoding lacks are replaced. The output of closed streams is dropped. If standard output cannot
-    be written, the process ends with a message and exit status 1.
+    be written, the process ends with a message and exit status 1. Afterwards `sys.stdout` is the original stream again.
     """
     for name in ("stdout", "stderr"):
         stream = getattr(sys, name)
@@ -52,11 +57,11 @@ def robust_output() -> Iterator[None]:
             setattr(sys, name, open(os.devnull, "w", encoding="utf-8"))  # noqa: SIM115 (stays open until the exit)
         elif isinstance(stream, io.TextIOWrapper):
             stream.reconfigure(errors="replace")
-    stream = sys.stdout
+    stream, output = sys.stdout, None
     if type(stream) is io.TextIOWrapper and stream is sys.__stdout__:
         stream.flush()
         # The streams share a buffer, so that code which holds the original one can use it.
-        sys.stdout = _Output(
+        sys.stdout = output = _Output(
             stream.buffer,
             stream.encoding,
             errors="replace",
@@ -67,8 +72,9 @@ def robust_output() -> Iterator[None]:
         try:
             yield
         finally:
-            if isinstance(sys.stdout, _Output) and not sys.stdout.closed:
-                sys.stdout.flush()
+            if output is not None and sys.stdout is output:  # click replaces it after a closed pipe
+                sys.stdout = stream
+                output.close()
     except OutputFailed as error:
         os.dup2(os.open(os.devnull, os.O_WRONLY), 1)  # Python flushes the rest of the buffer at its exit
         message = f"Error: standard output cannot be written: {error.strerror}; its text is incomplete"

@@ -38,7 +38,8 @@ def run(
     command: list[str], directory: Path, stdout: int = subprocess.PIPE, **environment: str
 ) -> tuple[int, bytes, str]:
     """Run a command; returns its exit status, standard output and standard error."""
-    kept = {name: value for name, value in os.environ.items() if name not in ("LC_ALL", "LANG", "PYTHONIOENCODING")}
+    dropped = ("LC_ALL", "LANG", "PYTHONIOENCODING", "PYTHONUNBUFFERED")
+    kept = {name: value for name, value in os.environ.items() if name not in dropped}
     own = {"RUNBOOK_LAB_DIR": str(directory / "lab"), "DOCKER_HOST": f"unix://{directory}/none"}
     done = subprocess.run(
         command,
@@ -112,6 +113,25 @@ def test_original_standard_output_stays_usable(directory: Path) -> None:
     status, out, err = run([sys.executable, "-c", f"{program}print('after', file=sys.__stdout__)\n"], directory)
     assert (status, err) == (0, "")
     assert out.endswith(b"after\n")
+
+
+@pytest.mark.parametrize("environment", [{}, {"PYTHONUNBUFFERED": "1"}], ids=["buffered", "unbuffered"])
+def test_text_around_commands_is_complete_and_in_order(environment: dict[str, str], directory: Path) -> None:
+    program = """
+import atexit, gc, sys
+from runbook.stdio import robust_output
+atexit.register(print, 7)
+print(1)
+with robust_output():
+    print(2)
+print(3, file=sys.__stdout__)
+with robust_output():
+    print(4)
+gc.collect()
+print(5, file=sys.__stdout__)
+print(6)
+"""
+    assert run([sys.executable, "-c", program], directory, **environment) == (0, b"1\n2\n3\n4\n5\n6\n7\n", "")
 
 
 def test_help_explains_the_exit_statuses() -> None:
