@@ -22,6 +22,11 @@ CHROMIUM = $$(apt-cache show chromium-headless-shell >/dev/null 2>&1 && echo chr
 # Without compiled modules, each command, kernel and test process compiles pandas and others again, which takes seconds.
 unexport PYTHONDONTWRITEBYTECODE
 
+# Tests run without the caller's settings of Python, locale and terminal, which can hide a defect that a user would see.
+# Targets for operators keep them. .ci/run has the same list.
+INHERITED := PYTHON% LANG LANGUAGE LC_% TERM TERM_% COLORTERM COLUMNS LINES NO_COLOR FORCE_COLOR CLICOLOR% PY_COLORS TTY_%
+CLEAN := env $(addprefix -u ,$(filter-out PYTHON,$(filter $(INHERITED),$(.VARIABLES))))
+
 # Takes words PROGRAM or PROGRAM:PACKAGE. As root on Debian or Ubuntu what is missing is installed; elsewhere a line
 # says what to install.
 define need
@@ -85,9 +90,10 @@ $(VENV)/.third-party: rehearsal/tests/contract/third_party/requirements.txt | $(
 # slow them down. Contract tests come last: they use the lab's engine, which the first tests on nodes kill.
 .PHONY: test
 test: environment ## checks, and unit, contract, lab and browser tests; not test-operations, sweep or soak
-	@$(MAKE) --no-print-directory -j 2 lab check $(VENV)/.third-party
-	$(call need,$(CHROMIUM) shellcheck busybox:busybox-static dash jq age createrepo_c:createrepo-c ssh-agent:openssh-client)
-	$(BIN)/pytest --rerun-show-tracebacks -rfEsR --durations 15 -n 2 --no-loadscope-reorder \
+	@$(CLEAN) $(MAKE) --no-print-directory -j 2 lab check $(VENV)/.third-party
+	$(call need,$(CHROMIUM) shellcheck busybox:busybox-static dash jq age createrepo_c:createrepo-c ssh-agent:openssh-client \
+		ip:iproute2 unshare:util-linux)
+	$(CLEAN) $(BIN)/pytest --rerun-show-tracebacks -rfEsR --durations 15 -n 2 --no-loadscope-reorder \
 		tests/lab tests/unit tests/simulation rehearsal/tests/unit tests/browser tests/contract rehearsal/tests/contract
 
 .PHONY: docs
@@ -115,30 +121,30 @@ notebooks: environment ## JupyterLab on the notebooks of this checkout themselve
 .PHONY: test-operations
 test-operations: environment ## the tests of operations that take minutes on the lab
 	$(call need,createrepo_c:createrepo-c ip:iproute2)
-	$(BIN)/pytest -m operations tests/lab
+	$(CLEAN) $(BIN)/pytest -m operations tests/lab
 
 .PHONY: sweep
 sweep: environment ## kill rollouts on the lab at many moments, and resume them (half an hour)
-	$(BIN)/pytest -m sweep tests/lab/test_resume.py
+	$(CLEAN) $(BIN)/pytest -m sweep tests/lab/test_resume.py
 
 .PHONY: soak
 soak: soak-simulation soak-lab ## search for violations of the three promises: the two targets below, with one SEED
 
 .PHONY: soak-simulation
 soak-simulation: environment ## run SCENARIOS scenarios of the simulation, and check that it finds old defects
-	$(BIN)/python -m tests.simulation --scenarios $(SCENARIOS) --seed $(SEED)
-	$(BIN)/python -m tests.simulation --defects
+	$(CLEAN) $(BIN)/python -m tests.simulation --scenarios $(SCENARIOS) --seed $(SEED)
+	$(CLEAN) $(BIN)/python -m tests.simulation --defects
 
 .PHONY: soak-lab
 soak-lab: lab ## random commands and faults on the lab for MINUTES, judged by an independent observer
-	$(BIN)/python -m tests.soak --seed $(SEED) --minutes $(MINUTES)
+	$(CLEAN) $(BIN)/python -m tests.soak --seed $(SEED) --minutes $(MINUTES)
 
 # One lock for every supported Python and system: markers choose where a release wants a newer Python.
 .PHONY: lock
 lock: environment ## write requirements.lock from pyproject.toml, and check that its pins can be installed
 	$(BIN)/uv pip compile -q --universal --fork-strategy fewest --python-version $(OLDEST) --upgrade --generate-hashes --strip-extras --no-header \
 		--no-annotate --extra test --extra build --extra docs --extra query --extra fleet -o requirements.lock pyproject.toml rehearsal/pyproject.toml
-	$(BIN)/pytest -m lock tests/unit/test_environment.py
+	$(CLEAN) $(BIN)/pytest -m lock tests/unit/test_environment.py
 
 .venv-bench/.ready: benchmarks/requirements.txt
 	$(call need,$(PYTHON):python3)
