@@ -86,15 +86,17 @@ json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON."
 @json_option
 def list_records(outputs: Path, as_json: bool, text: str | None, **criteria: Any) -> None:
     """List the records in OUTPUTS, oldest first.  [default: outputs]"""
+    import msgspec
+
     from runbook.records import index, listing
 
     close_dead(outputs)
-    rows = [row for row in index.rows(outputs) if listing.matches(row, **criteria)]
+    # The row of an open record has the outcome that it would get if it were closed now, which is usually `died`.
+    rows = [row if row.closed else msgspec.structs.replace(row, outcome="") for row in index.rows(outputs)]
+    rows = [row for row in rows if listing.matches(row, **criteria)]
     if text is not None:
         rows = [row for row in rows if listing.contains(outputs / row.record, text)]
     if as_json:
-        import msgspec
-
         _print_json(msgspec.to_builtins(rows))
     else:
         _print_list(rows)
@@ -135,7 +137,7 @@ def _print_json(data: object) -> None:
 def _cells(row: RecordRow) -> tuple[object, ...]:
     if row.problem:
         return row.record, "", row.problem
-    outcome = row.outcome if row.closed else f"{row.outcome} (not closed)"
+    outcome = row.outcome if row.closed else "(not closed)"
     ran = ",".join(dict.fromkeys(row.chapters))  # numbers of chapters, or the name of an operation
     ran += " (limited)" * row.limited
     return row.record, row.mode, outcome, ran, *(getattr(row, name) for name in COUNTS), row.operator

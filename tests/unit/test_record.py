@@ -299,4 +299,5 @@ def test_list_includes_open_and_unreadable_records(tmp_path: Path) -> None:
     assert first[0] == unreadable.name
     assert "missing" in first
     assert second[:3] == [closed.name, "plan", "died"]
-    assert third[:5] == [still_open.name, "apply", "died", "(not", "closed)"]
+    assert third[:4] == [still_open.name, "apply", "(not", "closed)"]
+    assert still_open.name not in invoke("list", tmp_path, "--outcome", "died").stdout
