@@ -40,7 +40,8 @@ CONFIGS = {
     "Include in a block": "Host node2\n Include {d}/b.conf\n Port 2\nHost *\n Port 3\n",
     "ProxyJump before ProxyCommand": "Host node1\n ProxyJump u@j:2,k\nHost *\n ProxyCommand nc %h %p\n",
     "ProxyCommand none": "Host node1\n ProxyCommand none\nHost node*\n ProxyJump j\n",
-    "ProxyJump none": 'Host node1\n ProxyJump none\nHost *\n ProxyCommand=nc "%h" %p # kept\n',
+    "ProxyJump none": "Host node1\n ProxyJump none\nHost node*\n ProxyJump j\n",
+    "ProxyCommand as it is written": 'Host *\n ProxyCommand=nc "%h" %p # kept\n',
     "options without effect": "IgnoreUnknown Fancy*\nFancyColours yes\nServerAliveInterval 5\nUser a\n",
 }
 MISTAKES = {
@@ -107,6 +108,14 @@ def test_a_host_is_resolved_as_by_openssh(config: Path, tmp_path: Path, case: st
     expected = {name: theirs[name] for name in ("proxyjump", "proxycommand") if name in theirs}
     assert ({proxy.name: [proxy.text]} if proxy else {}) == expected
     assert ours.is_direct == (not expected)
+
+
+def test_proxy_jump_none_leaves_a_later_proxy_command_in_effect(config: Path) -> None:
+    """Builds of OpenSSH differ here, so `ssh -G` is no oracle: Debian's 9.2p1-2+deb12u6 drops the command."""
+    ours = login(config, "Host node1\n ProxyJump none\nHost *\n ProxyCommand nc %h %p\n", {"alias": "node1"})
+    proxy = SshConfig(config).options("node1").proxy
+    assert proxy is not None
+    assert (proxy.name, proxy.text, ours.is_direct) == ("proxycommand", "nc %h %p", False)
 
 
 def test_every_option_of_the_installed_openssh_is_known(config: Path) -> None:
