@@ -19,6 +19,7 @@ from urllib.parse import urlsplit
 import dask.config
 import msgspec
 from distributed import Client, LocalCluster, Scheduler, Security, Worker
+from distributed.comm import unparse_host_port
 
 from runbook.errors import RunbookError
 from runbook.fleet.order import FleetAccess, refusal
@@ -42,6 +43,8 @@ SETTINGS = {
 NO_HTTP: dict[str, Any] = {"dashboard": False, "dashboard_address": "127.0.0.1:0"}
 ANSWER = 30.0
 """Seconds in which the scheduler must answer."""
+RETRY = 1.0
+"""Seconds between two searches for a route to the scheduler."""
 
 
 class SchedulerLost(RunbookError):
@@ -58,7 +61,7 @@ def is_protected(address: str) -> bool:
     parts = urlsplit(address)
     try:
         return (
-            parts.scheme == "tls"
+            parts.scheme in ("tls", "https")
             or parts.hostname == "localhost"
             or ipaddress.ip_address(parts.hostname or "").is_loopback
         )
@@ -94,6 +97,44 @@ def security_of(access: FleetAccess, option: str = "--scheduler") -> Security:
     own = {"cert": access.tls_cert, "key": access.tls_key}
     roles = {f"tls_{role}_{kind}": path for role in ("client", "scheduler", "worker") for kind, path in own.items()}
     return Security(require_encryption=True, tls_ca_file=access.tls_ca, **roles)
+
+
+def _resolved(address: str) -> tuple[socket.AddressFamily, str]:
+    """Return the family and one IP address of the host in a Dask address, IPv4 if it has both. Raises OSError."""
+    try:
+        answers = socket.getaddrinfo(urlsplit(address).hostname, None, type=socket.SOCK_STREAM)
+    except UnicodeError as error:  # an empty or overlong label
+        raise OSError(f"not a host name: {error}") from None
+    family, _, _, _, (host, *_) = min(answers, key=lambda answer: answer[0] != socket.AF_INET)
+    return family, str(host)
+
+
+def _binding(address: str) -> dict[str, Any]:
+    """Return the arguments with which a Dask server listens at exactly one IP address, and serves HTTP on loopback.
+
+    Without a host Dask listens on all interfaces, and with a name on all of its addresses, yet it reports only one.
+    Raises OSError, also for an address beyond loopback without TLS.
+    """
+    parts, host = urlsplit(address), unparse_host_port(_resolved(address)[1])
+    if not is_protected(f"{parts.scheme}://{host}"):
+        raise OSError(f"{host} is not on loopback, and needs TLS")
+    return {"protocol": parts.scheme, "host": host, "port": parts.port, **NO_HTTP}
+
+
+async def _address_towards(scheduler: str, report: Callable[[str], None]) -> str:
+    """Return the address of this machine that leads to the scheduler, with port 0. Wait until there is a route."""
+    parts, reported = urlsplit(scheduler), ""
+    while True:
+        try:
+            family, host = _resolved(scheduler)
+            with socket.socket(family, socket.SOCK_DGRAM) as probe:
+                probe.connect((host, parts.port))  # selects a route, and sends nothing
+                return f"{parts.scheme}://{unparse_host_port(probe.getsockname()[0])}:0"
+        except OSError as error:
+            if str(error) != reported:
+                reported = str(error)
+                report(f"no route to {scheduler} yet: {error.strerror or error}")
+        await asyncio.sleep(RETRY)
 
 
 @contextmanager
@@ -149,11 +190,10 @@ def serve_scheduler(access: FleetAccess, ready: Callable[[str], None]) -> None:
 
     Raises ParameterError, and RunbookError if it cannot listen there.
     """
-    security, parts = security_of(access, "ADDRESS"), urlsplit(access.scheduler)
+    security = security_of(access, "ADDRESS")
 
     async def serve() -> None:
-        where: dict[str, Any] = {"protocol": parts.scheme, "host": parts.hostname, "port": parts.port}
-        async with Scheduler(security=security, **where, **NO_HTTP) as scheduler:
+        async with Scheduler(security=security, **_binding(access.scheduler)) as scheduler:
             ready(scheduler.listen_address)
             await scheduler.finished()
 
@@ -166,22 +206,19 @@ def serve_worker(
 ) -> None:
     """Run a worker in the working directory until the process is ended. It joins again if the scheduler is restarted.
 
-    `reaches` has its resources, `listen` the `HOST:PORT` at which the scheduler reaches it, or nothing. Raises
-    ParameterError, and RunbookError if it cannot listen there.
+    `reaches` has its resources, `listen` the `HOST:PORT` at which the scheduler reaches it. Without that, it
+    listens only at the address that leads to the scheduler. Raises ParameterError, and RunbookError if it cannot
+    listen there.
     """
     security, slots = security_of(access, "ADDRESS"), access.parallel or at_once()
-    where: dict[str, Any] = {}
-    if listen:
-        address = f"{urlsplit(access.scheduler).scheme}://{listen}"
+    address = f"{urlsplit(access.scheduler).scheme}://{listen}" if listen else ""
+    if address:
         security_of(msgspec.structs.replace(access, scheduler=address), "--listen")
-        where = {
-            "protocol": urlsplit(address).scheme,
-            "host": urlsplit(address).hostname,
-            "port": urlsplit(address).port,
-        }
 
     async def serve(station: Station, scratch: str) -> None:
         while True:
+            report(f"waiting for {access.scheduler}")
+            binding = _binding(address or await _address_towards(access.scheduler, report))
             name = f"{socket.gethostname()}-{secrets.token_hex(2)}"
             worker = Worker(
                 access.scheduler,
@@ -191,13 +228,14 @@ def serve_worker(
                 resources=dict.fromkeys(reaches, slots),
                 memory_limit=0,
                 local_directory=scratch,
-                **where,
-                **NO_HTTP,
+                **binding,
             )
             stations[worker] = station
-            report(f"waiting for {access.scheduler}")
             async with worker:
-                report(f"{name} has joined at {worker.address}, for {plural(slots, 'site')} at once")
+                where = worker.listen_address
+                if where != worker.address:  # --listen names all interfaces
+                    where += f" (reached at {worker.address})"
+                report(f"{name} has joined at {where}, for {plural(slots, 'site')} at once")
                 await worker.finished()
 
     with _configured() as scratch, closing(Station(Path.cwd(), outputs)) as station, _listening(listen or "worker"):

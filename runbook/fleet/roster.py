@@ -15,6 +15,10 @@ from runbook.fleet.cluster import ANSWER, SchedulerLost, is_protected
 
 SILENCE = 30.0
 """Seconds without a heartbeat after which a worker is lost. Dask's default is five minutes."""
+UNPROTECTED = (
+    "it listens at {}, without TLS: stop it and use `runbook fleet worker`, or give `dask worker` "
+    "`--dashboard-address 127.0.0.1:0` and either TLS or `--host 127.0.0.1`"
+)
 
 
 @dataclass(eq=False)
@@ -104,7 +108,7 @@ class Roster:
 
     def _refusal(self, address: str, answer: object) -> str:
         if not is_protected(address):
-            return f"it listens at {address}, without TLS"
+            return UNPROTECTED.format(address)
         if isinstance(answer, OSError):
             return f"the scheduler cannot reach it at {address}: {answer}"
         if not isinstance(answer, dict):
@@ -113,4 +117,6 @@ class Roster:
             return f"it has runbook {answer.get('installed')}, and this command {self._software}"
         if answer["loaded"] != self._software:
             return "its runbook was updated after it started: restart it"
+        if exposed := [bound for bound in answer["listening"] if not is_protected(bound)]:
+            return UNPROTECTED.format(", ".join(exposed))
         return ""

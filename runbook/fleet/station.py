@@ -12,10 +12,12 @@ import threading
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from pathlib import Path
+from typing import Any
 from weakref import WeakKeyDictionary
 
 import msgspec
 from distributed import Status, Worker, get_worker
+from distributed.comm import unparse_host_port
 
 import runbook
 from runbook.errors import RunbookError
@@ -122,12 +124,34 @@ stations: WeakKeyDictionary[Worker, Station] = WeakKeyDictionary()
 """The station of each Dask worker of this process."""
 
 
-def describe(dask_worker: Worker) -> dict[str, str]:
-    """Return a worker's station and machine, the software that it has loaded, and the software on its disk now."""
+def _listening(worker: Worker) -> list[str]:
+    """Return the addresses at which a worker, its HTTP server and its nanny listen.
+
+    They are read from the sockets, because Dask advertises one address for a socket on all interfaces. A nanny is
+    another process; it listens on all interfaces only if its worker does (`Nanny.__init__` of distributed).
+    """
+    servers = [(listener.prefix, listener.tcp_server) for listener in worker.listeners]
+    servers.append(("https://" if worker.http_server.ssl_options else "http://", worker.http_server))
+    addresses = [
+        prefix + unparse_host_port(*bound.getsockname()[:2])
+        for prefix, server in servers
+        for bound in server._sockets.values()
+    ]
+    return [*addresses, worker.nanny] if worker.nanny else addresses
+
+
+def describe(dask_worker: Worker) -> dict[str, Any]:
+    """Return a worker's station, machine and addresses, the software that it has loaded, and that on its disk now."""
     if dask_worker not in stations:  # started by `dask worker`
         stations[dask_worker] = Station(Path.cwd(), upwards("outputs"))
     station = stations[dask_worker]
-    return {"station": station.name, "machine": machine(), "loaded": station.software, "installed": software()}
+    return {
+        "station": station.name,
+        "machine": machine(),
+        "listening": _listening(dask_worker),
+        "loaded": station.software,
+        "installed": software(),
+    }
 
 
 def interrupt(run: str, dask_worker: Worker) -> None:

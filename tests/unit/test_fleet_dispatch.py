@@ -70,7 +70,7 @@ class Scheduler:
 
 
 def worker(name, **more):
-    described = {"station": name, "machine": name, "loaded": SOFTWARE, "installed": SOFTWARE}
+    described = {"station": name, "machine": name, "listening": [], "loaded": SOFTWARE, "installed": SOFTWARE}
     return {"name": name, "status": "running", "nthreads": 1, "resources": {}} | described | more
 
 
@@ -177,9 +177,16 @@ def test_a_worker_with_other_code_gets_no_site(tmp_path, difference, reason):
 def test_a_worker_without_tls_gets_no_site(tmp_path):
     scheduler = Scheduler(lambda job: OK)
     scheduler.workers["tcp://192.0.2.1:1"] = worker("w")
-    assert run(tmp_path, scheduler, ["a"]).notes == [
-        "the worker w is refused: it listens at tcp://192.0.2.1:1, without TLS"
-    ]
+    (note,) = run(tmp_path, scheduler, ["a"]).notes
+    assert note.startswith("the worker w is refused: it listens at tcp://192.0.2.1:1, without TLS: stop it and use")
+    assert scheduler.jobs == []
+
+
+@pytest.mark.parametrize("exposed", ["tcp://0.0.0.0:2", "tcp://[::]:2", "http://0.0.0.0:2", "http://192.0.2.1:2"])
+def test_a_worker_with_any_unprotected_port_gets_no_site(tmp_path, exposed):
+    scheduler = Scheduler(lambda job: OK, worker("w", listening=["tls://0.0.0.0:1", "http://[::1]:3", exposed]))
+    (note,) = run(tmp_path, scheduler, ["a"]).notes
+    assert note.startswith(f"the worker w is refused: it listens at {exposed}, without TLS: ")
     assert scheduler.jobs == []
 
 
