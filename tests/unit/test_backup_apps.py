@@ -257,14 +257,26 @@ def test_windows_and_quotas_are_restored_and_later_ones_kept(tmp_path: Path) -> 
     )
 
 
-def test_a_service_port_that_another_app_has_got_is_left_to_marathon(apps: Apps) -> None:
-    apps.put("/old", ports=[10001, 10002])
+def test_a_service_port_that_another_app_has_got_is_replaced_by_one_that_nobody_needs(apps: Apps) -> None:
+    apps.put("/a", ports=[10000])
+    apps.put("/b", ports=[10001])
     backup = apps.save()
     apps.fake.apps.clear()
-    apps.put("/new", ports=[10001])
-    assert "/old does not get its service port 10001 back: /new has it" in apps.part().plan(backup).notes
+    apps.put("/new", ports=[10000])
+    assert "/a gets the service port 10002: /new has its 10000" in apps.part().plan(backup).notes
     apps.restore(backup)
-    assert [definition["port"] for definition in apps.fake.sent[0]["portDefinitions"]] == [0, 10002]
+    assert [app["portDefinitions"][0]["port"] for app in apps.fake.sent] == [10002, 10001]
+
+
+def test_an_app_that_marathon_would_refuse_fails_alone_and_the_plan_says_so(apps: Apps) -> None:
+    apps.put("/a", healthChecks=[{"protocol": "MESOS_HTTP"}], tasksHealthy=1)
+    apps.put("/b")
+    backup = apps.save()
+    apps.fake.apps.clear()
+    assert "will fail: healthChecks[0].protocol" in str(apps.part().plan(backup).differences[0])
+    with pytest.raises(StepFailed, match="/a: not changed, because this Marathon would refuse it"):
+        apps.restore(backup)
+    assert list(apps.fake.apps) == ["/b"]
 
 
 def test_an_app_returns_without_a_dependency_that_marathon_refuses(apps: Apps) -> None:

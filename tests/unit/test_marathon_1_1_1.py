@@ -20,7 +20,7 @@ from runbook.services.common.known_failures import find_failures
 from runbook.services.marathon import groups
 from runbook.services.marathon.apps import differences, update_of
 from runbook.services.marathon.client import AppChange, Marathon
-from runbook.services.marathon.completeness import is_complete, with_known_health
+from runbook.services.marathon.completeness import is_rolled_out, with_known_health
 from runbook.services.marathon.deployments import DeployedApp, ScaledApp, _progress_of
 from runbook.services.marathon.diagnose import KNOWN, STUCK, explain_app
 from runbook.site import Site
@@ -31,6 +31,7 @@ Cluster = tuple[Site, FakeMarathon]
 RECORDED = Path(__file__).parents[1] / "payloads" / "marathon-1.1.1"
 WEB: Json = {"id": "/web", "cmd": "serve", "instances": 2}
 WORKER: Json = {"id": "/shop/worker", "cmd": "work", "instances": 1, "dependencies": ["/mysql", "/shop/api"]}
+DATA = {"docker": {"image": "web"}, "volumes": [{"containerPath": "/d", "hostPath": "/old", "mode": "RW"}]}
 EARLIER, LATER = "2016-05-30T00:00:00.000Z", "2016-06-01T00:00:00.000Z"
 YES = Approval(yes=True)
 
@@ -88,8 +89,9 @@ def test_an_app_that_has_such_a_dependency_is_changed_through_its_group(cluster:
 # tasks of an earlier definition
 
 
-def with_outdated_tasks(fake: FakeMarathon) -> None:
+def with_outdated_tasks(fake: FakeMarathon, earlier: Json | None = WEB) -> None:
     fake.put(WEB)
+    fake.versions = {"/web": {EARLIER: earlier}} if earlier else {}
     fake.apps["/web"]["tasks"] = [task(number, app="/web", version=EARLIER) for number in range(2)]
 
 
@@ -97,12 +99,27 @@ def test_tasks_that_a_forced_cancel_left_are_drift_and_restart_behind_the_gate(c
     site, fake = cluster
     with_outdated_tasks(fake)
     step = DeployedApp(site, WEB, gated=True)
-    assert not is_complete(fake.apps["/web"])
+    assert not is_rolled_out(fake.apps["/web"])
     assert step.run(Mode.VERIFY).results[0].summary == 'tasks: "2 outdated" -> "up to date"'
     with pytest.raises(GateRefused, match="change-app"):
         step.run(Mode.APPLY, Approval())
     assert (status(step), changes(fake)) == (Status.CHANGED, ["POST /v2/apps/web/restart"])
     assert status(step, Mode.VERIFY) is Status.OK
+
+
+@pytest.mark.parametrize(("earlier", "words"), [(WEB | {"container": DATA}, "keeps data in /old"), (None, "elsewhere")])
+def test_the_gate_names_the_data_that_outdated_tasks_use(cluster: Cluster, earlier: Json | None, words: str) -> None:
+    site, fake = cluster
+    with_outdated_tasks(fake, earlier)
+    with pytest.raises(GateRefused, match=f"move-app-data.*{words}"):
+        DeployedApp(site, WEB, gated=True).run(Mode.APPLY, Approval())
+
+
+def test_outdated_tasks_that_scaling_down_ends_are_not_restarted_first(cluster: Cluster) -> None:
+    site, fake = cluster
+    with_outdated_tasks(fake)
+    assert status(DeployedApp(site, {**WEB, "instances": 1})) is Status.CHANGED
+    assert changes(fake)[0] == "PUT /v2/apps/web"
 
 
 def test_scaling_does_not_leave_outdated_tasks(cluster: Cluster) -> None:
@@ -219,6 +236,8 @@ def test_an_update_extracts_what_the_creation_did() -> None:
     assert update_of(desired, differences(desired, in_11({**desired, "mem": 32}))).keys().isdisjoint({"uris", "fetch"})
     fetch = update_of(desired, differences(desired, in_11(WEB)))["fetch"]
     assert [entry["extract"] for entry in fetch] == [False, True]
+    before = in_11({**desired, "uris": ["http://files/a.jar", "http://files/older.tgz"]})
+    assert update_of(desired, differences(desired, before))["fetch"] == fetch
 
 
 # refusals before the request

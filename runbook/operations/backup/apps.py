@@ -6,7 +6,7 @@ Definitions contain secrets that the parameters do not know. So results and gate
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from copy import deepcopy
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -41,7 +41,7 @@ from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.completeness import is_complete, with_known_health
 from runbook.services.marathon.deployments import CHANGE, DeployedApp, only_scales
 from runbook.services.marathon.own_apps import NAMED, dependency_runs
-from runbook.services.marathon.validity import require_valid
+from runbook.services.marathon.validity import refusals
 from runbook.steps.api import SILENT
 from runbook.store import Backup, BackupWriter
 from runbook.wording import first, plural
@@ -66,7 +66,10 @@ class _SavedApp:
 
 @dataclass(frozen=True)
 class _AppRestore:
-    """What is done to one app. Without `sends` it is only awaited. `rows`: what its `gate` shows."""
+    """What is done to one app. Without `sends` it is only awaited. `rows`: what its `gate` shows.
+
+    `refusal`: why Marathon would not accept it.
+    """
 
     app: _SavedApp
     summary: str
@@ -74,6 +77,7 @@ class _AppRestore:
     exists: bool = True
     gate: str | None = None
     rows: tuple[tuple[str, str, str, str], ...] = ()
+    refusal: str = ""
 
 
 @dataclass(frozen=True)
@@ -137,7 +141,7 @@ class AppDefinitions(RestorablePart):
         chosen = [app for app in chosen if app.id != self._mysql]
         with Marathon.of(self.site) as marathon:
             current = _with_tasks(marathon)
-            chosen, notes = _adapted(marathon, chosen, current)
+            chosen, notes = _adapted(marathon, chosen, saved.values(), current)
             restores = [item for app in chosen if (item := self._restore_of(marathon, app, current.get(app.id)))]
         notes += [note for item in restores if item.sends for note in self._notes(item, backup, content, moved)]
         if not self.selection.apps and (others := sorted(current.keys() - saved.keys() - {self._mysql})):
@@ -172,15 +176,15 @@ class AppDefinitions(RestorablePart):
     def _restore_of(self, marathon: Marathon, app: _SavedApp, current: App | None) -> _AppRestore | None:
         """Return what the restore of an app would do; None if it is as in the backup. Raises AppInvalid."""
         if current is None:
-            require_valid(app.definition, None, marathon.info(), list)
-            return self._creation(app)
+            return _refused(marathon, app, None) or self._creation(app)
+        current = marathon.with_task_definitions(current)
         desired = without_fields(app.definition, marathon.dropped_fields(app.definition))
         if not (differing := differences(desired, current)):
             waits = app.ran and (current["deployments"] or not is_complete(current))
             return _AppRestore(app, "wait until its instances run", sends=False) if waits else None
         update_of(desired, differing)
-        if not only_scales(differing):
-            require_valid(desired, current, marathon.info(), list)
+        if not only_scales(differing) and (refused := _refused(marathon, app, current)):
+            return refused
         transition = replace(AppTransition.between(current, desired), restarts=not only_scales(differing))
         summary = f"change {first([item.field for item in differing], NAMED)}; {transition.cost}"
         gate = transition.gate or (CHANGE if transition.ending else None)
@@ -237,6 +241,8 @@ class AppDefinitions(RestorablePart):
             raise StepFailed(lines, "fix the causes and restore again; apps that are restored are left alone")
 
     def _restore_app(self, marathon: Marathon, item: _AppRestore, saved: Mapping[str, _SavedApp]) -> None:
+        if item.refusal:
+            raise StepFailed(f"not changed, because this Marathon would refuse it: {item.refusal}")
         app, step = item.app, DeployedApp(self.site, item.app.definition)
         step.prepare(marathon)
         for need in app.needs if item.sends else ():
@@ -261,12 +267,19 @@ def _with_tasks(marathon: Marathon) -> dict[str, App]:
     return {app["id"]: {**app, "tasks": tasks[app["id"]]} for app in marathon.apps()}
 
 
+def _refused(marathon: Marathon, app: _SavedApp, current: App | None) -> _AppRestore | None:
+    """Return the restore that fails, without a request, if Marathon would refuse the app; otherwise None."""
+    reasons = "; ".join(refusals(app.definition, current, marathon.info(), list))
+    return _AppRestore(app, f"will fail: {reasons}", exists=False, refusal=reasons) if reasons else None
+
+
 def _adapted(
-    marathon: Marathon, apps: Sequence[_SavedApp], current: Mapping[str, App]
+    marathon: Marathon, apps: Sequence[_SavedApp], saved: Iterable[_SavedApp], current: Mapping[str, App]
 ) -> tuple[list[_SavedApp], list[str]]:
     """Return the apps without what Marathon would refuse now, and a note for each such deviation from the backup."""
     adapted, notes = [], []
     holders = service_ports.holders(current.values())
+    reserved = {*holders, *service_ports.holders(app.definition for app in saved)}
     for app in apps:
         existing = current.get(app.id)
         if withheld := marathon.withheld_dependencies(app.definition, existing):
@@ -274,8 +287,9 @@ def _adapted(
                 f"{app.id}: the dependency on {', '.join(withheld)} sets the order, but is not sent: this version of "
                 "Marathon refuses one outside the app's group"
             )
-        definition, taken = service_ports.without_taken(marathon.sendable(app.definition, existing), existing, holders)
-        notes += (f"{app.id} does not get its service port {port} back: {holders[port]} has it" for port in taken)
+        ports = service_ports.successors(app.definition, existing, holders, reserved)
+        notes += (f"{app.id} gets the service port {new}: {holders[old]} has its {old}" for old, new in ports.items())
+        definition = service_ports.replaced(marathon.sendable(app.definition, existing), ports)
         adapted.append(replace(app, definition=definition))
     return adapted, notes
 

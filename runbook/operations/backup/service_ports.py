@@ -5,8 +5,9 @@ Marathon 1.1.1 refuses a port mapping with such a port, and silently shares one 
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from copy import deepcopy
+from itertools import count
 
 from runbook.services.marathon.apps import App, port_mappings_of
 
@@ -16,20 +17,29 @@ def holders(apps: Iterable[App]) -> dict[int, str]:
     return {port: app["id"] for app in apps for port in _ports(app) if port}
 
 
-def without_taken(saved: App, current: App | None, taken: Mapping[int, str]) -> tuple[App, list[int]]:
-    """Return a saved definition without the service ports that others have `taken`, and these ports.
+def successors(saved: App, current: App | None, taken: Collection[int], reserved: set[int]) -> dict[int, int]:
+    """Return the port that replaces each service port of a saved definition that another app has `taken`.
 
-    Marathon chooses their successors. If the app exists, it keeps the ports that it has in their place.
+    If the app exists, it keeps the ports that it has in their place. Otherwise it gets the next one that is not in
+    `reserved`, to which it is added: Marathon itself would choose one that a later app of the backup needs.
     Ports that the tasks need on their hosts (`requirePorts`) are never replaced.
     """
-    own = _ports(current) if current else []
     if saved.get("requirePorts") and not port_mappings_of(saved):
-        return saved, []
-    successors = {
-        port: own[position] if position < len(own) and own[position] not in _ports(saved) else 0
-        for position, port in enumerate(_ports(saved))
-        if port in taken and port not in own
-    }
+        return {}
+    own, chosen = _ports(current) if current else [], {}
+    for position, port in enumerate(_ports(saved)):
+        if port not in taken or port in own:
+            continue
+        if position < len(own) and own[position] not in _ports(saved):
+            chosen[port] = own[position]
+        else:
+            chosen[port] = next(free for free in count(port) if free not in reserved)
+            reserved.add(chosen[port])
+    return chosen
+
+
+def replaced(saved: App, successors: Mapping[int, int]) -> App:
+    """Return a definition with other service ports."""
     app = deepcopy(saved)
     for field, entries in (("servicePort", port_mappings_of(app)), ("port", app.get("portDefinitions"))):
         for entry in entries or ():
@@ -37,7 +47,7 @@ def without_taken(saved: App, current: App | None, taken: Mapping[int, str]) -> 
                 entry[field] = successors[entry[field]]
     if app.get("ports"):
         app["ports"] = [successors.get(port, port) for port in app["ports"]]
-    return app, sorted(successors)
+    return app
 
 
 def _ports(app: App) -> list[int]:

@@ -28,7 +28,7 @@ PATIENCE = 120.0
 _TIMEOUTS = Timeouts(connect=2.0, read=12.0, whole=15.0)
 """A standby waits 10 s for a silent leader."""
 _NO_LEADER = CheckOutcome(True, "Marathon has no leader")
-_DOWN = CheckOutcome(True, "Marathon does not run")
+_DOWN = CheckOutcome(True, "nothing listens at Marathon's port")
 
 
 def instance_url(site: Site, host: HostParameters) -> str:
@@ -44,7 +44,7 @@ def before_interruption(site: Site, change: Change) -> Sequence[Precondition]:
 
 
 def none_runs(site: Site) -> CheckOutcome:
-    """Check that Marathon lists no deployment, has no leader, or does not run. Raises SecretError."""
+    """Check that Marathon lists no deployment, has no leader, or refuses connections. Raises SecretError."""
     routes.use(site)
     outcomes = run_concurrently(lambda host: _ask(site, host), site.having("marathon"))
     listed = [outcome for outcome in outcomes if outcome.evaluated and outcome not in (_NO_LEADER, _DOWN)]
@@ -70,7 +70,10 @@ def _ask(site: Site, host: HostParameters) -> CheckOutcome:
     if not deployments:
         return CheckOutcome(True, "Marathon lists none")
     running = [f"{item['id']} of {', '.join(item.get('affectedApps') or ['no app'])}" for item in deployments]
-    hint = "wait until it ends, or roll it back in `runbook board`: a change of Marathon's leader can leave it stuck"
+    hint = (
+        "wait until it ends: a change of Marathon's leader can leave it stuck; if it cannot end, cancel it, which ends "
+        f"no task: curl -X DELETE '{url}/v2/deployments/{deployments[0]['id']}?force=true'"
+    )
     return CheckOutcome(False, f"running: {first(running, 5)}", hint=hint)
 
 

@@ -18,7 +18,7 @@ import pandas as pd
 from runbook.hashing import sha256
 from runbook.remote.step import Change
 from runbook.services.common.host_data import DataVolume, Storage, data_volumes, host_data
-from runbook.services.marathon.apps import App, app_id, differences, hosts_of, tied_to
+from runbook.services.marathon.apps import DEFINITION, App, app_id, differences, hosts_of, tied_to
 from runbook.site import Site
 from runbook.wording import plural
 
@@ -106,7 +106,7 @@ class AppTransition:
         """Whether a task may run without the current data, now or when the app is next scaled up."""
         if self.desired is None:
             return False
-        if self.relocates or self._before - self._after:
+        if self.relocates or self._before - self._after or (self.ending and self._has_unknown_data):
             return True
         if self.starts and self.ending and any(volume.storage is Storage.ANONYMOUS for volume in self._before):
             return True
@@ -134,8 +134,10 @@ class AppTransition:
     def describe(self, names: Mapping[str, str]) -> str:
         """Return the data, its hosts, and what happens to it. `names` maps the addresses of hosts to their names."""
         hosts = ", ".join(sorted(names.get(host, host) for host in self._hosts)) or "a host that is not known"
-        data = ", ".join(host_data(self.current))
+        data = self._data
         parts = [f"keeps data in {data} on {hosts}" if data else f"will keep data in {self._destination(names)}"]
+        if self._has_unknown_data:
+            parts.append("it has tasks of a definition that Marathon no longer has, which may keep data elsewhere")
         if self.ending:
             count = plural(len(self._tasks), "task")
             parts.append(f"ending: {count if self.ending == len(self._tasks) else f'{self.ending} of its {count}'}")
@@ -149,7 +151,7 @@ class AppTransition:
         """Yield task, host, data, and the place of the data afterwards for each task; one row if there is no task."""
         places = [(task["id"], task["host"]) for task in self._tasks] or [("", tied_to(self.current))]
         for task, host in sorted(places):
-            yield task, names.get(host, host), ", ".join(host_data(self.current)), self._destination(names)
+            yield task, names.get(host, host), self._data, self._destination(names)
 
     def _destination(self, names: Mapping[str, str]) -> str:
         if self.desired is None or not self._after:
@@ -162,7 +164,20 @@ class AppTransition:
 
     @property
     def _before(self) -> frozenset[DataVolume]:
-        return frozenset(data_volumes(self.current))
+        return frozenset(volume for app in self._in_force for volume in data_volumes(app))
+
+    @property
+    def _data(self) -> str:
+        return ", ".join(dict.fromkeys(place for app in self._in_force for place in host_data(app)))
+
+    @property
+    def _in_force(self) -> list[App]:
+        """The definitions that the tasks run. After a cancelled deployment, that is not the current one."""
+        return [task.get(DEFINITION) or self.current for task in self._tasks] or [self.current]
+
+    @property
+    def _has_unknown_data(self) -> bool:
+        return any(task.get(DEFINITION, self.current) is None for task in self._tasks)
 
     @property
     def _after(self) -> frozenset[DataVolume]:

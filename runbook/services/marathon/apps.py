@@ -51,6 +51,8 @@ STATE = app_fields.STATE
 """Fields that Marathon sets: they describe the state of an app and are not part of its definition."""
 TASKS = "tasks"
 """The `field` of the difference that only a restart removes."""
+DEFINITION = "definition"
+"""The key under which the client adds to an outdated task the definition that it runs; None if that is unknown."""
 LIVE = frozenset({"TASK_STAGING", "TASK_STARTING", "TASK_RUNNING", "TASK_KILLING"})
 """The states of a task that has not ended and is not lost."""
 
@@ -189,6 +191,11 @@ class AppDifference:
         return f"{self.field}: {_shown(self._masked)} -> {_shown(self.desired)}"
 
     @property
+    def top_field(self) -> str:
+        """The field of the app that contains `field`: `fetch` for `fetch[0].uri`."""
+        return re.split(r"[.\[]", self.field)[0]
+
+    @property
     def diff(self) -> str:
         """The difference as diff lines: `-` for the current and `+` for the desired value, if there is one."""
         sides = (("-", self._masked), ("+", self.desired))
@@ -323,7 +330,7 @@ def update_of(desired: App, found: Iterable[AppDifference]) -> App:
     The body contains secrets in plain text: use it for the request only. Raises AppInvalid if a PUT cannot reset a
     field.
     """
-    fields = {difference.field.partition(".")[0] for difference in found} - {TASKS}
+    fields = {difference.top_field for difference in found} - {TASKS}
     if fields == {"instances"}:  # a whole definition may restart tasks, if it differs in what is not compared
         return {"id": app_id(desired["id"]), "instances": desired["instances"]}
     given = {"fetch" if name == "uris" else name for name, value in desired.items() if value is not None}

@@ -46,6 +46,7 @@ from runbook.services.common.http import Answer, Endpoint, HttpClient, Timeouts
 from runbook.services.common.protection import OPEN, Protection
 from runbook.services.marathon import groups
 from runbook.services.marathon.apps import (
+    DEFINITION,
     TASKS,
     App,
     AppDifference,
@@ -56,6 +57,7 @@ from runbook.services.marathon.apps import (
     differences,
     dropped_fields,
     minor_version,
+    outdated_tasks,
     update_of,
     without_fields,
 )
@@ -176,8 +178,25 @@ class Marathon(HttpClient):
     def app(self, name: str) -> App:
         """Return one app as `apps` does, and its tasks. Raises NotFound if it does not exist."""
         embeds = ["app.tasks", "app.counts", "app.deployments", "app.lastTaskFailure"]
-        app: App = self._object(self._send("GET", _path(name), embed=embeds), "app")["app"]
-        return app
+        return self.with_task_definitions(self._object(self._send("GET", _path(name), embed=embeds), "app")["app"])
+
+    def with_task_definitions(self, app: App) -> App:
+        """Return an app in which each outdated task that no deployment replaces has its `DEFINITION`.
+
+        Such a task may keep its data elsewhere than the app's current definition says.
+        """
+        versions = set() if app.get("deployments") else {task["version"] for task in outdated_tasks(app)}
+        if not versions:
+            return app
+        definitions: dict[str, App | None] = dict.fromkeys(versions)
+        for version in versions:
+            with suppress(NotFound):  # Marathon keeps only the last versions
+                definitions[version] = self._object(self._send("GET", f"{_path(app['id'])}/versions/{version}"), "id")
+        tasks = [
+            {**task, DEFINITION: definitions[task["version"]]} if task.get("version") in versions else task
+            for task in app["tasks"]
+        ]
+        return {**app, "tasks": tasks}
 
     def find(self, name: str) -> App | None:
         """Return one app, or None if it does not exist."""

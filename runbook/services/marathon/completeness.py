@@ -15,12 +15,13 @@ LONGEST_WAIT = 120.0
 
 
 def is_complete(app: App) -> bool:
-    """Return whether all instances of a listed app run, and are healthy if it has health checks.
+    """Return whether all instances of a listed app run, and are healthy if it has health checks."""
+    return bool(app.get("tasksHealthy" if app.get("healthChecks") else "tasksRunning", 0) >= app["instances"])
 
-    If the app is listed with its tasks, none of them may run an earlier definition.
-    """
-    ready: int = app.get("tasksHealthy" if app.get("healthChecks") else "tasksRunning", 0)
-    return ready >= app["instances"] and not outdated_tasks(app)
+
+def is_rolled_out(app: App) -> bool:
+    """Return whether an app that is listed with its tasks is complete, and none runs an earlier definition."""
+    return is_complete(app) and not outdated_tasks(app)
 
 
 def awaits_health_check(app: App) -> bool:

@@ -286,9 +286,22 @@ class DeployedApp(AppStep[tuple[App | None, list[AppDifference]]]):
             if self.app["instances"] == 0 and _changes_definition(differences):
                 update_of(self.app, differences)  # raises before any task ends
                 self.verify(client, None, client.scale(self.name, 0, force=self.force))
+            elif TASKS in fields and self.app["instances"] < current["instances"]:
+                self._shrink(client)
             elif TASKS in fields:
                 self.verify(client, None, client.restart(self.name, force=self.force))
         return client.put(self.app, force=self.force, keep_instances=self.keep_instances)
+
+    def _shrink(self, client: Marathon) -> None:
+        """Scale down, and wait for that alone: `follow` would also wait for the outdated tasks that remain."""
+
+        def has_shrunk() -> bool:
+            app = client.app(self.name)
+            return not app["deployments"] and sum(map(is_instance, app["tasks"])) <= self.app["instances"]
+
+        client.scale(self.name, self.app["instances"], force=self.force)
+        if not poll(has_shrunk, seconds=self.deadline, interval=INTERVAL):
+            raise ApplyFailed(f"{self.name}: scaling down did not end within {self.deadline:.0f} s", "run it again")
 
 
 @dataclass(frozen=True)

@@ -25,7 +25,8 @@ class AppListing(Marathon):
         return list(self.by_id().values())
 
     def find(self, name: str) -> App | None:
-        return self.by_id().get(app_id(name))
+        app = self.by_id().get(app_id(name))
+        return app and self.with_task_definitions(app)
 
     def info(self) -> Json:
         return self._info

@@ -21,7 +21,7 @@ from runbook.services.marathon.app_data import AppTransition
 from runbook.services.marathon.apps import App, AppDifference, app_id, app_of, outdated_tasks
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.completeness import is_complete as is_complete
-from runbook.services.marathon.completeness import with_known_health
+from runbook.services.marathon.completeness import is_rolled_out, with_known_health
 from runbook.services.marathon.deployments import DeployedApp, only_scales
 from runbook.services.marathon.fit import slaves_of
 from runbook.services.marathon.listing import AppListing
@@ -151,7 +151,7 @@ class AppRollout:
             current, differences = self._listing.compare(step.app)
         except ServiceError:
             return True  # the step waits for an election, or records the error
-        return current is None or bool(differences or current["deployments"]) or not is_complete(current)
+        return current is None or bool(differences or current["deployments"]) or not is_rolled_out(current)
 
     def _check_instances(self) -> None:
         """Check the apps that exist: a missing one is drift already. Only a repeated attempt makes a request."""
@@ -172,7 +172,7 @@ class AppRollout:
         return [listed[step.name] for step in self._steps if step.name in listed]
 
     def _instances_run(self, apps: Sequence[App]) -> CheckOutcome:
-        if short := [app for app in apps if not is_complete(app)]:
+        if short := [app for app in apps if not is_rolled_out(app)]:
             hint = "run in mode apply: it waits for the instances, and explains what keeps them from running"
             return CheckOutcome(False, _counts(short), blank_missing(apps_table(short)), hint)
         instances = sum(app["instances"] for app in apps)

@@ -209,7 +209,7 @@ def _residency(app: App, current: App | None, info: Mapping[str, Any]) -> Iterat
             yield "container.volumes: a persistent volume needs the mode RW, and a containerPath without /"
     if current is not None:
         fixed = ("cpus", "mem", "disk", "portDefinitions")
-        changed = {re.split(r"[.\[]", difference.field)[0] for difference in differences(app, current)}
+        changed = {difference.top_field for difference in differences(app, current)}
         yield from (f"{name}: cannot change in an app with a persistent volume" for name in fixed if name in changed)
         if _sizes(app) != _sizes(current):
             yield "container.volumes: persistent volumes cannot be added, changed or removed"
