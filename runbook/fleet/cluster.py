@@ -19,7 +19,7 @@ from urllib.parse import urlsplit
 import dask.config
 import msgspec
 from distributed import Client, LocalCluster, Scheduler, Security, Worker
-from distributed.comm import unparse_host_port
+from distributed.comm.addressing import unparse_host_port
 
 from runbook.errors import RunbookError
 from runbook.fleet.order import FleetAccess, refusal

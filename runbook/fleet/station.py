@@ -17,7 +17,7 @@ from weakref import WeakKeyDictionary
 
 import msgspec
 from distributed import Status, Worker, get_worker
-from distributed.comm import unparse_host_port
+from distributed.comm.addressing import unparse_host_port
 
 import runbook
 from runbook.errors import RunbookError
@@ -130,14 +130,15 @@ def _listening(worker: Worker) -> list[str]:
     They are read from the sockets, because Dask advertises one address for a socket on all interfaces. A nanny is
     another process; it listens on all interfaces only if its worker does (`Nanny.__init__` of distributed).
     """
-    servers = [(listener.prefix, listener.tcp_server) for listener in worker.listeners]
+    listeners: list[Any] = worker.listeners  # those for TCP and TLS have more than their base class
+    servers = [(listener.prefix, listener.tcp_server) for listener in listeners]
     servers.append(("https://" if worker.http_server.ssl_options else "http://", worker.http_server))
     addresses = [
         prefix + unparse_host_port(*bound.getsockname()[:2])
         for prefix, server in servers
         for bound in server._sockets.values()
     ]
-    return [*addresses, worker.nanny] if worker.nanny else addresses
+    return [*addresses, str(worker.nanny)] if worker.nanny else addresses
 
 
 def describe(dask_worker: Worker) -> dict[str, Any]:
