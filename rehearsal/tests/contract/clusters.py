@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import subprocess
+import tempfile
 import uuid
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
 from http.client import HTTPConnection
+from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -14,21 +17,23 @@ import requests
 from daemons import free_port
 from framework import Framework
 from kazoo.client import KazooClient
+from programs import real_command
 
 import rehearsal as labs
 from rehearsal import image
 
 Json = dict[str, Any]
-ZOOKEEPER = """
-mkdir /tmp/zookeeper
-cat >/tmp/zookeeper/zoo.cfg <<'END'
-tickTime=1000
-dataDir=/tmp/zookeeper
+ZOO_CFG = """tickTime=1000
+dataDir={directory}
 clientPort={port}
 clientPortAddress=127.0.0.1
 maxClientCnxns=0
 admin.enableServer=false
-END
+"""
+IN_A_CONTAINER = """
+mkdir /tmp/zookeeper
+cat >/tmp/zookeeper/zoo.cfg <<'END'
+{config}END
 /usr/hdp/2.4.0.0-169/zookeeper/bin/zkServer.sh start /tmp/zookeeper/zoo.cfg
 exec sleep 3600
 """
@@ -36,23 +41,44 @@ exec sleep 3600
 
 @contextmanager
 def zookeeper(port: int | None = None) -> Iterator[str]:
-    """Run a ZooKeeper in a container of the node image, apart from the lab's nodes. Yield its `host:port`."""
-    address = f"127.0.0.1:{port or free_port()}"
+    """Run a ZooKeeper apart from the lab's nodes, and yield its `host:port`."""
+    port = port or free_port()
+    command = real_command("zookeeper")
+    with _as_process(command, port) if command else _in_a_container(port):
+        client = KazooClient(f"127.0.0.1:{port}")
+        client.start(timeout=60)
+        client.stop()
+        client.close()
+        yield f"127.0.0.1:{port}"
+
+
+@contextmanager
+def _as_process(command: list[str], port: int) -> Iterator[None]:
+    with tempfile.TemporaryDirectory(prefix="zookeeper-") as directory:
+        config = Path(directory, "zoo.cfg")
+        config.write_text(ZOO_CFG.format(directory=directory, port=port), encoding="utf-8")
+        with subprocess.Popen([*command, config], cwd=directory, stdout=subprocess.DEVNULL) as process:
+            try:
+                yield
+            finally:
+                process.kill()
+
+
+@contextmanager
+def _in_a_container(port: int) -> Iterator[None]:
+    """Run the ZooKeeper of the node image."""
+    script = IN_A_CONTAINER.format(config=ZOO_CFG.format(directory="/tmp/zookeeper", port=port))
     with labs.attach() or labs.up() as lab:
         container = lab.engine.client.containers.run(
             image.ensure(lab.engine, lab.directory, lambda stage: None),
-            ["/bin/sh", "-c", ZOOKEEPER.format(port=address.partition(":")[2])],
+            ["/bin/sh", "-c", script],
             detach=True,
             remove=True,
             init=True,
             network_mode="host",
         )
         try:
-            client = KazooClient(address)
-            client.start(timeout=60)
-            client.stop()
-            client.close()
-            yield address
+            yield
         finally:
             container.kill()
 

@@ -145,18 +145,18 @@ def contract(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFa
     with over_mesos(request.getfixturevalue("zookeeper_for_doubles"), directory, slaves=3) as marathons:
         for _ in range(2):
             marathons.instance()
-        leader = marathons.leader()
-        other = next(instance for instance in marathons.instances if instance is not leader)
-        yield Contract(leader, other, slaves=3)
+        yield Contract(marathons.leader(), marathons.standby(), slaves=3)
 
 
 @pytest.fixture
 def marathon(contract: Contract) -> Iterator[Instance]:
-    """The leader. Apps of the test are removed after it."""
+    """The leader. The apps and groups of the test are removed after it."""
     yield contract.leader
-    for app in contract.leader.get("/v2/apps")["apps"]:
-        if app["id"].startswith("/contract-"):
-            contract.leader.ask("DELETE", f"/v2/apps{app['id']}", force="true")
+    root = contract.leader.get("/v2/groups")
+    for kind in ("apps", "groups"):
+        for member in root[kind]:
+            if member["id"].startswith("/contract-"):
+                contract.leader.ask("DELETE", f"/v2/{kind}{member['id']}", force="true")
     contract.leader.settle()
 
 

@@ -1,4 +1,4 @@
-"""The doubles of Mesos as processes on the loopback interface."""
+"""Masters and slaves of Mesos as processes on the loopback interface: doubles, or real ones (programs.py)."""
 
 from __future__ import annotations
 
@@ -8,7 +8,6 @@ import random
 import signal
 import socket
 import subprocess
-import sys
 import time
 import uuid
 from collections.abc import Callable
@@ -16,13 +15,14 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any, Self, TypeVar
 
+import programs
 import requests
 
 from rehearsal.rpms import DOUBLES
 
 Json = dict[str, Any]
 T = TypeVar("T")
-TIMEOUT = 30.0  # seconds
+TIMEOUT = 120.0 if programs.is_real("marathon") else 30.0  # seconds; a JVM starts slowly
 FIRST_PORT = 10000 + 2500 * int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
 """Each worker of a parallel run has 2,000 ports for daemons, and 500 for tasks."""
 TASK_PORTS = FIRST_PORT + 2000
@@ -48,14 +48,6 @@ def free_port() -> int:
             return port
 
 
-def start_double(module: str, flags: list[str], log: Path) -> subprocess.Popen[bytes]:
-    """Start the program of a double as on a node, where `doubles` is a package of its own."""
-    code = f"import sys; sys.path.insert(0, {str(DOUBLES.parent)!r}); from doubles.{module} import main; main()"
-    environment = {key: value for key, value in os.environ.items() if not key.startswith(("MESOS_", "MARATHON_"))}
-    with log.open("ab") as output:
-        return subprocess.Popen([sys.executable, "-c", code, *flags], stdout=output, stderr=output, env=environment)
-
-
 class Daemon:
     """A master or slave. Its output goes to a file."""
 
@@ -70,7 +62,7 @@ class Daemon:
 
     def start(self) -> Self:
         self.directory.mkdir(parents=True, exist_ok=True)
-        self.process = start_double(f"mesos.{self.program}", self.flags, self.log)
+        self.process = programs.start(self.program, self.flags, self.log)
         return self
 
     def answers(self) -> Self:
@@ -131,7 +123,9 @@ class Mesos:
         port = free_port()
         directory = self.directory / f"slave{len(self.slaves)}"
         common = ["--ip=127.0.0.1", f"--port={port}", f"--master={self.zk}", f"--work_dir={directory}"]
-        common += ["--no-systemd_enable_support", f"--launcher_dir={self.directory}/libexec"]
+        common += ["--no-systemd_enable_support"]
+        if not programs.is_real("slave"):
+            common += [f"--launcher_dir={self.directory}/libexec"]
         common += [f"--resources={resources}", "--registration_backoff_factor=100ms"]
         self.slaves.append(Daemon("slave", directory, port, [*common, *flags]))
         return self.slaves[-1].start()

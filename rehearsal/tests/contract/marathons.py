@@ -1,4 +1,4 @@
-"""The doubles of Marathon as processes on the loopback interface, and requests to a Marathon."""
+"""Instances of Marathon as processes on the loopback interface, and requests to a Marathon."""
 
 from __future__ import annotations
 
@@ -14,9 +14,11 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
 
+import programs
 import requests
-from daemons import TASK_PORTS, TIMEOUT, Mesos, eventually, free_port, start_double
+from daemons import TASK_PORTS, TIMEOUT, Mesos, eventually, free_port
 from jsonschema import Draft7Validator
+from kazoo.client import KazooClient
 from recordings import PAYLOADS
 
 Json = dict[str, Any]
@@ -101,8 +103,8 @@ class Instance:
             yield (event for event in events if not kinds or event["eventType"] in kinds)
 
 
-class Double(Instance):
-    """A double of Marathon."""
+class Process(Instance):
+    """An instance that a test has started: a double, or a real one (programs.py)."""
 
     def __init__(self, directory: Path, zk: str, master: str, flags: tuple[str, ...]) -> None:
         given = dict(zip(flags[::2], flags[1::2], strict=True))
@@ -111,6 +113,7 @@ class Double(Instance):
         self.log = directory / f"marathon-{self.port}.log"
         self.flags = [
             *("--hostname", "127.0.0.1", "--http_port", str(self.port), "--zk", zk, "--master", master),
+            *("--http_address", "127.0.0.1"),
             *("--zk_session_timeout", "4000", "--min_revive_offers_interval", "250"),
             *(word for pair in given.items() for word in pair),
         ]
@@ -121,7 +124,12 @@ class Double(Instance):
         return f"127.0.0.1:{self.port}"
 
     def start(self) -> Self:
-        self.process = start_double("marathon.daemon", self.flags, self.log)
+        self.process = programs.start("marathon", self.flags, self.log)
+        return self
+
+    def knows_a_leader(self) -> Self:
+        """Wait until it answers with anything but 503."""
+        eventually(lambda: self.ask("GET", "/ping").status_code != 503, "it knows a leader")
         return self
 
     def stop(self, number: int = signal.SIGKILL) -> int | None:
@@ -138,16 +146,16 @@ class Marathons:
     def __init__(self, mesos: Mesos) -> None:
         self.mesos = mesos
         self.zk = mesos.zk.removesuffix("/mesos") + "/marathon"
-        self.instances: list[Double] = []
+        self.instances: list[Process] = []
 
-    def instance(self, *flags: str, zk: str | None = None) -> Double:
-        self.instances.append(Double(self.mesos.directory, zk or self.zk, self.mesos.zk, flags))
+    def instance(self, *flags: str, zk: str | None = None) -> Process:
+        self.instances.append(Process(self.mesos.directory, zk or self.zk, self.mesos.zk, flags))
         return self.instances[-1].start()
 
-    def leader(self) -> Double:
+    def leader(self) -> Process:
         """Wait for an instance that leads and is connected to Mesos."""
 
-        def find() -> Double | None:
+        def find() -> Process | None:
             for instance in self.instances:
                 if instance.process and instance.process.poll() is None:
                     answer = instance.ask("GET", "/v2/info")
@@ -158,6 +166,13 @@ class Marathons:
 
         return eventually(find, "an instance leads")
 
+    def standby(self) -> Process:
+        """Wait for an instance that passes requests on to the leader."""
+        leader = self.leader()
+        standby = next(instance for instance in self.instances if instance is not leader)
+        eventually(lambda: leader.address in standby.ask("GET", "/v2/leader").text, "the standby names the leader")
+        return standby
+
     def __enter__(self) -> Self:
         return self
 
@@ -166,6 +181,26 @@ class Marathons:
     ) -> None:
         for instance in self.instances:
             instance.stop()
+
+
+@contextmanager
+def zookeeper(marathons: Marathons) -> Iterator[tuple[KazooClient, str]]:
+    """Yield a client, and the path of this Marathon."""
+    client = KazooClient(marathons.mesos.zookeeper)
+    client.start()
+    try:
+        yield client, marathons.zk.partition(marathons.mesos.zookeeper)[2]
+    finally:
+        client.stop()
+        client.close()
+
+
+@contextmanager
+def elected(marathons: Marathons, data: str) -> Iterator[None]:
+    """Stand for election with this address, before all instances."""
+    with zookeeper(marathons) as (client, path):
+        client.create(f"{path}/leader/member_", data.encode(), ephemeral=True, sequence=True, makepath=True)
+        yield
 
 
 def assert_is(kind: str, *answers: Any) -> None:

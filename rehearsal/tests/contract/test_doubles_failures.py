@@ -5,16 +5,14 @@ from __future__ import annotations
 import os
 import re
 import signal
-import socket
-import threading
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Callable
 from typing import Any
 
 import pytest
 from daemons import Daemon, Mesos, eventually, free_port
 from framework import Framework, task
 from recordings import MESOS
+from relay import relay
 
 Json = dict[str, Any]
 PINGS = ("--slave_ping_timeout=500ms", "--max_slave_ping_timeouts=4")
@@ -305,44 +303,3 @@ def test_a_daemon_ends_if_its_port_is_taken(mesos: Mesos) -> None:
     _replace(slave, f"--port={slave.port}", f"--port={master.port}")
     assert slave.start().ends() == 1
     assert f"Failed to bind on 127.0.0.1:{master.port}: Address already in use" in slave.text()
-
-
-@contextmanager
-def relay(target: str) -> Iterator[tuple[str, Callable[[], None]]]:
-    """Run a TCP relay to `host:port`. Yield its address, and a function that cuts its connections for good."""
-    host, _, port = target.partition(":")
-    listener = socket.create_server(("127.0.0.1", 0))
-    ends: list[socket.socket] = []
-
-    def pump(source: socket.socket, sink: socket.socket) -> None:
-        with source, sink:
-            try:
-                while data := source.recv(65536):
-                    sink.sendall(data)
-                sink.shutdown(socket.SHUT_RDWR)
-            except OSError:
-                return  # cut
-
-    def accept() -> None:
-        while True:
-            try:
-                near, _ = listener.accept()
-            except OSError:
-                return  # cut
-            far = socket.create_connection((host, int(port)))
-            ends.extend((near, far))
-            for pair in ((near, far), (far, near)):
-                threading.Thread(target=pump, args=pair, daemon=True).start()
-
-    def cut() -> None:
-        for end in (listener, *ends):
-            with suppress(OSError):  # closed already
-                end.shutdown(socket.SHUT_RDWR)
-
-    thread = threading.Thread(target=accept)
-    thread.start()
-    with listener:
-        yield f"127.0.0.1:{listener.getsockname()[1]}", cut
-        cut()
-        thread.join(timeout=10)
-        assert not thread.is_alive()

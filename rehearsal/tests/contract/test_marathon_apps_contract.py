@@ -125,7 +125,7 @@ def test_a_body_that_is_not_json_is_refused(marathon: Instance) -> None:
     assert answer.json()["message"] == "Invalid JSON"
     assert isinstance(answer.json()["details"], str)
     empty = marathon.ask("POST", "/v2/apps", "")
-    assert (empty.status_code, empty.json()) == (400, {"message": "Please specify data in JSON format"})
+    assert (empty.status_code, empty.json()["message"]) == (400, "Please specify data in JSON format")
     other = requests.post(f"{marathon.url}/v2/apps", "id: a", headers={"Content-Type": "text/plain"}, timeout=20)
     assert other.status_code == 415
 
@@ -248,8 +248,10 @@ def test_a_post_extracts_only_archives_and_a_put_all_uris(marathon: Instance) ->
     assert marathon.app(name)["fetch"] == [{"uri": uris[1], "extract": True, "executable": False, "cache": False}]
 
 
-def test_readiness_checks_are_kept_with_their_defaults(marathon: Instance) -> None:
-    app = marathon.deploy({"id": fresh("ready"), **SLEEP, "instances": 0, "readinessChecks": [{"path": "/up"}]})
+def test_a_deployment_ends_when_the_readiness_check_succeeds(marathon: Instance) -> None:
+    ports, checks = [{"port": 0, "name": "http-api"}], [{"path": "/up", "intervalSeconds": 2, "timeoutSeconds": 1}]
+    app = marathon.deploy({"id": fresh("ready"), **SERVE, "portDefinitions": ports, "readinessChecks": checks})
     assert_is("App", app)
     (check,) = app["readinessChecks"]
-    assert (check["path"], check["portName"], check["intervalSeconds"]) == ("/up", "http-api", 30)
+    assert (check["path"], check["portName"], check["httpStatusCodesForReady"]) == ("/up", "http-api", [200])
+    assert requests.get(address(app["tasks"][0]), timeout=5).ok

@@ -56,16 +56,14 @@ def test_a_required_port_is_used(marathon: Instance) -> None:
 # Health checks
 
 
-def test_a_deployment_ends_when_all_health_checks_succeed(marathon: Instance) -> None:
-    name = fresh("healthy")
-    check = {"gracePeriodSeconds": 20, "intervalSeconds": 1, "timeoutSeconds": 2, "maxConsecutiveFailures": 2}
-    checks = [{"protocol": "HTTP", "path": "/", **check}, {"protocol": "TCP", **check}]
-    app = marathon.deploy({"id": name, **SERVE, "healthChecks": checks})
+def test_a_deployment_ends_when_the_first_health_check_succeeds(marathon: Instance) -> None:
+    checks = [{"protocol": "HTTP", "intervalSeconds": 600}, {"protocol": "TCP", "intervalSeconds": 1}]
+    app = marathon.deploy({"id": fresh("healthy"), **SERVE, "healthChecks": checks})
     assert (app["tasksHealthy"], app["tasksUnhealthy"]) == (1, 0)
     assert_is("App", app)
     (task,) = app["tasks"]
     results = task["healthCheckResults"]
-    assert [result["alive"] for result in results] == [True, True]
+    assert [result["alive"] for result in results] == [True]
     assert results[0].keys() >= {"consecutiveFailures", "firstSuccess", "lastSuccess", "lastFailure", "taskId"}
 
 

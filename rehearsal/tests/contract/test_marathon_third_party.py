@@ -61,6 +61,8 @@ def test_an_app_from_its_creation_to_its_deletion(client: MarathonClient) -> Non
     (version,) = client.list_versions(name)
     assert client.get_version(name, version).cmd == SERVER
     assert client.kill_task(name, tasks[0].id).id == tasks[0].id
+    eventually(lambda: tasks[0].id not in [task.id for task in client.list_tasks(name)], "the killed task ends")
+    eventually(lambda: client.get_app(name).tasks_healthy == 2, "it is replaced, and the app is no longer locked")
     assert client.kill_given_tasks([tasks[1].id], scale=True)
     settle(client)
     assert client.get_app(name).instances == 1

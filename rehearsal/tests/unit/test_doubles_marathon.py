@@ -10,6 +10,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from hypothesis import given, settings
@@ -18,14 +19,15 @@ from recordings import CONVERSATION, recorded
 
 from rehearsal import rpms
 from rehearsal.doubles.common.http import Request, Response
-from rehearsal.doubles.marathon import zk
+from rehearsal.doubles.marathon import validation, zk
 from rehearsal.doubles.marathon.api import Api
 from rehearsal.doubles.marathon.apps import Clock, assign_ports, updated
 from rehearsal.doubles.marathon.deployments import Deployment, replace, scale
-from rehearsal.doubles.marathon.errors import Refused
+from rehearsal.doubles.marathon.errors import Refused, refuse_invalid
 from rehearsal.doubles.marathon.flags import Flags
+from rehearsal.doubles.marathon.groups import Root
 from rehearsal.doubles.marathon.mesos import Masters
-from rehearsal.doubles.marathon.scheduler import Delay, Scheduler
+from rehearsal.doubles.marathon.scheduler import Delay, Leadership, Scheduler
 from rehearsal.doubles.marathon.tasks import Offer, Task
 
 Json = dict[str, Any]
@@ -33,6 +35,7 @@ Json = dict[str, Any]
 
 def make_app(before: Json | None = None, **update: Any) -> Json:
     app = updated(before, "/app", {"cmd": "true", **update})
+    refuse_invalid(validation.of_single_app(app))
     assign_ports(app, before, (), 10000, 20000)
     version = Clock().version()
     return {**app, "version": version, "versionInfo": {"lastScalingAt": version, "lastConfigChangeAt": version}}
@@ -49,7 +52,7 @@ def make_task(number: int, version: str, *, running: bool = True) -> Task:
 
 @settings(max_examples=60)
 @given(
-    instances=st.integers(0, 8),
+    instances=st.integers(1, 8),
     old=st.integers(0, 12),
     least=st.floats(0, 1),
     over=st.floats(0, 1),
@@ -74,7 +77,7 @@ def test_an_upgrade_stays_within_its_limits_and_ends(
         for _ in range(moves.launch):
             tasks.append(make_task(launched, app["version"], running=False))
             launched += 1
-        serving = sum(task.healthy(app) for task in tasks if task.live)
+        serving = sum(task.ready(app) for task in tasks if task.live)
         assert serving >= min(needed, old)
         assert len(tasks) <= most
         killed = [task for task in tasks if not task.live]
@@ -153,6 +156,9 @@ class Memory(zk.Store):
     def put(self, key: str, value: Json) -> None:
         self.values[key] = value
 
+    def remove(self, key: str) -> None:
+        self.values.pop(key, None)
+
     def keys(self, prefix: str) -> list[str]:
         return [key for key in self.values if key.startswith(prefix)]
 
@@ -162,19 +168,21 @@ FLAGS = Flags(["--master", "127.0.0.1:1"], {})
 
 def lead(**stored: Json) -> Scheduler:
     """Return the scheduler of a leader that finds these values in the store."""
-    return Scheduler(FLAGS, Memory(**stored), Masters("127.0.0.1:1", 10), "http://m:8080", lambda: None)
+    return Scheduler(FLAGS, Memory(**stored), Masters("127.0.0.1:1", 10), "http://m:8080", Mock(Leadership))
 
 
 def test_a_stored_deployment_overrides_the_stored_apps() -> None:
     """It is written first, so the apps may lack its change."""
     app = make_app(instances=2)
-    starting = Deployment.plan("v", "/app", None, app)
+    starting = Deployment.plan(Root("u"), Root("v").with_apps({"/app": app}))
     starting.step = 1
-    scheduler = lead(deployment_1=starting.kept(), group_root={"apps": {}})
+    scheduler = lead(deployment_1=starting.kept(), group_root={"version": "u", "apps": {}})
     assert [(missing["id"], count) for missing, count, _ in scheduler.waiting()] == [("/app", 2)]
-    stopping = Deployment.plan("v", "/app", app, None)
+    stopping = Deployment.plan(Root("u").with_apps({"/app": app}), Root("v"))
     task = make_task(1, app["version"])
-    scheduler = lead(deployment_1=stopping.kept(), group_root={"apps": {"/app": app}}, task_1=task.kept())
+    scheduler = lead(
+        deployment_1=stopping.kept(), group_root={"version": "u", "apps": {"/app": app}}, task_1=task.kept()
+    )
     assert scheduler.apps == {}
     assert [moves.kill for moves in scheduler._moves().values()] == [(scheduler.tasks["app.1"],)]
 
@@ -182,6 +190,19 @@ def test_a_stored_deployment_overrides_the_stored_apps() -> None:
 def test_tasks_of_a_deleted_app_are_killed() -> None:
     scheduler = lead(task_1=make_task(1, "v").kept())
     assert [moves.kill for moves in scheduler._moves().values()] == [(scheduler.tasks["app.1"],)]
+
+
+def test_tasks_of_an_app_that_is_changed_to_no_instances_end_at_the_periodic_scaling() -> None:
+    app = make_app()
+    scheduler = lead(group_root={"version": "u", "apps": {"/app": app}}, task_1=make_task(1, app["version"]).kept())
+    with scheduler.lock:
+        scheduler.deploy(scheduler.root.with_apps({"/app": {**app, "mem": 17, "instances": 0}}), "/", force=False)
+        for _ in range(2):
+            scheduler._tick()
+        assert (scheduler.deployments, scheduler.tasks["app.1"].live) == ({}, True)
+        scheduler._next_scaling = 0.0
+        scheduler._tick()
+    assert not scheduler.tasks["app.1"].live
 
 
 def test_inverse_offers_are_ignored() -> None:
@@ -193,7 +214,7 @@ def test_inverse_offers_are_ignored() -> None:
 
 def test_the_delay_after_a_failure_grows_until_it_is_over() -> None:
     """RateLimiterActor of 1.1 removes delays every 10 s: a crash per day must not end in delays of an hour."""
-    scheduler = lead(group_root={"apps": {"/app": make_app(), "/other": make_app()}})
+    scheduler = lead(group_root={"version": "u", "apps": {"/app": make_app(), "/other": make_app()}})
     present = time.monotonic()
     scheduler.delays = {"/app": Delay(3600.0, present - 1), "/other": Delay(3600.0, present + 3600)}
     scheduler._tick()
@@ -208,7 +229,7 @@ def test_the_delay_after_a_failure_grows_until_it_is_over() -> None:
 
 @pytest.mark.parametrize("body", [{"id": 5}, [], [5]])
 def test_a_malformed_update_is_refused(body: object) -> None:
-    api = Api(lead(), FLAGS, "m:8080", lambda: None)
+    api = Api(lead(), FLAGS, "m:8080")
     answer = api.answer(Request("PUT", "/v2/apps/a", {}, json.dumps(body).encode(), ("client", 1)))
     assert isinstance(answer, Response)
     assert answer.status == 400
@@ -319,7 +340,7 @@ def test_the_command_line_overrides_the_environment_and_the_defaults() -> None:
 
 @pytest.mark.parametrize("url", ["localhost:2181/marathon", "zk://host/marathon", "zk://host:2181", "zk://a:1,b/m"])
 def test_a_zookeeper_url_needs_hosts_with_ports_and_a_path(url: str) -> None:
-    with pytest.raises(ValueError, match=r"is not of the form zk://|has no port"):
+    with pytest.raises(ValueError, match=r"Validation failure for 'zk' option|expected host:port"):
         zk.connect(url, 10)
 
 

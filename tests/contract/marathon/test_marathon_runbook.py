@@ -95,8 +95,10 @@ def test_a_deployment_that_cannot_end_is_explained(client: Marathon, marathon: I
 def test_a_failing_app_is_explained_by_its_failure(client: Marathon) -> None:
     app = {"id": fresh("fails"), "cmd": "exit 3", "cpus": 0.01, "mem": 16, "backoffSeconds": 3}
     app["healthChecks"] = [{"protocol": "TCP"}]  # without one the deployment ends as soon as Mesos reports that it runs
+    change = client.put(app)
+    eventually(lambda: client.app(app["id"]).get("lastTaskFailure"), "a task fails")
     with pytest.raises(DeploymentFailed, match="Command exited with status 3"):
-        follow(client, client.put(app), deadline=4)
+        follow(client, change, deadline=1)
 
 
 def test_refusals_raise_named_errors(client: Marathon) -> None:

@@ -4,17 +4,21 @@ RUNBOOK_CONTRACT_REGISTRY (a base URL) is a real registry with deletion enabled 
 images of a few bytes below `contract-…/` and delete their manifests at the end. RUNBOOK_CONTRACT_REGISTRY_CA
 is the file of its CA, if it speaks TLS. Without them, registries of Debian's package docker-registry (2.8.2) run on the
 loopback; those with other settings (read-only, TLS, tokens, …) do so in any case.
+RUNBOOK_CONTRACT_REGISTRY_COMMAND replaces that package: a command that serves with the configuration file after it.
 """
 
 from __future__ import annotations
 
 import os
+import shlex
+import subprocess
 import time
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 import registry_daemon
+from programs import real_command
 from registry_daemon import Pusher, running
 
 from runbook.services.registry import Registry
@@ -23,7 +27,19 @@ from runbook.services.registry import Registry
 @pytest.fixture(scope="session")
 def binary(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The program of a real registry."""
-    return registry_daemon.program(tmp_path_factory.mktemp("docker-registry"))
+    directory = tmp_path_factory.mktemp("docker-registry")
+    if not (command := real_command("registry")):
+        return registry_daemon.program(directory)
+    program = directory / registry_daemon.PACKAGE
+    program.write_text(f'#!/bin/sh\n[ "$1" != serve ] || shift\nexec {shlex.join(command)} "$@"\n')  # `serve` is of 2.4
+    program.chmod(0o755)
+    return program
+
+
+@pytest.fixture(scope="session")
+def is_2_3(binary: Path) -> bool:
+    """Whether that program is the document's release, which has neither OCI images nor a limit for the catalog."""
+    return " v2.3." in subprocess.run([binary, "--version"], capture_output=True, text=True, check=True).stdout
 
 
 @pytest.fixture(scope="session")

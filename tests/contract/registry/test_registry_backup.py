@@ -13,7 +13,17 @@ import pytest
 from backup_parts import restored, saved, summaries
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, utils
-from registry_daemon import OCI_INDEX, OCI_MANIFEST, Pusher, Running, digest, layer, running
+from registry_daemon import (
+    DOCKER_LIST,
+    DOCKER_MANIFEST,
+    OCI_INDEX,
+    OCI_MANIFEST,
+    Pusher,
+    Running,
+    digest,
+    layer,
+    running,
+)
 
 from runbook.errors import BackupError, DigestMismatch, StepFailed
 from runbook.operations.backup.registry import RegistryPart, SavedRegistry
@@ -30,14 +40,15 @@ SHARED, OWN = layer("shared", 1 << 20), layer("own")
 
 
 @pytest.fixture
-def daemon(binary: Path, tmp_path: Path) -> Iterator[Running]:
+def daemon(binary: Path, is_2_3: bool, tmp_path: Path) -> Iterator[Running]:
     """A registry with two tags in `a`, and an index of two images without tags in `team/b`."""
     with running(binary, tmp_path / "registry", **SETTINGS) as registry:
         pusher = Pusher(registry.url)
         pusher.image("a", "1", (SHARED, OWN))
         pusher.image("a", "2", (SHARED,))
-        images = [pusher.image("team/b", None, (SHARED,), kind=OCI_MANIFEST, architecture=name) for name in "xy"]
-        pusher.index("team/b", "all", images, kind=OCI_INDEX)
+        image, index = (DOCKER_MANIFEST, DOCKER_LIST) if is_2_3 else (OCI_MANIFEST, OCI_INDEX)
+        images = [pusher.image("team/b", None, (SHARED,), kind=image, architecture=name) for name in "xy"]
+        pusher.index("team/b", "all", images, kind=index)
         yield registry
 
 

@@ -24,8 +24,10 @@ def test_all_clients_return_the_same_catalog(
         assert client in output
 
 
-def test_each_tool_copies_all_layers(binary: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_each_tool_copies_all_layers(binary: Path, is_2_3: bool, monkeypatch: pytest.MonkeyPatch) -> None:
     """The test of the benchmark of znodes has the other rows of the runbook."""
+    if is_2_3:
+        pytest.skip("the benchmark pushes OCI images")
     monkeypatch.setenv("PATH", f"{binary.parent}:{os.environ['PATH']}")
     monkeypatch.setattr(backup_registry, "REPOSITORIES", ("team/a", "team/b"))
     monkeypatch.setattr(backup_registry, "TAGS", ("1",))

@@ -66,7 +66,7 @@ def test_a_manifest_list_is_not_converted(client: Registry, pusher: Pusher, grou
     pushed = pusher.index(name, "all", members)
     url = f"{pusher.url}/v2/{name}/manifests/all"
     other = pusher.session.get(url, headers={"Accept": DOCKER_MANIFEST}, timeout=10)
-    assert other.headers["Docker-Content-Digest"] == members[0]["digest"]
+    assert digest(other.content) == members[0]["digest"]
 
     index = client.manifest(name, "all")
     assert (index.media_type, index.digest) == (DOCKER_LIST, pushed["digest"])
@@ -87,17 +87,21 @@ def test_oci_images_and_indexes_are_read(client: Registry, pusher: Pusher, group
     assert client.digest(name, "index") == pushed["digest"]
 
 
-def test_an_image_converted_to_schema_1_has_the_announced_digest(pusher: Pusher, group: str) -> None:
-    """Docker before 1.10 gets it. Its digest is that of the signed content, without the signatures."""
+def test_an_image_converted_to_schema_1_has_the_digest_of_its_content(pusher: Pusher, group: str) -> None:
+    """Docker before 1.10 gets it. Its digest is that of the signed content, without the signatures.
+
+    2.3.0 announces the digest of the stored manifest instead.
+    """
     name = f"{group}/app"
-    pusher.image(name, "1.0", (BASE, ONE))
+    stored = pusher.image(name, "1.0", (BASE, ONE))
     answer = pusher.session.get(f"{pusher.url}/v2/{name}/manifests/1.0", timeout=10)
     if answer.status_code == 404:
         pytest.skip("the registry under test does not convert to schema 1")
     assert answer.headers["Content-Type"] == SCHEMA1_SIGNED
-    announced = answer.headers["Docker-Content-Digest"]
-    assert manifest_digest(answer.content, SCHEMA1_SIGNED) == announced != digest(answer.content)
-    manifest = Manifest.parse(name, answer.content, SCHEMA1_SIGNED, announced)
+    computed = manifest_digest(answer.content, SCHEMA1_SIGNED)
+    assert computed != digest(answer.content)
+    assert answer.headers["Docker-Content-Digest"] in (computed, stored["digest"])
+    manifest = Manifest.parse(name, answer.content, SCHEMA1_SIGNED, computed)
     assert [layer.digest for layer in manifest.layers][:2] == [digest(BASE), digest(ONE)]
     assert manifest.total is None
     config = ImageConfig.of_schema1(manifest)

@@ -62,13 +62,13 @@ def test_a_read_only_registry_is_reported(binary: Path, tmp_path: Path) -> None:
         assert client.tags("app") == ["1.0"]
 
 
-def test_the_page_size_of_the_registry_is_respected(binary: Path, tmp_path: Path) -> None:
+def test_the_page_size_of_the_registry_is_respected(binary: Path, is_2_3: bool, tmp_path: Path) -> None:
     with running(binary, tmp_path, catalog={"maxentries": 2}) as registry, Registry(registry.url) as client:
         names = [f"app{number}" for number in range(5)]
         for name in names:
             Pusher(registry.url).image(name, "1.0", (ONE,))
         assert list(client.repositories()) == names
-        assert next(client.catalog(100)) == names[:2]
+        assert next(client.catalog(100)) == (names if is_2_3 else names[:2])
 
 
 # TLS and htpasswd
@@ -200,10 +200,10 @@ def with_tokens(binary: Path, directory: Path, grants: dict[str, set[str]]) -> I
         yield registry.url, server
 
 
-def test_a_token_is_requested_once_for_each_scope(binary: Path, tmp_path: Path) -> None:
+def test_a_token_is_requested_once_for_each_scope(binary: Path, is_2_3: bool, tmp_path: Path) -> None:
     grants = {
         "registry:catalog": {"*"},
-        "repository:app": {"pull", "push", "delete"},
+        "repository:app": {"pull", "push", "*" if is_2_3 else "delete"},
         "repository:other": {"pull", "push"},
     }
     with (

@@ -14,6 +14,8 @@ from urllib.parse import parse_qs, urlsplit
 
 Json = dict[str, Any]
 JSON_TYPE = "application/json"
+CHUNKED = {"Transfer-Encoding": "chunked"}
+"""The header of a `Response` that is sent as one chunk, without its length."""
 
 
 @dataclass(frozen=True)
@@ -91,7 +93,11 @@ class _Connection(BaseHTTPRequestHandler):
         headers = {name.lower(): value for name, value in self.headers.items()}
         body = self.rfile.read(int(headers.get("content-length", "0")))
         answer = self.server.answer(Request(self.command, self.path, headers, body, self.client_address))
-        if isinstance(answer, Response):
+        if isinstance(answer, Response) and CHUNKED.items() <= answer.headers.items():
+            self._send_head(answer.status, answer.headers)
+            chunk = b"%x\r\n%b\r\n" % (len(answer.body), answer.body) if answer.body else b""
+            self.wfile.write(b"" if self.command == "HEAD" else chunk + b"0\r\n\r\n")
+        elif isinstance(answer, Response):
             self._send_head(answer.status, {**answer.headers, "Content-Length": str(len(answer.body))})
             self.wfile.write(b"" if self.command == "HEAD" else answer.body)
         else:

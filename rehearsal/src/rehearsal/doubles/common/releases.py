@@ -17,7 +17,12 @@ These differences were read in the sources; no recording confirms them.
 | --- | --- |
 | the election is a latch of Curator below `leader-curator` | `ZookeeperConf.scala` |
 | a standby redirects the event stream, and answers 502 without a leader | `LeaderProxyFilter.scala` |
+| a standby adds no Content-Type, and answers 504 if the leader is silent | `api/forwarder` |
+| an app may depend on any other, and bridged apps may share a service port | `AppDefinition.scala`, `Group.scala` |
 | it runs as the user marathon, with the variables in /etc/default/marathon only | `tools/packager` |
+
+In the later Marathon, a killed task does not lock its app, a deployment waits for all health checks, and credentials
+in `--zk` are used. It stays the leader while its connection to ZooKeeper or to the master is interrupted.
 """
 
 import os

@@ -6,21 +6,28 @@ ZooKeeper below `/marathon/state`, under Marathon's names, but in JSON where Mar
 tens of tasks.
 
 - `daemon`: the program, with `flags`, `web` (HTTP) and `zk` (election and state)
-- `api`: the REST API, with `events`, the event bus
-- `scheduler`: the state of the leader and what follows from it, with `deployments`, `tasks`, `health` and `mesos`
-- `apps`: app definitions with defaults, validation and updates
+- `api`: the REST API, with `groups_api` and `events`, the event bus
+- `scheduler`: the state of the leader and what follows from it, with `deployments`, `tasks`, `health`, `readiness` and
+  `mesos`
+- `apps` and `groups`: definitions with defaults and updates; `schema` and `validation` check them
 
-Not implemented and refused: groups, COMMAND and HTTPS health checks, persistent volumes, IP per task, event callbacks,
-plugins and HTTPS, and LIKE and UNLIKE without a valid expression.
+Its answers are compared with recordings of 1.1.1 (rehearsal/tests/contract/test_marathon_recorded.py). It has the
+faults of that release, too; `common/releases.py` lists those that the later release lacks.
+
+Not implemented and refused: COMMAND and HTTPS checks, external volumes, versions and dry runs of groups, event
+callbacks, plugins and HTTPS, and LIKE and UNLIKE without a valid expression.
 
 Differences from 1.1.1 that it does not report:
 
-- It accepts what 1.1.1 refuses: a port given twice, empty or other resource roles, `type` MESOS with `docker`, the
-  network USER, protocols other than tcp and udp, ill-named port definitions, an app below an app, bad label selectors.
-- Answers have no text form of tasks, no headers against caching, and a relative `Location`. Dependencies are made
-  absolute, but order nothing. Globs in ids and sets in label selectors are not supported.
-- There are no events for added or removed health checks and for the registration of the scheduler. Only the root group
-  exists.
+- It accepts what 1.1.1 refuses: the network USER, protocols other than tcp and udp, bad label selectors.
+- An app with a persistent volume gets no task, and one with `ipAddress` runs on the host's network.
+- A deployment never gets stuck after a change of leader. A new leader continues it at its current step, and scales all
+  apps at once. A rollback keeps the groups that the deployment created.
+- A leader ends 5 s after it has lost ZooKeeper, not at its first failed attempt to reconnect. It abdicates when its
+  connection to the master closes, not when ZooKeeper reports that.
+- All groups have the version of the root group, and `embed` has no effect on them. Globs in ids and sets in label
+  selectors are not supported.
+- There are no events for removed health checks, for refused changes and for the registration of the scheduler.
 - Not served: PUT of several apps, schemas, plugins, artifacts and subscriptions below `/v2`, `/logging`, `/status`,
   `/help`, `/ui`, HEAD and OPTIONS.
 """

@@ -3,84 +3,84 @@
 Sources: Marathon's documentation, 'REST API'; its classes in `api/v2` and Formats.scala of 1.1.1.
 """
 
-import copy
 import re
-import uuid
+from collections import Counter
 from collections.abc import Callable, Iterable
 from datetime import datetime
 from urllib.parse import unquote
 
-from ..common.http import JSON_TYPE, Json, Request, Response
-from .apps import absolute, read, timestamp, updated
+from ..common.http import CHUNKED, JSON_TYPE, Json, Request, Response
+from . import validation
+from .apps import created, read, updated
 from .deployments import Deployment
-from .errors import Refused, malformed, unknown_app
+from .errors import Refused, malformed, refuse_invalid, unknown_app
 from .flags import VERSION, Flags
+from .groups_api import GroupsApi
+from .ids import absolute, parent
 from .scheduler import Scheduler
 from .tasks import Task
-from .web import Answer, Stream, jetty_error, message, reply
+from .web import JETTY_NO_CACHE, PREFERRED_JSON, Answer, Stream, jetty_error, message, refusal, reply
 
 Handler = Callable[..., Answer]
 
 
 class Api:
-    """The REST API for the state of a scheduler.
+    """The REST API for the state of a scheduler. `address` is the `host:port` of this instance."""
 
-    `address` is the `host:port` of this instance, and `abdicate` ends its leadership.
-    """
-
-    def __init__(self, scheduler: Scheduler, flags: Flags, address: str, abdicate: Callable[[], None]) -> None:
+    def __init__(self, scheduler: Scheduler, flags: Flags, address: str) -> None:
         self._scheduler = scheduler
         self._flags = flags
         self._address = address
-        self._abdicate = abdicate
-        app = r"/v2/apps/(.+)"
-        routes: list[tuple[str, str, Handler]] = [
-            ("GET", "/v2/apps", self._list),
-            ("POST", "/v2/apps", self._create),
-            ("GET", f"{app}/versions/(.+)", self._version),
-            ("GET", f"{app}/versions", self._versions),
-            ("POST", f"{app}/restart", self._restart),
-            ("GET", f"{app}/tasks", self._tasks_of),
-            ("DELETE", f"{app}/tasks/([^/]+)", self._kill_task),
-            ("DELETE", f"{app}/tasks", self._kill_tasks_of),
-            ("GET", app, self._show),
-            ("PUT", app, self._put),
-            ("DELETE", app, self._delete),
-            ("GET", "/v2/tasks", self._tasks),
-            ("POST", "/v2/tasks/delete", self._kill_tasks),
-            ("GET", "/v2/deployments", self._deployments),
-            ("DELETE", "/v2/deployments/([^/]+)", self._cancel),
-            ("GET", "/v2/queue", self._queue),
-            ("DELETE", "/v2/queue/(.+)/delay", self._reset_delay),
-            ("GET", "/v2/info", self._info),
-            ("GET", "/v2/leader", lambda request: reply({"leader": self._address})),
-            ("DELETE", "/v2/leader", self._delete_leader),
-            ("GET", "/v2/events", self._events),
-            ("GET", "/ping", lambda request: Response(200, b"pong\n", {"Content-Type": "text/plain"})),
-            ("GET", "/metrics", self._metrics),
-            ("GET", "/", self._front),
-        ]
-        self._routes = [(method, re.compile(f"{path}/?"), handler) for method, path, handler in routes]
+        app, groups = r"/v2/apps/(.+)", GroupsApi(scheduler, f"http://{address}")
+        routes: dict[str, dict[str, Handler]] = {
+            "/v2/apps": {"GET": self._list, "POST": self._create},
+            f"{app}/versions/(.+)": {"GET": self._version},
+            f"{app}/versions": {"GET": self._versions},
+            f"{app}/restart": {"POST": self._restart},
+            f"{app}/tasks": {"GET": self._tasks_of, "DELETE": self._kill_tasks_of},
+            f"{app}/tasks/([^/]+)": {"DELETE": self._kill_task},
+            app: {"GET": self._show, "PUT": self._put, "DELETE": self._delete},
+            "/v2/groups(/.*|)": {
+                "GET": groups.show,
+                "POST": groups.create,
+                "PUT": groups.change,
+                "DELETE": groups.delete,
+            },
+            "/v2/tasks": {"GET": self._tasks},
+            "/v2/tasks/delete": {"POST": self._kill_tasks},
+            "/v2/deployments": {"GET": self._deployments},
+            "/v2/deployments/([^/]+)": {"DELETE": self._cancel},
+            "/v2/queue": {"GET": self._queue},
+            "/v2/queue/(.+)/delay": {"DELETE": self._reset_delay},
+            "/v2/info": {"GET": self._info},
+            "/v2/leader": {"GET": lambda request: reply({"leader": self._address}), "DELETE": self._delete_leader},
+            "/v2/events": {"GET": self._events},
+            "/ping": {"GET": self._ping},
+            "/metrics": {"GET": self._metrics},
+            "/": {"GET": self._front},
+        }
+        self._routes = [(re.compile(f"{path}/?"), handlers) for path, handlers in routes.items()]
 
     def answer(self, request: Request) -> Answer:
         """Answer a request. Raises KazooException if the store fails."""
+        try:
+            with self._scheduler.lock:
+                return self._dispatch(request)
+        except Refused as refused:
+            return refusal(refused)
+
+    def _dispatch(self, request: Request) -> Answer:
+        """The first path that matches decides, so an app whose id ends in `/tasks` can be neither read nor changed."""
         path = unquote(request.path)
         content_type = request.headers.get("content-type", JSON_TYPE).partition(";")[0].strip().lower()
-        if request.body and content_type != JSON_TYPE:
-            return jetty_error(415, path, "Unsupported Media Type")
-        is_known = False
-        for method, pattern, handler in self._routes:
+        for pattern, handlers in self._routes:
             if match := pattern.fullmatch(path):
-                is_known = True
-                if method == request.method:
-                    try:
-                        with self._scheduler.lock:
-                            return handler(request, *match.groups())
-                    except Refused as refused:
-                        return reply(refused.body, refused.status)
-        if is_known:
-            return jetty_error(405, path, f"HTTP method {request.method} is not supported by this URL")
-        return message(404, f"URI not found: {path}")
+                if request.method not in handlers:
+                    raise Refused(405, {"message": None})
+                if content_type != JSON_TYPE and path.startswith(("/v2/apps", "/v2/tasks/delete")):
+                    raise Refused(415, {"message": "Unsupported Media Type"})
+                return handlers[request.method](request, *match.groups())
+        raise Refused(404, {"message": f"URI not found: {path}"})
 
     # Apps
 
@@ -92,26 +92,26 @@ class Api:
             if all(part.lower() in app["id"].lower() for part in request.values("id"))
             and all(_selects(selector, app["labels"]) for selector in selectors)
         ]
-        embeds = {re.sub("^apps?[.]", "", embed) for embed in request.values("embed")}
-        return reply({"apps": [self._show_app(app, embeds) for app in apps]})
+        return reply({"apps": [self._show_app(app, _embeds(request)) for app in apps]})
 
     def _show(self, request: Request, name: str) -> Answer:
-        return reply({"app": self._show_app(self._scheduler.app(absolute(name)), {"failures"})})
+        return reply({"app": self._show_app(self._scheduler.app(absolute(name)), {"failures", *_embeds(request)})})
 
     def _create(self, request: Request) -> Answer:
         update = read(request.body)
         if not isinstance(update.get("id"), str) or not update["id"]:
             raise malformed("/id", "error.expected.jsstring" if "id" in update else "error.path.missing")
         app_id = absolute(update["id"])
+        app = created(app_id, update, base=app_id)
+        refuse_invalid(validation.of_single_app(app), thrown=False)
         if app_id in self._scheduler.apps:
-            return message(409, f"An app with id [{app_id}] already exists.")
-        app = updated(None, app_id, update, posted=True)
-        as_read = copy.deepcopy(app)  # without service ports
+            raise Refused(409, {"message": f"An app with id [{app_id}] already exists."})
+        deployment = self._deploy(app_id, app, force=request.flag("force"))
+        app = {**app, "version": deployment.version}  # without service ports
         self._publish_post(request, app)
-        deployment = self._scheduler.deploy(app_id, app, force=request.flag("force"))
         counts = dict.fromkeys(("tasksStaged", "tasksRunning", "tasksHealthy", "tasksUnhealthy"), 0)
-        created = {"version": deployment.version, **counts, "deployments": [{"id": deployment.id}], "tasks": []}
-        return reply({**as_read, **created}, 201, Location=app_id)
+        shown = {**app, **counts, "deployments": [{"id": deployment.id}], "tasks": []}
+        return reply(shown, 201, Location=f"http://{self._address}/v2/apps{app_id}")
 
     def _put(self, request: Request, name: str) -> Answer:
         """Create or change the app in the path. An id in the body has no effect."""
@@ -125,22 +125,29 @@ class Api:
         if before and given == {"version"}:
             after = self._find_version(app_id, update["version"])
             if after is None:
-                raise unknown_app(app_id)
+                raise unknown_app(app_id, thrown=True)
         else:
             after = updated(before, app_id, update)
-        deployment = self._scheduler.deploy(app_id, after, force=request.flag("force"))
+            refuse_invalid(validation.of_fields(after), thrown=False)
+            refuse_invalid(validation.of_single_app(after))
+        deployment = self._deploy(app_id, after, force=request.flag("force"))
         self._publish_post(request, self._scheduler.app(app_id))
         if before is None:
-            return _deployed(deployment, 201, Location=app_id)
-        return _deployed(deployment)
+            return reply(deployment.receipt(), 201, Location=f"http://{self._address}/v2/apps{app_id}")
+        return reply(deployment.receipt())
 
     def _delete(self, request: Request, name: str) -> Answer:
-        app_id = self._scheduler.app(absolute(name))["id"]
-        return _deployed(self._scheduler.deploy(app_id, None, force=request.flag("force", default=True)))
+        app_id = self._scheduler.app(absolute(name), thrown=True)["id"]
+        return reply(self._deploy(app_id, None, force=request.flag("force", default=True)).receipt())
 
     def _restart(self, request: Request, name: str) -> Answer:
-        app = self._scheduler.app(absolute(name))
-        return _deployed(self._scheduler.deploy(app["id"], dict(app), force=request.flag("force"), restart=True))
+        app_id, root = self._scheduler.app(absolute(name), thrown=True)["id"], self._scheduler.root
+        return reply(
+            self._scheduler.deploy(root, parent(app_id), force=request.flag("force"), restart=app_id).receipt()
+        )
+
+    def _deploy(self, app_id: str, app: Json | None, *, force: bool) -> Deployment:
+        return self._scheduler.deploy(self._scheduler.root.with_apps({app_id: app}), parent(app_id), force=force)
 
     def _versions(self, request: Request, name: str) -> Answer:
         return reply({"versions": self._scheduler.versions(self._scheduler.app(absolute(name))["id"])})
@@ -165,10 +172,12 @@ class Api:
             **app,
             "tasksStaged": sum(task.started_at is None for task in tasks),
             "tasksRunning": sum(task.started_at is not None for task in tasks),
-            "tasksHealthy": sum(bool(task.health) and task.healthy(app) for task in tasks),
+            "tasksHealthy": sum(task.healthy() for task in tasks),
             "tasksUnhealthy": sum(task.unhealthy() for task in tasks),
             "deployments": [{"id": deployment.id} for deployment in self._scheduler.deployments_of(app["id"])],
         }
+        if "readiness" in embeds:
+            shown["readinessCheckResults"] = self._scheduler.readiness_of(app["id"])
         if embeds & {"tasks", "failures"}:
             shown["tasks"] = [task.to_json() for task in tasks]
         if embeds & {"lastTaskFailure", "failures"} and app["id"] in self._scheduler.failures:
@@ -182,6 +191,8 @@ class Api:
     # Tasks
 
     def _tasks(self, request: Request) -> Answer:
+        if request.headers.get("accept") == "text/plain":
+            return self._endpoints()
         states = {"running", "staging"}
         selected = states & {*request.values("status"), *request.values("status[]")} or states
         tasks = [
@@ -189,6 +200,16 @@ class Api:
         ]
         ports = {app["id"]: app["ports"] for app in self._scheduler.apps.values()}
         return reply({"tasks": [task.to_json(ports.get(task.app_id)) for task in tasks]})
+
+    def _endpoints(self) -> Answer:
+        """Answer with a line for each service port, which lists the addresses of the running tasks."""
+        lines = []
+        for app_id, app in self._scheduler.apps.items():
+            running = [task for task in self._scheduler.tasks_of(app_id) if task.started_at]
+            for number, port in enumerate(app["ports"]):
+                addresses = [f"{task.host}:{task.ports[number]}" for task in running if number < len(task.ports)]
+                lines.append("\t".join([app_id[1:].replace("/", "_"), str(port), *addresses, "\n"]))
+        return Response(200, "".join(lines).encode(), {"Content-Type": "text/plain", **CHUNKED})
 
     def _tasks_of(self, request: Request, name: str) -> Answer:
         tasks = self._scheduler.tasks_of(self._scheduler.app(absolute(name))["id"])
@@ -198,18 +219,18 @@ class Api:
         app_id = self._scheduler.app(absolute(name))["id"]
         tasks = self._scheduler.tasks_of(app_id)
         if self._scales(request, app_id):
-            return self._scale_down(request, {app_id: tasks})
-        self._kill(tasks)
+            return self._scale_down(request, tasks)
+        self._scheduler.kill_unless_locked(tasks)
         return reply({"tasks": [task.bare() for task in tasks]})
 
     def _kill_task(self, request: Request, name: str, task_id: str) -> Answer:
         app_id = self._scheduler.app(absolute(name))["id"]
         task = next((task for task in self._scheduler.tasks_of(app_id) if task.id == task_id), None)
         if self._scales(request, app_id):
-            return self._scale_down(request, {app_id: [task]} if task else {})
+            return self._scale_down(request, [task] if task else [])
         if task is None:
             return message(404, f"Task '{task_id}' does not exist")
-        self._kill([task])
+        self._scheduler.kill_unless_locked([task])
         return reply({"task": task.bare()})
 
     def _kill_tasks(self, request: Request) -> Answer:
@@ -218,15 +239,12 @@ class Api:
         if not isinstance(ids, list):
             raise malformed("/ids", "error.path.missing")
         if invalid := [task_id for task_id in ids if "." not in task_id]:
-            return message(400, f"Invalid task id '{invalid[0]}'.")
+            raise Refused(400, {"message": f"Invalid task id '{invalid[0]}'."})
         tasks = [task for task_id in ids if (task := self._scheduler.tasks.get(task_id))]
         if not scale:
-            self._kill(tasks)
+            self._scheduler.kill_unless_locked(tasks)
             return reply({"tasks": [{**task.bare(), "appId": task.app_id} for task in tasks]})
-        by_app: dict[str, list[Task]] = {}
-        for task in tasks:
-            by_app.setdefault(task.app_id, []).append(task)
-        return self._scale_down(request, by_app)
+        return self._scale_down(request, tasks)
 
     def _scales(self, request: Request, app_id: str | None = None) -> bool:
         """Return whether the request has `scale=true`: each killed task then reduces its app's instances by one.
@@ -238,30 +256,22 @@ class Api:
         if request.flag("wipe"):
             raise Refused(400, {"message": "You cannot use scale and wipe at the same time."})
         if app_id is not None and not self._scheduler.tasks_of(app_id):
-            raise unknown_app(app_id)
+            raise unknown_app(app_id, thrown=True)
         return True
 
-    def _scale_down(self, request: Request, by_app: dict[str, list[Task]]) -> Answer:
-        deployments = []
-        for app_id, tasks in by_app.items():
+    def _scale_down(self, request: Request, tasks: list[Task]) -> Answer:
+        changes: dict[str, Json | None] = {}
+        for app_id, count in Counter(task.app_id for task in tasks).items():
             app = self._scheduler.app(app_id)
-            target = {**app, "instances": max(0, app["instances"] - len(tasks))}
-            condemned = [task.id for task in tasks]
-            deployments.append(self._scheduler.deploy(app_id, target, force=request.flag("force"), condemned=condemned))
-        if deployments:
-            return _deployed(deployments[-1])
-        return reply({"version": timestamp(), "deploymentId": str(uuid.uuid4())})  # an empty deployment
-
-    def _kill(self, tasks: list[Task]) -> None:
-        """Kill tasks, except those of an app that is locked by a deployment."""
-        for task in tasks:
-            if not self._scheduler.deployments_of(task.app_id):
-                self._scheduler.kill(task)
+            changes[app_id] = {**app, "instances": max(0, app["instances"] - count)}
+        target, condemned = self._scheduler.root.with_apps(changes), [task.id for task in tasks]
+        return reply(self._scheduler.deploy(target, "/", force=request.flag("force"), condemned=condemned).receipt())
 
     # Deployments and queue
 
     def _deployments(self, request: Request) -> Answer:
-        return reply([deployment.to_json() for deployment in self._scheduler.deployments.values()])
+        deployments = self._scheduler.deployments.values()
+        return reply([deployment.to_json(self._scheduler.readiness_of) for deployment in deployments])
 
     def _cancel(self, request: Request, deployment_id: str) -> Answer:
         deployment = self._scheduler.deployments.get(deployment_id)
@@ -269,12 +279,9 @@ class Api:
             return message(404, f"DeploymentPlan {deployment_id} does not exist")
         if request.flag("force"):
             self._scheduler.cancel(deployment)
-            return Response(202)
-        before = dict(deployment.original) if deployment.original else None
-        if before is None and deployment.app_id not in self._scheduler.apps:
-            self._scheduler.cancel(deployment)
-            return _deployed(deployment)
-        return _deployed(self._scheduler.deploy(deployment.app_id, before, force=True))
+            return Response(202, headers={"Content-Type": PREFERRED_JSON})
+        reverted = self._scheduler.deploy(self._scheduler.root.with_apps(deployment.original), "/", force=True)
+        return reply(reverted.receipt())
 
     def _queue(self, request: Request) -> Answer:
         queue = [
@@ -293,7 +300,7 @@ class Api:
     # The instance
 
     def _info(self, request: Request) -> Answer:
-        flags = self._flags
+        flags, master = self._flags, self._scheduler.driver.master
         config: Json = {
             "master": flags["master"],
             "failover_timeout": flags.number("failover_timeout"),
@@ -314,7 +321,7 @@ class Api:
             "mesos_user": flags["mesos_user"],
             "leader_proxy_connection_timeout_ms": flags.number("leader_proxy_connection_timeout"),
             "leader_proxy_read_timeout_ms": flags.number("leader_proxy_read_timeout"),
-            "mesos_leader_ui_url": flags.get("mesos_leader_ui_url"),
+            "mesos_leader_ui_url": flags.get("mesos_leader_ui_url") or (f"http://{master}/" if master else None),
         }
         zookeeper: Json = {
             "zk": flags["zk"],
@@ -338,18 +345,18 @@ class Api:
         )
 
     def _delete_leader(self, request: Request) -> Answer:
-        self._abdicate()
+        self._scheduler.leadership.abdicate()
         return reply({"message": "Leadership abdicated"})
 
     def _events(self, request: Request) -> Answer:
         if "text/event-stream" not in request.headers.get("accept", ""):
             return jetty_error(405, request.path, "HTTP method GET is not supported by this URL")
-        headers = {
-            "Content-Type": "text/event-stream; charset=UTF-8",
-            "Cache-Control": "no-cache",
-            "Connection": "close",
-        }
+        headers = {"Content-Type": "text/event-stream;charset=utf-8", "Connection": "close"}
         return Stream(self._scheduler.events.stream(request.client[0]), headers)
+
+    def _ping(self, request: Request) -> Answer:
+        headers = {"Access-Control-Allow-Credentials": "true", "Content-Type": "text/plain;charset=iso-8859-1"}
+        return Response(200, b"pong\n", JETTY_NO_CACHE | headers)
 
     def _metrics(self, request: Request) -> Answer:
         running = [task.started_at is not None for task in self._scheduler.tasks.values()]
@@ -368,8 +375,8 @@ class Api:
         return Response(200, f"<!DOCTYPE html><title>Marathon</title><p>{text}".encode(), {"Content-Type": "text/html"})
 
 
-def _deployed(deployment: Deployment, status: int = 200, **headers: str) -> Answer:
-    return reply({"version": deployment.version, "deploymentId": deployment.id}, status, **headers)
+def _embeds(request: Request) -> set[str]:
+    return {re.sub("^apps?[.]", "", embed) for embed in request.values("embed")}
 
 
 def _selects(selector: str, labels: dict[str, str]) -> bool:

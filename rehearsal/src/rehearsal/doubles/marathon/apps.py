@@ -1,20 +1,20 @@
-"""App definitions: defaults, validation, updates, and which changes replace tasks.
+"""App definitions: defaults, updates, service ports, and which changes replace tasks.
 
 A definition is the JSON object that the API shows, with all defaults and an absolute id, but without the number of
 tasks and the deployments. Sources: `AppDefinition`, `AppUpdate` and `Container` of Marathon 1.1.
 """
 
 import json
-import posixpath
-import re
+import zlib
 from collections.abc import Collection
 from datetime import UTC, datetime, timedelta
+from itertools import chain, repeat
+from typing import Any
 
 from ..common.http import Json
-from .errors import Refused, invalid, malformed
-from .schema import OPERATORS, check_types
-
-ID_SEGMENT = r"(([a-z0-9]|[a-z0-9][a-z0-9\-]*[a-z0-9])\.)*([a-z0-9]|[a-z0-9][a-z0-9\-]*[a-z0-9])"
+from .errors import Refused, malformed
+from .ids import absolute
+from .schema import check_types
 
 DEFAULTS: Json = {
     "cmd": None,
@@ -63,7 +63,9 @@ READINESS_CHECK: Json = {
     "httpStatusCodesForReady": [200],
     "preserveLastResponse": False,
 }
-"""ReadinessCheck.scala. Readiness checks are kept and shown, but deployments do not wait for them."""
+IP_ADDRESS: Json = {"groups": [], "labels": {}, "discovery": {"ports": []}}
+RESIDENCY: Json = {"relaunchEscalationTimeoutSeconds": 3600, "taskLostBehavior": "WAIT_FOREVER"}
+RESIDENT_STRATEGY: Json = {"minimumHealthCapacity": 0.5, "maximumOverCapacity": 0.0}
 DOCKER: Json = {"image": None, "privileged": False, "parameters": [], "forcePullImage": False}
 FETCH: Json = {"extract": True, "executable": False, "cache": False}
 ARCHIVES = (".tgz", ".tar.gz", ".tbz2", ".tar.bz2", ".txz", ".tar.xz", ".zip")  # FetchUri.scala
@@ -86,15 +88,11 @@ def timestamp(moment: datetime | None = None) -> str:
     return (moment or datetime.now(UTC)).isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 
-def absolute(app_id: str) -> str:
-    """Return the absolute id for an id in a URL or a definition."""
-    return "/" + app_id.strip("/")
-
-
 def read(body: bytes) -> Json:
     """Return the JSON object in a request. Raises Refused."""
     if not body:
-        raise Refused(400, {"message": "Please specify data in JSON format"})
+        details = "No content to map due to end-of-input\n at [Source: [B@0; line: 1, column: 1]"
+        raise Refused(400, {"message": "Please specify data in JSON format", "details": details})
     try:
         value = json.loads(body)
     except ValueError as error:
@@ -104,56 +102,79 @@ def read(body: bytes) -> Json:
     return value
 
 
-def updated(before: Json | None, app_id: str, update: Json, *, posted: bool = False) -> Json:
+def created(app_id: str, definition: Json, *, base: str) -> Json:
+    """Return the definition of an app that is sent as a whole: by POST, or in a group. Raises Refused.
+
+    Its dependencies may be relative to `base`. The defaults differ from those after a PUT (Formats.scala): only
+    archives among the `uris` are extracted, and an app with an IP address has no ports.
+    """
+    given = {name: value for name, value in definition.items() if value is not None}
+    check_types(given)
+    given = {name: value for name, value in given.items() if value or name not in ("uris", "fetch")}
+    if "uris" in given and "fetch" not in given:
+        given["fetch"] = [{"uri": uri, "extract": uri.endswith(ARCHIVES)} for uri in given.pop("uris")]
+    if "ipAddress" in given:
+        if given.get("ports") or given.get("portDefinitions"):
+            raise malformed("", "You cannot specify both an IP address and ports")
+        given["ports"] = []
+    if "residency" not in given:
+        given.setdefault("upgradeStrategy", DEFAULTS["upgradeStrategy"])
+    given["dependencies"] = [absolute(path, base) for path in given.get("dependencies", [])]
+    return updated(None, app_id, given)
+
+
+def updated(before: Json | None, app_id: str, update: Json) -> Json:
     """Return the definition `before`, or the defaults if it is None, with an update applied. Raises Refused.
 
-    The update replaces top-level fields; those that are null in the update stay as they are. Service ports of 0 are
-    assigned later, by `assign_ports`. `posted` is true if the app is created by POST: only archives among its `uris`
-    are extracted then, but all `uris` after a PUT (Formats.scala).
+    The update replaces top-level fields; those that are null in the update stay as they are. The result is not
+    validated. Service ports of 0 are assigned later, by `assign_ports`.
     """
     given = {name: value for name, value in update.items() if value is not None}
     check_types(given)
     app = {"id": app_id, **(before or DEFAULTS), **{name: value for name, value in given.items() if name in DEFAULTS}}
-    app["readinessChecks"] = [_filled(READINESS_CHECK, check) for check in app.get("readinessChecks", [])]
-    app["dependencies"] = _canonical(app["dependencies"], app_id)
-    app["healthChecks"] = [_health_check(check) for check in app["healthChecks"]]
+    app["container"] = _container(app["container"])
+    app["readinessChecks"] = [_readiness_check(check) for check in app["readinessChecks"]]
+    app["dependencies"] = sorted({absolute(path, app_id) for path in app["dependencies"]})
+    app["healthChecks"] = _as_set([_health_check(check) for check in app["healthChecks"]])
+    app["constraints"] = _as_set(app["constraints"])
     app["upgradeStrategy"] = _filled(DEFAULTS["upgradeStrategy"], app["upgradeStrategy"])
+    if app["acceptedResourceRoles"] is not None:
+        app["acceptedResourceRoles"] = _as_set(app["acceptedResourceRoles"])
+    if app["ipAddress"] is not None:
+        app["ipAddress"] = {name: _filled(IP_ADDRESS, app["ipAddress"])[name] for name in IP_ADDRESS}
+    if app["residency"] is not None or (before is None and persistent_volumes(app)):
+        app["residency"] = _filled(RESIDENCY, app["residency"] or {})
+        if before is None and "upgradeStrategy" not in given:
+            app["upgradeStrategy"] = RESIDENT_STRATEGY
     if "uris" in given and "fetch" in given:
         raise malformed("", "You cannot specify both uris and fetch fields")
-    defined_ports = [definition.get("port", 0) for definition in given.get("portDefinitions", [])]
-    if "ports" in given and "portDefinitions" in given and given["ports"] != defined_ports:
-        raise malformed("", "You cannot specify both ports and port definitions")
     if "uris" in given:
-        app["fetch"] = [{**FETCH, "uri": uri, "extract": not posted or uri.endswith(ARCHIVES)} for uri in app["uris"]]
-    elif "fetch" in given:
-        app["fetch"] = [_filled(FETCH, entry) for entry in given["fetch"]]
-        app["uris"] = [entry["uri"] for entry in app["fetch"]]
-    app["container"] = _container(app["container"])
-    mappings = port_mappings(app)
-    if "portDefinitions" in given:
-        app["portDefinitions"] = [_port_definition(definition) for definition in given["portDefinitions"]]
-    elif mappings is not None:
-        app["portDefinitions"] = [_port_definition({"port": mapping["servicePort"]}) for mapping in mappings]
-    elif "ports" in given or before is None or "container" in given:
-        app["portDefinitions"] = [_port_definition({"port": port}) for port in app["ports"]]
+        app["fetch"] = [{"uri": uri} for uri in given["uris"]]
+    app["fetch"] = [_filled(FETCH, entry) for entry in app["fetch"]]
+    app["uris"] = [entry["uri"] for entry in app["fetch"]]
+    app["portDefinitions"] = _port_definitions(app, given)
     app["ports"] = [definition["port"] for definition in app["portDefinitions"]]
-    _validate(app)
     return app
 
 
 def assign_ports(app: Json, before: Json | None, taken: Collection[int], first: int, last: int) -> None:
-    """Replace each service port of 0 in `app`: by the one in the definition `before`, else by a free one.
+    """Replace each service port of 0 in `app`: by one that the definition `before` had, else by a free one.
 
     A free port is one from `first` to `last` that is not in `taken`.
     """
-    previous = before["ports"] if before else []
-    free = (port for port in range(first, last + 1) if port not in taken and port not in previous + app["ports"])
-    for number, definition in enumerate(app["portDefinitions"]):
+    previous = [port for port in (before["ports"] if before else []) if first <= port <= last]
+    candidates = chain(previous, (port for port in range(first, last + 1) if port not in taken))
+    for definition in app["portDefinitions"]:
         if definition["port"] == 0:
-            definition["port"] = previous[number] if number < len(previous) else next(free)
+            used = [other["port"] for other in app["portDefinitions"]]
+            definition["port"] = next(port for port in candidates if port not in used)
     app["ports"] = [definition["port"] for definition in app["portDefinitions"]]
     for mapping, port in zip(port_mappings(app) or [], app["ports"], strict=False):
         mapping["servicePort"] = port
+
+
+def persistent_volumes(app: Json) -> list[Json]:
+    return [volume for volume in (app["container"] or {}).get("volumes", []) if "persistent" in volume]
 
 
 def port_mappings(app: Json) -> list[Json] | None:
@@ -166,12 +187,22 @@ def port_mappings(app: Json) -> list[Json] | None:
 def is_upgrade(before: Json, after: Json) -> bool:
     """Return whether the definitions differ in anything but `instances`, so that tasks must be replaced."""
     ignored = {"instances", "version", "versionInfo"}
-    return {k: v for k, v in before.items() if k not in ignored} != {k: v for k, v in after.items() if k not in ignored}
+    return any(_comparable(before, name) != _comparable(after, name) for name in (before | after).keys() - ignored)
 
 
-def _canonical(paths: list[str], base: str) -> list[str]:
-    """Return the set of absolute ids for paths that may be relative to the app `base` (`withCanonizedIds`)."""
-    return sorted({absolute(posixpath.normpath(posixpath.join(base, path))) for path in paths})
+def _comparable(app: Json, name: str) -> object:
+    """Return the value of a field, in a fixed order if it is a set."""
+    value = app.get(name)
+    if value and name in ("constraints", "healthChecks", "acceptedResourceRoles"):
+        return sorted(json.dumps(element, sort_keys=True) for element in value)
+    return value
+
+
+def _as_set(values: list[Any]) -> list[Any]:
+    """Return values like a set of Scala: without duplicates, and in the order of a hash if there are five or more."""
+    unique = {json.dumps(value, sort_keys=True): value for value in values}
+    keys = sorted(unique, key=lambda key: zlib.crc32(key.encode())) if len(unique) >= 5 else unique
+    return [unique[key] for key in keys]
 
 
 def _filled(defaults: Json, given: Json) -> Json:
@@ -185,8 +216,25 @@ def _health_check(given: Json) -> Json:
     return check if check.get("port") is not None else {"portIndex": 0, **check}
 
 
-def _port_definition(given: Json) -> Json:
-    return _filled({"port": 0, "protocol": "tcp", "labels": {}}, given)
+def _readiness_check(given: Json) -> Json:
+    check = _filled(READINESS_CHECK, given)
+    return {**check, "httpStatusCodesForReady": _as_set(check["httpStatusCodesForReady"])}
+
+
+def _port_definitions(app: Json, given: Json) -> list[Json]:
+    """Return the port definitions after the update `given`. On the bridge, there is one for each port mapping."""
+    if "portDefinitions" in given:
+        definitions = given["portDefinitions"]
+        if "ports" in given and given["ports"] != [definition.get("port", 0) for definition in definitions]:
+            raise malformed("", "You cannot specify both ports and port definitions")
+    elif "ports" in given or "portDefinitions" not in app:
+        definitions = [{"port": port} for port in app["ports"]]
+    else:
+        definitions = app["portDefinitions"]
+    if (mappings := port_mappings(app)) is not None:
+        padded = chain(definitions, repeat({}))
+        definitions = [{**next(padded), "port": mapping["servicePort"]} for mapping in mappings]
+    return [_filled({"port": 0, "protocol": "tcp", "labels": {}}, definition) for definition in definitions]
 
 
 def _container(given: Json | None) -> Json | None:
@@ -198,43 +246,3 @@ def _container(given: Json | None) -> Json | None:
         if docker.get("portMappings") is not None:
             container["docker"]["portMappings"] = [_filled(PORT_MAPPING, mapping) for mapping in docker["portMappings"]]
     return container
-
-
-def _validate(app: Json) -> None:
-    if not re.fullmatch(rf"(/{ID_SEGMENT})+", app["id"]):
-        raise invalid("/id", rf"must fully match regular expression '^{ID_SEGMENT}|(\.|\.\.)$'")
-    container = app["container"]
-    if bool(app["cmd"]) == bool(app["args"]) and (app["cmd"] or not container):
-        raise invalid("/", "AppDefinition must either contain one of 'cmd' or 'args', and/or a 'container'.")
-    if app["instances"] < 0:
-        raise invalid("/instances", f"got {app['instances']}, expected 0 or more")
-    for name in ("cpus", "mem", "disk"):
-        if app[name] < 0:
-            raise invalid(f"/{name}", f"got {float(app[name])}, expected 0.0 or more")
-    for name in DEFAULTS["upgradeStrategy"]:
-        value = app["upgradeStrategy"][name]
-        if not 0 <= value <= 1:
-            raise invalid(f"/upgradeStrategy/{name}", f"got {float(value)}, expected between 0.0 and 1.0")
-    for number, constraint in enumerate(app["constraints"]):
-        if len(constraint) < OPERATORS[constraint[1]]:
-            raise invalid(f"/constraints({number})", "the rehearsal double needs a value here")
-        if constraint[1] in ("LIKE", "UNLIKE"):
-            try:
-                re.compile(constraint[2])
-            except re.error as error:
-                raise invalid(f"/constraints({number})", f"is no regular expression: {error}") from error
-    if container and container["type"] == "DOCKER" and not container.get("docker"):
-        raise invalid("/container/docker", "must not be empty")
-    if any("persistent" in volume or "external" in volume for volume in (container or {}).get("volumes", [])):
-        raise invalid("/container/volumes", "the rehearsal double knows host volumes only")
-    if app["ipAddress"] or app["residency"]:
-        raise invalid("/", "the rehearsal double knows neither ipAddress nor residency")
-    ports = port_mappings(app)
-    for number, check in enumerate(app["healthChecks"]):
-        if check["protocol"] not in ("HTTP", "TCP"):
-            raise invalid(f"/healthChecks({number})/protocol", "the rehearsal double checks by HTTP and TCP only")
-        if check.get("portIndex", -1) >= len(app["ports"] if ports is None else ports):
-            raise invalid(
-                f"/healthChecks({number})",
-                "Health check port indices must address an element of the ports array or container port mappings.",
-            )

@@ -17,8 +17,9 @@ from .api import Api
 from .flags import Flags
 from .health import HealthChecker
 from .mesos import Masters
+from .readiness import ReadinessChecker
 from .scheduler import Scheduler
-from .web import LEADER, SERVER, Answer, challenge, forward, jetty_error, message, with_header
+from .web import LEADER, NO_CACHE, SERVER, Answer, challenge, forward, jetty_error, message, with_headers
 
 RETRIES, PAUSE = 10, 0.25  # attempts of a request to find the leader, and seconds between them
 
@@ -38,21 +39,29 @@ class Daemon:
         self._election = zk.Election(self._zookeeper, path, self.address, self._leadership_changed)
         self._term: tuple[Scheduler, Api] | None = None  # while it leads
         self._over = threading.Event()
-        listens_at = (flags.get("http_address") or "0.0.0.0", flags.number("http_port"))
-        self.server = Server(listens_at, self._answer, SERVER)
+        self._status = 0
 
     def run(self) -> None:
-        """Serve until SIGTERM or SIGINT, then give up leadership and exit."""
+        """Serve until SIGTERM or SIGINT, then give up leadership and exit. Raises OSError if the port is in use."""
         for number in (signal.SIGTERM, signal.SIGINT):
             signal.signal(number, self._end)
-        self.server.start()
+        connected = self._zookeeper.start_async()
+        while not LATER and not connected.wait(1):  # 1.1.1 opens no port until then
+            log.warning(
+                "Session 0x0 for server null, unexpected error, closing socket connection and attempting reconnect"
+            )
+            if self._over.is_set():
+                os._exit(self._status)
+        listens_at = (self.flags.get("http_address") or "0.0.0.0", self.flags.number("http_port"))
+        Server(listens_at, self._answer, SERVER).start()
         self._election.start()
         self._over.wait()
         self._leadership_changed(False)
-        self._zookeeper.stop()
-        os._exit(0)  # without waiting for health checks
+        self._election.leave()
+        os._exit(self._status)  # without waiting for health checks
 
     def _end(self, number: int, frame: types.FrameType | None) -> None:
+        self._status = 128 + number  # as the JVM does
         self._over.set()
 
     def _leadership_changed(self, leads: bool) -> None:
@@ -63,10 +72,11 @@ class Daemon:
         if leads:
             log.info("Elected: %s", self.address)
             webui = f"http://{self.address}"
-            scheduler = Scheduler(self.flags, self._store, self._masters, webui, self._election.restart)
-            self._term = scheduler, Api(scheduler, self.flags, self.address, self._election.abdicate)
+            scheduler = Scheduler(self.flags, self._store, self._masters, webui, self._election)
+            self._term = scheduler, Api(scheduler, self.flags, self.address)
             scheduler.start()
             HealthChecker(scheduler).start()
+            ReadinessChecker(scheduler).start()
 
     def _answer(self, request: Request) -> Answer:
         credentials = self.flags.get("http_credentials") or os.environ.get("MESOSPHERE_HTTP_CREDENTIALS")
@@ -76,7 +86,7 @@ class Daemon:
             term, leader = self._term, self._election.leader
             if term and not term[0].stopped:
                 try:
-                    return with_header(term[1].answer(request), LEADER, f"http://{self.address}")
+                    return with_headers(term[1].answer(request), {LEADER: f"http://{self.address}", **NO_CACHE})
                 except KazooException as error:
                     log.error("Lost the store: %r", error)
                     self._election.restart()
@@ -108,9 +118,10 @@ def main() -> None:
         format="[%(asctime)s] %(levelname)s %(message)s (%(name)s:%(threadName)s)",
     )
     logging.getLogger("kazoo").setLevel(logging.WARNING)
-    try:
-        daemon = Daemon(flags)
-    except (ValueError, OSError) as error:
-        sys.exit(f"Failed to start: {error}")
     threading.excepthook = _end_with_thread
-    daemon.run()
+    try:
+        Daemon(flags).run()
+    except ValueError as error:
+        sys.exit(str(error))
+    except OSError as error:
+        sys.exit(f"Failed to start: {error}")

@@ -1,93 +1,97 @@
-"""Deployments: the steps from one definition of an app to another (Marathon's `DeploymentPlan`)."""
+"""Deployments: the steps from one root group to another (Marathon's `DeploymentPlan`)."""
 
 import math
 import uuid
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from dataclasses import asdict, dataclass, field
 
 from ..common.http import Json
 from .apps import is_upgrade
+from .groups import Root
 from .tasks import Task
 
 
 @dataclass
 class Deployment:
-    """A deployment of one app. `original` and `target` are its definitions before and after, None if there is none."""
+    """A deployment. `original` and `target` are the definitions of the apps it affects, None where there is none."""
 
     id: str
     version: str
-    app_id: str
-    original: Json | None
-    target: Json | None
-    steps: list[str]  # actions: StartApplication, ScaleApplication, …
+    original: dict[str, Json | None]
+    target: dict[str, Json | None]
+    steps: list[dict[str, str]]  # each with an action by app: StartApplication, ScaleApplication, …
     step: int = 0  # index of the current step
     condemned: list[str] = field(default_factory=list)  # ids of tasks that scaling must kill first
 
     @classmethod
     def plan(
-        cls,
-        version: str,
-        app_id: str,
-        original: Json | None,
-        target: Json | None,
-        *,
-        restart: bool = False,
-        condemned: Collection[str] = (),
+        cls, original: Root, target: Root, *, restart: str | None = None, condemned: Collection[str] = ()
     ) -> "Deployment":
-        steps = []
-        if target is None:
-            steps = ["StopApplication"]
-        elif original is None:
-            steps = ["StartApplication", "ScaleApplication"]
-        elif restart or is_upgrade(original, target):
-            steps = ["RestartApplication"]
-        elif condemned or original["instances"] != target["instances"]:
-            steps = ["ScaleApplication"]
-        return cls(str(uuid.uuid4()), version, app_id, original, target, steps, condemned=list(condemned))
+        """Stop the deleted apps, add the new ones, then scale or restart apps in the order of their dependencies.
+
+        `restart` is the id of an app whose tasks are replaced although its definition is the same.
+        """
+
+        def action(app_id: str) -> str | None:
+            before, after = original.apps.get(app_id), target.apps[app_id]
+            if before and (app_id == restart or is_upgrade(before, after)):
+                return "RestartApplication"
+            return None if before and before["instances"] == after["instances"] else "ScaleApplication"
+
+        steps = [
+            {app_id: "StopApplication" for app_id in original.apps if app_id not in target.apps},
+            {app_id: "StartApplication" for app_id in target.apps if app_id not in original.apps},
+            *({app_id: kind for app_id in level if (kind := action(app_id))} for level in target.levels()),
+        ]
+        affected = [app_id for step in steps for app_id in step]
+        before, after = ({app_id: root.apps.get(app_id) for app_id in affected} for root in (original, target))
+        return cls(str(uuid.uuid4()), target.version, before, after, list(filter(None, steps)), 0, list(condemned))
 
     @property
-    def action(self) -> str | None:
-        """The current action, or None after the last step."""
-        return self.steps[self.step] if self.step < len(self.steps) else None
+    def actions(self) -> dict[str, str]:
+        """The actions of the current step by app. There are none after the last step."""
+        return self.steps[self.step] if self.step < len(self.steps) else {}
 
     def kept(self) -> Json:
         """Return what the next leader needs to restore this deployment with `Deployment(**kept)`."""
         return asdict(self)
 
-    def to_json(self) -> Json:
-        """Return the deployment as `/v2/deployments` shows it (DeploymentStepInfoWrites of 1.1.1, Formats.scala)."""
-        current: Json = {"action": self.action, "app": self.app_id, "readinessCheckResults": []}
+    def receipt(self) -> Json:
+        """Return the answer to the request that started the deployment."""
+        return {"version": self.version, "deploymentId": self.id}
+
+    def to_json(self, readiness: Callable[[str], list[Json]]) -> Json:
+        """Return the deployment as `/v2/deployments` shows it. `readiness` returns an app's results of these checks."""
         return {
             "id": self.id,
             "version": self.version,
-            "affectedApps": [self.app_id],
-            "steps": [self._show_step(action) for action in self.steps],
-            "currentActions": [current] if self.action else [],
+            "affectedApps": list(self.target),
+            "steps": [_show_step(step) for step in self.steps],
+            "currentActions": [
+                {"action": action, "app": app_id, "readinessCheckResults": readiness(app_id)}
+                for app_id, action in self.actions.items()
+            ],
             "currentStep": self.step + 1,
             "totalSteps": len(self.steps),
         }
 
-    def to_event(self, others: list[Json]) -> Json:
-        """Return the plan as events carry it. `others` are the definitions of all other apps."""
+    def to_event(self, root: Root) -> Json:
+        """Return the plan as events carry it. `root` provides the apps that the deployment does not affect."""
         return {
             "id": self.id,
-            "original": _group(others, self.original, self.version),
-            "target": _group(others, self.target, self.version),
-            "steps": [self._show_step(action) for action in self.steps],
+            "original": root.with_apps(self.original).to_json(),
+            "target": root.with_apps(self.target).to_json(),
+            "steps": [_show_step(step) for step in self.steps],
             "version": self.version,
         }
 
     def current_step(self) -> Json:
         """Return the current step as events carry it."""
-        return self._show_step(self.steps[self.step])
-
-    def _show_step(self, action: str) -> Json:
-        return {"actions": [{"type": action, "app": self.app_id}]}
+        return _show_step(self.actions)
 
 
-def _group(others: list[Json], app: Json | None, version: str) -> Json:
-    apps = [*others, app] if app else others
-    return {"id": "/", "apps": apps, "groups": [], "dependencies": [], "version": version}
+def _show_step(step: dict[str, str]) -> Json:
+    return {"actions": [{"type": action, "app": app_id} for app_id, action in step.items()]}
 
 
 @dataclass(frozen=True)
@@ -105,14 +109,15 @@ class Moves:
 def scale(app: Json, tasks: list[Task], condemned: Collection[str] = ()) -> Moves:
     """Return the moves that lead to the app's number of instances.
 
-    The tasks whose ids are in `condemned` are killed first, then the youngest.
+    The tasks whose ids are in `condemned` are killed first, then the youngest. Only new tasks must become ready.
     """
     live = [task for task in tasks if task.live]
     doomed = [task for task in live if task.id in condemned]
     others = sorted((task for task in live if task.id not in condemned), key=lambda task: task.staged_at)
     surplus = others[app["instances"] :]
     missing = max(0, app["instances"] - len(others))
-    done = not missing and len(tasks) == app["instances"] and all(task.healthy(app) for task in tasks)
+    new = [task for task in tasks if task.version >= app["version"]]
+    done = not missing and len(tasks) == app["instances"] and all(task.ready(app) for task in new)
     return Moves(missing, (*doomed, *surplus), done)
 
 
@@ -124,16 +129,19 @@ def replace(app: Json, tasks: list[Task]) -> Moves:
     """Return the moves that replace the tasks of earlier versions. A restart creates a new version as well.
 
     Meanwhile, at least `instances * minimumHealthCapacity` tasks stay healthy, where old tasks count as healthy until
-    they are killed, and at most `instances * (1 + maximumOverCapacity)` tasks exist.
+    they are killed, and at most `instances * (1 + maximumOverCapacity)` tasks exist. If the app has no instances, the
+    step is done at once and its tasks run on (`restartApp` in DeploymentActor.scala, also in 1.8).
     """
     instances, strategy = app["instances"], app["upgradeStrategy"]
+    if instances == 0:
+        return Moves(done=True)
     new = [task for task in tasks if task.version >= app["version"]]
     old = [task for task in tasks if task.version < app["version"]]
     needed = math.ceil(instances * strategy["minimumHealthCapacity"])
     room = int(instances * (1 + strategy["maximumOverCapacity"]))
     if needed == room:
         room += 1  # otherwise no task could ever be replaced
-    healthy = sum(task.healthy(app) for task in new if task.live)
+    healthy = sum(task.ready(app) for task in new if task.live)
     replaceable = sorted((task for task in old if task.live), key=lambda task: task.staged_at)
     surplus = max(0, len(replaceable) - max(0, needed - healthy))
     launched = [task for task in new if task.live]

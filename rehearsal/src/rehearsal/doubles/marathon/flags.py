@@ -61,7 +61,7 @@ VALUES: dict[str, str | None] = {
 
 SWITCHES = {
     *("checkpoint", "ha", "http", "http_compression", "leader_proxy_ssl_ignore_hostname", "metrics"),
-    *("revive_offers_for_new_apps", "store_cache", "tracing", "zk_compression", "help", "version"),
+    *("revive_offers_for_new_apps", "store_cache", "tracing", "zk_compression", "help"),
 }
 
 
@@ -95,7 +95,7 @@ class Flags:
                     _leave(f"Bad arguments for option '{name}': '' - you should provide exactly one argument")
             else:
                 _leave(f"Unknown option '{name}'")
-        if self.get("master") is None and not {"version", "help"} & self.switches:
+        if self.get("master") is None and "help" not in self.switches:
             _leave("Required option 'master' not found")
 
     def get(self, name: str) -> str | None:
@@ -119,11 +119,8 @@ class Flags:
 
 
 def load() -> Flags:
-    """Return the flags of this process. `--version` and `--help` end it."""
+    """Return the flags of this process. `--help` ends it. There is no `--version`."""
     flags = Flags(sys.argv[1:], os.environ)
-    if "version" in flags.switches:
-        print(f"{VERSION} (rehearsal double)")
-        sys.exit(0)
     if "help" in flags.switches:
         print(f"marathon {VERSION} (rehearsal double)")
         print("\n".join(f"  --{name} <arg>" for name in sorted(VALUES)))

@@ -5,6 +5,7 @@ import threading
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from http.client import HTTPConnection, HTTPException
 
 from ..common.http import Json
@@ -88,12 +89,19 @@ def find_failure(check: Json, host: str, port: int) -> str | None:
         if check["protocol"] == "TCP":
             socket.create_connection((host, port), timeout=timeout).close()
             return None
-        connection = HTTPConnection(host, port, timeout=timeout)
-        try:
-            connection.request("GET", check.get("path", "/"))
-            response = connection.getresponse()
-        finally:
-            connection.close()
+        status, reason = http_status(host, port, check.get("path", "/"), timeout)
+    except ConnectionRefusedError:
+        if check["protocol"] == "TCP":
+            return "ConnectException: Connection refused"
+        return f"ConnectionAttemptFailedException: Connection attempt to {host}:{port} failed"
     except (OSError, HTTPException) as error:
         return f"{type(error).__name__}: {error}"
-    return None if 200 <= response.status < 400 else f"{response.status} {response.reason}"
+    return None if 200 <= status < 400 else f"{status} {reason}"
+
+
+def http_status(host: str, port: int, path: str, timeout: float | None) -> tuple[int, str]:
+    """Return the status and reason of the answer to a GET. Raises OSError or HTTPException."""
+    with closing(HTTPConnection(host, port, timeout=timeout)) as connection:
+        connection.request("GET", path)
+        response = connection.getresponse()
+        return response.status, response.reason

@@ -54,18 +54,26 @@ class Masters:
 class Driver(threading.Thread):
     """A thread that keeps the framework subscribed to the leading master, and calls `handle` with each event, in order.
 
-    `info` returns the FrameworkInfo for a subscription, with the framework's id once it has one.
+    `info` returns the FrameworkInfo for a subscription, with the framework's id once it has one. `disconnected`
+    is called when a subscription ends, unless by `stop`.
     """
 
-    def __init__(self, masters: Masters, info: Callable[[], Json], handle: Callable[[Json], None]) -> None:
+    def __init__(
+        self,
+        masters: Masters,
+        info: Callable[[], Json],
+        handle: Callable[[Json], None],
+        disconnected: Callable[[], None],
+    ) -> None:
         super().__init__(name="mesos", daemon=True)
         self._masters = masters
         self._info = info
         self._handle = handle
+        self._disconnected = disconnected
         self._stopped = threading.Event()
         self._stream: HTTPConnection | None = None
         self._leader: str | None = None  # as ZooKeeper named it before the current subscription
-        self._master = ""
+        self.master = ""  # `host:port` of the last subscription
         self._stream_id = ""
         self._framework_id: Json | None = None  # while subscribed
 
@@ -103,7 +111,7 @@ class Driver(threading.Thread):
         if self._framework_id is None:
             return False
         message = {"type": kind, "framework_id": self._framework_id, **content}
-        connection = HTTPConnection(self._master, timeout=CALL_TIMEOUT)
+        connection = HTTPConnection(self.master, timeout=CALL_TIMEOUT)
         try:
             connection.request("POST", PATH, json.dumps(message), _headers(Mesos_Stream_Id=self._stream_id))
             response = connection.getresponse()
@@ -135,7 +143,7 @@ class Driver(threading.Thread):
                 body = response.read().decode(errors="replace")
                 log.warning("The master %s answered %d to SUBSCRIBE: %s", master, response.status, body)
                 return
-            self._master, self._stream_id = master, response.headers["Mesos-Stream-Id"]
+            self.master, self._stream_id = master, response.headers["Mesos-Stream-Id"]
             for event in read_records(response):
                 if self._stopped.is_set():
                     return
@@ -143,8 +151,10 @@ class Driver(threading.Thread):
                     self._framework_id = event["subscribed"]["framework_id"]
                 self._handle(event)
         finally:
-            self._framework_id = None
+            was_subscribed, self._framework_id = self._framework_id is not None, None
             connection.close()
+            if was_subscribed and not self._stopped.is_set():
+                self._disconnected()
 
 
 def _headers(**more: str) -> dict[str, str]:

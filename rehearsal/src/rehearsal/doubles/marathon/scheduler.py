@@ -5,22 +5,27 @@ step of a deployment is complete. Nothing else needs to be remembered: the next 
 tasks with Mesos, and continues. Hold `lock` while reading or writing the state.
 """
 
+import copy
+import dataclasses
 import logging
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
+from typing import Protocol
 
 from kazoo.exceptions import KazooException
 
 from ..common.http import Json
+from ..common.releases import LATER
+from . import validation
 from .apps import Clock, assign_ports, is_upgrade, timestamp
 from .deployments import Deployment, Moves, replace, scale, stop
-from .errors import Refused, unknown_app
+from .errors import Refused, refuse_invalid, unknown_app
 from .events import Events
 from .flags import Flags
+from .groups import Root
 from .mesos import Driver, Masters
 from .tasks import TERMINAL, Offer, Task
 from .zk import Store
@@ -36,7 +41,7 @@ LOCKED = (
 log = logging.getLogger(__name__)
 
 
-@dataclass
+@dataclasses.dataclass
 class Delay:
     """The delay of an app's next launch after a failure: `seconds` long, until `until` by the monotonic clock.
 
@@ -47,37 +52,51 @@ class Delay:
     until: float
 
 
+class Leadership(Protocol):
+    """The ways in which a scheduler ends its term."""
+
+    def restart(self) -> None:
+        """Start a new term with the state in ZooKeeper."""
+
+    def abdicate(self) -> None:
+        """Let another instance lead."""
+
+    def give_up(self, reason: str) -> None:
+        """End the process."""
+
+
 class Scheduler:
     """The scheduler during one term of leadership, from `start` to `stop`."""
 
-    def __init__(self, flags: Flags, store: Store, masters: Masters, webui: str, failed: Callable[[], None]) -> None:
-        """Read the store. `failed` is called when the store cannot be written, which ends the term."""
+    def __init__(self, flags: Flags, store: Store, masters: Masters, webui: str, leadership: Leadership) -> None:
+        """Read the store."""
         self.flags = flags
         self.store = store
         self.events = Events()
         self.clock = Clock()
         self.lock = threading.Condition(threading.RLock())
         self._webui = webui
-        self._failed = failed
+        self.leadership = leadership
         self._stopped = False
         self.framework_id: str | None = (store.get("framework:id") or {}).get("id")
-        self.apps: dict[str, Json] = (store.get("group:root") or {}).get("apps", {})
+        self.root = Root(**(store.get("group:root") or {"version": timestamp()}))
         self.deployments = {kept["id"]: Deployment(**kept) for kept in self._kept("deployment:")}
-        for deployment in self.deployments.values():  # written before its app, which may be missing in the store
-            self.apps.pop(deployment.app_id, None)
-            if deployment.target is not None:
-                self.apps[deployment.app_id] = deployment.target
+        for deployment in self.deployments.values():  # written before the root group, which may lack its change
+            self.root = self.root.with_apps(deployment.target)
         self.tasks = {kept["id"]: Task(**kept) for kept in self._kept("task:")}
         self.failures = {kept["appId"]: kept for kept in self._kept("taskFailure:")}
         self.delays: dict[str, Delay] = {}
         for task in self.tasks.values():
             task.since = time.monotonic()
+        self._killing: set[str] = set()  # ids of tasks that were killed through the API, and lock their apps
+        self._unscaled: set[str] = set()  # ids of apps that are not scaled until a task ends or all apps are scaled
+        self._next_scaling = time.monotonic() + flags.seconds("scale_apps_initial_delay")
         self._revivals = 0  # REVIVE calls still to be sent for the missing tasks
         self._missing: list[tuple[str, str, int]] = []
         self._next_revival = 0.0  # by the monotonic clock, as the following
         self._next_reconciliation = float("inf")
         self._next_pruning = 0.0
-        self.driver = Driver(masters, self._framework_info, self._handle)
+        self.driver = Driver(masters, self._framework_info, self._handle, self._disconnected)
 
     def start(self) -> None:
         self.driver.start()
@@ -103,17 +122,21 @@ class Scheduler:
             except KazooException as error:
                 log.error("Lost the store: %r", error)
                 self._stopped = True
-                self._failed()
+                self.leadership.restart()
 
     # For the API
+
+    @property
+    def apps(self) -> dict[str, Json]:
+        return self.root.apps
 
     def tasks_of(self, app_id: str) -> list[Task]:
         return sorted((task for task in self.tasks.values() if task.app_id == app_id), key=lambda task: task.staged_at)
 
-    def app(self, app_id: str) -> Json:
-        """Return the definition of an app. Raises Refused."""
+    def app(self, app_id: str, *, thrown: bool = False) -> Json:
+        """Return the definition of an app. Raises Refused; for `thrown` see there."""
         if app_id not in self.apps:
-            raise unknown_app(app_id)
+            raise unknown_app(app_id, thrown=thrown)
         return self.apps[app_id]
 
     def versions(self, app_id: str) -> list[str]:
@@ -122,7 +145,12 @@ class Scheduler:
         return sorted((key[prefix:] for key in self._version_keys(app_id)), reverse=True)
 
     def deployments_of(self, app_id: str) -> list[Deployment]:
-        return [deployment for deployment in self.deployments.values() if deployment.app_id == app_id]
+        return [deployment for deployment in self.deployments.values() if app_id in deployment.target]
+
+    def readiness_of(self, app_id: str) -> list[Json]:
+        """Return the results of readiness checks in the deployment of an app."""
+        versions = [deployment.version for deployment in self.deployments_of(app_id)]
+        return [task.readiness for task in self.tasks_of(app_id) if task.readiness and task.version in versions]
 
     def waiting(self) -> Iterator[tuple[Json, int, float]]:
         """Yield each app with missing tasks: its definition, their number, and the seconds until the next launch."""
@@ -132,49 +160,56 @@ class Scheduler:
                 yield self.apps[app_id], moves.launch, max(0.0, delay.until - time.monotonic()) if delay else 0.0
 
     def deploy(
-        self,
-        app_id: str,
-        target: Json | None,
-        *,
-        force: bool,
-        restart: bool = False,
-        condemned: Iterable[str] = (),
+        self, target: Root, group: str, *, force: bool, restart: str | None = None, condemned: Iterable[str] = ()
     ) -> Deployment:
-        """Start a deployment that changes an app to the definition `target`, or deletes it if `target` is None.
+        """Start a deployment that changes the root group to `target`. `group` is the group that the request changes.
 
-        `restart` replaces all tasks. `condemned` are the ids of tasks to kill first. Raises Refused if another
-        deployment locks the app; `force` cancels that deployment instead.
+        `restart` is the id of an app whose tasks are all replaced. `condemned` are the ids of tasks to kill first.
+        Raises Refused if the target is invalid, or if an affected app is locked. `force` overrides locks.
         """
-        locked = self.deployments_of(app_id)
-        if locked and not force:
-            raise Refused(409, {"message": LOCKED, "deployments": [{"id": deployment.id} for deployment in locked]})
-        for deployment in locked:
-            self.cancel(deployment)
-        version = self.clock.version()
-        original = self.apps.get(app_id)
-        if target is not None:
-            self._define(app_id, original, target, version, restart)
-        else:
-            del self.apps[app_id]
-        deployment = Deployment.plan(version, app_id, original, target, restart=restart, condemned=tuple(condemned))
+        target = self._versioned(target, restart)
+        refuse_invalid(validation.of_root(self.root, target))
+        deployment = Deployment.plan(self.root, target, restart=restart, condemned=tuple(condemned))
+        others = [other for other in self.deployments.values() if other.target.keys() & deployment.target.keys()]
+        if not force and any(map(self._is_locked, deployment.target)):
+            raise Refused(409, {"message": LOCKED, "deployments": [{"id": other.id} for other in others]})
+        for other in others:
+            self.cancel(other)
+        self._unscaled -= deployment.target.keys()
+        for app_id, app in deployment.target.items():
+            original = deployment.original[app_id]
+            if app:
+                self._store_version(app)
+            if app_id == restart or (original and app and is_upgrade(original, app)):
+                self.delays.pop(app_id, None)
+        self.root = target
         self.store.put(f"deployment:{deployment.id}", deployment.kept())
-        self.store.put("group:root", {"apps": self.apps, "version": version})
+        self.store.put("group:root", dataclasses.asdict(target))
         self.deployments[deployment.id] = deployment
-        if restart or (original and target and is_upgrade(original, target)):
-            self.delays.pop(app_id, None)
-        self.events.publish("group_change_success", groupId=app_id.rpartition("/")[0] or "/", version=version)
         self._publish_step(deployment)
+        self.events.publish("group_change_success", groupId=group, version=target.version)
         self.lock.notify_all()
         return deployment
 
     def cancel(self, deployment: Deployment) -> None:
-        """Stop a deployment at its current step."""
+        """Stop a deployment at its current step. Old tasks stay, and missing ones leave the queue."""
         del self.deployments[deployment.id]
+        self._unscaled |= deployment.target.keys()
         self.store.remove(f"deployment:{deployment.id}")
-        self.events.publish("deployment_failed", id=deployment.id, plan=self._plan(deployment))
+        self.events.publish("deployment_failed", id=deployment.id, plan=deployment.to_event(self.root))
+
+    def kill_unless_locked(self, tasks: list[Task]) -> None:
+        """Kill tasks for a request, except those of a locked app. In 1.1.1 they lock their apps until they end."""
+        for task in [task for task in tasks if not self._is_locked(task.app_id)]:
+            if not LATER:
+                self._killing.add(task.id)
+            self.kill(task)
+
+    def _is_locked(self, app_id: str) -> bool:
+        return bool(self.deployments_of(app_id)) or any(task.id in self._killing for task in self.tasks_of(app_id))
 
     def kill(self, task: Task) -> None:
-        """Kill a task. Its replacement may start before the task has ended."""
+        """Send a KILL for a task."""
         task.killed_at = time.monotonic()
         self.driver.call("KILL", kill={"task_id": {"value": task.id}, "agent_id": {"value": task.slave_id}})
         self.lock.notify_all()
@@ -209,11 +244,13 @@ class Scheduler:
                 self.lock.wait(TICK)
 
     def _tick(self) -> None:
-        moves = self._moves()
-        for move in moves.values():
-            for task in move.kill:
-                self.kill(task)
         present = time.monotonic()
+        if present >= self._next_scaling:
+            self._unscaled.clear()
+            self._next_scaling = present + self.flags.seconds("scale_apps_interval")
+        for moves in self._moves().values():
+            for task in moves.kill:
+                self.kill(task)
         for task in self.tasks.values():
             late = task.started_at is None and present - task.since > self.flags.seconds("task_launch_timeout")
             if late if task.killed_at is None else present - task.killed_at > KILL_AGAIN:
@@ -229,18 +266,21 @@ class Scheduler:
 
     def _advance(self, deployment: Deployment) -> None:
         """Complete the steps that are done, and the deployment after its last step."""
-        while deployment.action is not None and self._moves_for(deployment).done:
-            step = deployment.current_step()
-            self.events.publish("deployment_step_success", plan=self._plan(deployment), currentStep=step)
+        while deployment.actions and all(self._moves_for(deployment, app_id).done for app_id in deployment.actions):
+            for app_id, action in deployment.actions.items():
+                if action == "StopApplication":
+                    self._remove_app(app_id)
+                elif action == "RestartApplication" and self.apps[app_id]["instances"] == 0:
+                    self._unscaled.add(app_id)
+            plan, step = deployment.to_event(self.root), deployment.current_step()
+            self.events.publish("deployment_step_success", plan=plan, currentStep=step)
             deployment.step += 1
             self.store.put(f"deployment:{deployment.id}", deployment.kept())
             self._publish_step(deployment)
-        if deployment.action is None:
+        if not deployment.actions:
             del self.deployments[deployment.id]
             self.store.remove(f"deployment:{deployment.id}")
-            if deployment.target is None:
-                self._remove_app(deployment.app_id)
-            self.events.publish("deployment_success", id=deployment.id, plan=self._plan(deployment))
+            self.events.publish("deployment_success", id=deployment.id, plan=deployment.to_event(self.root))
 
     def _revive(self) -> None:
         """While tasks are missing, ask Mesos for offers, including resources that were declined."""
@@ -264,14 +304,16 @@ class Scheduler:
     def _moves(self) -> dict[str, Moves]:
         """Return what each app needs now. The tasks of a deleted app must end."""
         moves = {task.app_id: stop(self.tasks_of(task.app_id)) for task in self.tasks.values()}
-        moves |= {app_id: scale(app, self.tasks_of(app_id)) for app_id, app in self.apps.items()}
+        for app_id, app in self.apps.items():
+            rests = app_id in self._unscaled or self._is_locked(app_id)
+            moves[app_id] = Moves() if rests else scale(app, self.tasks_of(app_id))
         for deployment in self.deployments.values():
-            moves[deployment.app_id] = self._moves_for(deployment)
+            moves |= {app_id: self._moves_for(deployment, app_id) for app_id in deployment.actions}
         return moves
 
-    def _moves_for(self, deployment: Deployment) -> Moves:
-        tasks = self.tasks_of(deployment.app_id)
-        match deployment.action, deployment.target:
+    def _moves_for(self, deployment: Deployment, app_id: str) -> Moves:
+        tasks = self.tasks_of(app_id)
+        match deployment.actions[app_id], deployment.target[app_id]:
             case "ScaleApplication", dict(app):
                 return scale(app, tasks, deployment.condemned)
             case "RestartApplication", dict(app):
@@ -313,11 +355,20 @@ class Scheduler:
                 case "UPDATE":
                     self._update(event["update"]["status"])
                 case "ERROR":
-                    log.error("Error from Mesos: %s", event["error"]["message"])
-                    if "removed" in event["error"]["message"]:
-                        self.framework_id = None
-                        self.store.remove("framework:id")
+                    self._error(event["error"]["message"])
             self.lock.notify_all()
+
+    def _error(self, text: str) -> None:
+        """End the process. After the removal of its framework, the next start registers a new one."""
+        if text == "Framework has been removed":
+            self.store.remove("framework:id")
+        log.warning("Error: %s", text)
+        self.leadership.give_up("Committing suicide!")
+
+    def _disconnected(self) -> None:
+        log.warning("Disconnected")
+        if not LATER:
+            self.leadership.abdicate()
 
     def _match(self, offers: list[Offer]) -> None:
         """Launch the missing tasks, each on the host with the fewest tasks of its app."""
@@ -364,6 +415,8 @@ class Scheduler:
 
     def _ended(self, task: Task, state: str, status: Json) -> None:
         del self.tasks[task.id]
+        self._killing.discard(task.id)
+        self._unscaled.discard(task.app_id)
         self.store.remove(f"task:{task.id}")
         log.info("%s: %s %s", task.id, state, status.get("message", ""))
         if task.live and state in ("TASK_FAILED", "TASK_LOST", "TASK_ERROR"):
@@ -381,21 +434,32 @@ class Scheduler:
             seconds = min(seconds, float(app["maxLaunchDelaySeconds"]))
             self.delays[app_id] = Delay(seconds, time.monotonic() + seconds)
 
-    def _define(self, app_id: str, original: Json | None, target: Json, version: str, restart: bool) -> None:
-        """Store a definition with its version and service ports."""
-        taken = {port for app in self.apps.values() if app["id"] != app_id for port in app["ports"]}
+    def _versioned(self, target: Root, restart: str | None) -> Root:
+        """Return `target` with a new version, and with service ports and versions for the apps that change."""
+        version = self.clock.version()
+        taken = {port for root in (self.root, target) for app in root.apps.values() for port in app["ports"]}
         low, high = self.flags.number("local_port_min"), self.flags.number("local_port_max")
-        assign_ports(target, original, taken, low, high)
-        changed_at = version
-        if original and not is_upgrade(original, target):
-            if not restart and original["instances"] == target["instances"]:  # unchanged (GroupVersioningUtil.scala)
-                self.apps[app_id] = original
-                return
-            changed_at = original["versionInfo"]["lastConfigChangeAt"]
-        target["version"] = version
-        target["versionInfo"] = {"lastScalingAt": version, "lastConfigChangeAt": changed_at}
-        self.apps[app_id] = target
-        self.store.put(f"app:{app_id}:{version}", target)
+        apps = dict(target.apps)
+        for app_id, given in target.apps.items():
+            original = self.apps.get(app_id)
+            if given is original and app_id != restart:
+                continue
+            app = copy.deepcopy(given)
+            assign_ports(app, original, taken, low, high)
+            taken.update(app["ports"])
+            changed_at = version
+            if original and not is_upgrade(original, app):
+                if app_id != restart and original["instances"] == app["instances"]:  # GroupVersioningUtil.scala
+                    apps[app_id] = original
+                    continue
+                changed_at = original["versionInfo"]["lastConfigChangeAt"]
+            times = {"lastScalingAt": version, "lastConfigChangeAt": changed_at}
+            apps[app_id] = {**app, "version": version, "versionInfo": times}
+        return Root(version, apps, target.groups)
+
+    def _store_version(self, app: Json) -> None:
+        app_id = app["id"]
+        self.store.put(f"app:{app_id}:{app['version']}", app)
         for key in self._version_keys(app_id)[: -self.flags.number("zk_max_versions")]:
             self.store.remove(key)
 
@@ -430,9 +494,14 @@ class Scheduler:
         )
 
     def _publish_step(self, deployment: Deployment) -> None:
-        if deployment.action:
-            step = deployment.current_step()
-            self.events.publish("deployment_info", plan=self._plan(deployment), currentStep=step)
-
-    def _plan(self, deployment: Deployment) -> Json:
-        return deployment.to_event([app for app_id, app in self.apps.items() if app_id != deployment.app_id])
+        """Publish the start of the current step, and the health checks of apps that no earlier step affects."""
+        if deployment.actions:
+            plan, step = deployment.to_event(self.root), deployment.current_step()
+            self.events.publish("deployment_info", plan=plan, currentStep=step)
+        for app_id in deployment.actions:
+            app = deployment.target[app_id]
+            if app and not any(app_id in step for step in deployment.steps[: deployment.step]):
+                for check in app["healthChecks"]:
+                    self.events.publish(
+                        "add_health_check_event", appId=app_id, version=app["version"], healthCheck=check
+                    )

@@ -23,6 +23,12 @@ def check_types(fields: Json) -> None:
             _FIELDS[name](value, f"/{name}")
 
 
+def check_group_types(group: Any, path: str) -> None:
+    """Check the types of a group's fields, and that each of its apps has an id. Raises Refused."""
+    apps, groups = _list(_object("id", id=_string)), _list(check_group_types)
+    _object(id=_string, apps=apps, groups=groups, dependencies=_list(_string), scaleBy=_number)(group, path)
+
+
 def _number(value: Any, path: str) -> None:
     if isinstance(value, bool) or not isinstance(value, int | float):
         raise malformed(path, "error.expected.jsnumber")
@@ -95,12 +101,29 @@ def _constraint(value: Any, path: str) -> None:
         raise malformed(path, f"Constraint operator must be one of the following: [{operators}]")
 
 
+def _roles(value: Any, path: str) -> None:
+    _list(_string)(value, path)
+    if not value:
+        raise malformed(path, "set must not be empty")
+
+
+def _ports(value: Any, path: str) -> None:
+    _list(_integer)(value, path)
+    if any(port and value.count(port) > 1 for port in value):
+        raise malformed(path, "Ports must be unique.")
+
+
 def _each(names: Iterable[str], check: Check) -> dict[str, Check]:
     return dict.fromkeys(names, check)
 
 
 _VOLUME = _object(
-    "containerPath", "mode", containerPath=_string, hostPath=_string, mode=_one_of("RO", "RW", what="mde")
+    "containerPath",
+    "mode",
+    containerPath=_string,
+    hostPath=_string,
+    mode=_one_of("RO", "RW", what="mde"),
+    persistent=_object("size", size=_integer),
 )
 _DOCKER = _object(
     "image",
@@ -131,12 +154,13 @@ _READINESS_CHECK = _object(
 _FIELDS: dict[str, Check] = {
     "cmd": _command,
     **_each(["id", "user", "executor", "version"], _string),
-    **_each(["args", "uris", "storeUrls", "dependencies", "acceptedResourceRoles"], _list(_string)),
+    **_each(["args", "uris", "storeUrls", "dependencies"], _list(_string)),
+    "acceptedResourceRoles": _roles,
     **_each(["env", "labels"], _strings_by_name),
     **_each(["cpus", "mem", "disk", "backoffFactor"], _number),
     **_each(["instances", "backoffSeconds", "maxLaunchDelaySeconds"], _integer),
     **_each(["ipAddress", "residency"], _map),
-    "ports": _list(_integer),
+    "ports": _ports,
     "portDefinitions": _list(_object(port=_integer, protocol=_string, name=_string, labels=_strings_by_name)),
     "requirePorts": _boolean,
     "constraints": _list(_constraint),

@@ -9,8 +9,9 @@ from dataclasses import asdict, dataclass, field
 from typing import Any
 
 from ..common.http import Json
+from ..common.releases import LATER
 from ..common.resources import Resources, show_attribute
-from .apps import port_mappings, timestamp
+from .apps import persistent_volumes, port_mappings, timestamp
 
 TERMINAL = ("TASK_FINISHED", "TASK_FAILED", "TASK_KILLED", "TASK_LOST", "TASK_ERROR")
 KEPT = ("id", "app_id", "version", "host", "slave_id", "attributes", "ports", "staged_at", "started_at", "addresses")
@@ -55,6 +56,8 @@ class Task:
     started_at: str | None = None  # None until it runs
     addresses: list[str] = field(default_factory=list)
     health: list[Health] = field(default_factory=list)
+    readiness: Json | None = None  # the last result of its readiness check
+    readiness_due: float = 0.0  # by the monotonic clock
     since: float = 0.0  # when it was launched or taken over, by the monotonic clock
     killed_at: float | None = None  # when its last KILL was sent, by the monotonic clock
 
@@ -63,11 +66,21 @@ class Task:
         """Whether the task counts as an instance: it is not being killed."""
         return self.killed_at is None
 
-    def healthy(self, app: Json) -> bool:
-        """Return whether the task runs and all health checks of its app succeed."""
-        if self.started_at is None or len(self.health) < len(app["healthChecks"]):
+    @property
+    def passed_readiness(self) -> bool:
+        return bool(self.readiness and self.readiness["ready"])
+
+    def healthy(self) -> bool:
+        """Return whether the task has results of health checks, and all are successes. A new leader has no results."""
+        return any(health.answered for health in self.health) and not self.unhealthy()
+
+    def ready(self, app: Json) -> bool:
+        """Return whether a deployment counts the task as started. In 1.1.1, one health check is enough."""
+        if self.started_at is None or (app["readinessChecks"] and not self.passed_readiness):
             return False
-        return all(health.alive for health in self.health)
+        if LATER:
+            return sum(health.alive for health in self.health) >= len(app["healthChecks"])
+        return not app["healthChecks"] or any(health.first_success for health in self.health)
 
     def current(self, app: Json) -> bool:
         """Return whether the task has the current definition of the app, apart from scaling."""
@@ -121,7 +134,7 @@ class Offer:
     def place(self, app: Json, others: Iterable[Task]) -> Task | None:
         """Place a new task of an app on this offer. Return None if it does not fit beside the `others` of the app."""
         ports = self._ports(app)
-        if ports is None:
+        if ports is None or persistent_volumes(app):  # the double reserves nothing
             return None
         resources = _resources(app, ports)
         needed = Resources.from_api(resources)

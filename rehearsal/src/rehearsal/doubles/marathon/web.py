@@ -9,11 +9,16 @@ from dataclasses import dataclass, replace
 from http.client import HTTPConnection, HTTPException, HTTPResponse
 from io import BufferedIOBase
 
-from ..common.http import JSON_TYPE, Request, Response
+from ..common.http import CHUNKED, JSON_TYPE, Request, Response
+from ..common.releases import LATER
+from .errors import Refused
 
 VIA, LEADER = "X-Marathon-Via", "X-Marathon-Leader"
-HOP_BY_HOP = {"host", "connection", "transfer-encoding", "content-length", "date", "server"}
+HOP_BY_HOP = {"host", "connection", "content-length", "date", "server"}
 SERVER = {"Server": "Jetty(9.3.z-SNAPSHOT)"}
+NO_CACHE = {"Cache-Control": "no-cache, no-store, must-revalidate", "Pragma": "no-cache", "Expires": "0"}
+JETTY_NO_CACHE = {"Cache-Control": "must-revalidate,no-cache,no-store"}
+PREFERRED_JSON = f"{JSON_TYPE}; qs=2"
 PIECE = 65536
 
 
@@ -39,12 +44,16 @@ Answer = Response | Stream
 def reply(value: object, status: int = 200, **headers: str) -> Response:
     """Return a JSON response. In the names of `headers`, `_` stands for `-`."""
     named = {name.replace("_", "-"): text for name, text in headers.items()}
-    return Response(status, json.dumps(value).encode(), {"Content-Type": JSON_TYPE, **named})
+    return Response(status, json.dumps(value).encode(), {"Content-Type": PREFERRED_JSON, **CHUNKED, **named})
 
 
 def message(status: int, text: str, **more: object) -> Response:
     """Return an error in Marathon's own form: JSON with a `message`."""
     return reply({"message": text, **more}, status)
+
+
+def refusal(refused: Refused) -> Response:
+    return reply(refused.body, refused.status, Content_Type=JSON_TYPE if refused.thrown else PREFERRED_JSON)
 
 
 def jetty_error(status: int, path: str, reason: str) -> Response:
@@ -55,7 +64,8 @@ def jetty_error(status: int, path: str, reason: str) -> Response:
         f"<p>Problem accessing {html.escape(path)}. Reason:\n<pre>    {html.escape(reason)}</pre></p>\n"
         '<hr /><a href="http://eclipse.org/jetty">Powered by Jetty:// 9.3.z-SNAPSHOT</a><hr/>\n</body>\n</html>\n'
     )
-    return Response(status, page.encode("latin-1", "replace"), {"Content-Type": "text/html; charset=ISO-8859-1"})
+    headers = {**JETTY_NO_CACHE, "Content-Type": "text/html;charset=iso-8859-1"}
+    return Response(status, page.encode("latin-1", "replace"), headers)
 
 
 def challenge(request: Request, credentials: str) -> Answer | None:
@@ -65,7 +75,9 @@ def challenge(request: Request, credentials: str) -> Answer | None:
     """
     if request.headers.get("authorization") == f"Basic {base64.b64encode(credentials.encode()).decode()}":
         return None
-    return with_header(jetty_error(401, request.path, "Unauthorized"), "WWW-Authenticate", 'basic realm="Mesosphere"')
+    return with_headers(
+        jetty_error(401, request.path, "Unauthorized"), {"WWW-Authenticate": 'basic realm="Mesosphere"'}
+    )
 
 
 def forward(leader: str, standby: str, request: Request, connect: float, read: float) -> Answer:
@@ -79,6 +91,8 @@ def forward(leader: str, standby: str, request: Request, connect: float, read: f
     headers = {name: value for name, value in request.headers.items() if name not in HOP_BY_HOP}
     headers[VIA] = ", ".join(filter(None, [request.headers.get(VIA.lower()), via]))
     headers["X-Forwarded-For"] = request.client[0]
+    if request.method == "POST" and not LATER:
+        headers.setdefault("content-type", "application/x-www-form-urlencoded")  # as Java's HttpURLConnection does
     connection = HTTPConnection(leader, timeout=connect)
     try:
         connection.connect()
@@ -92,8 +106,8 @@ def forward(leader: str, standby: str, request: Request, connect: float, read: f
         answer = Response(response.status, response.read(), passed)
     except ConnectionRefusedError:
         answer = jetty_error(502, request.path, "Connection to leader refused.")
-    except (OSError, HTTPException):  # also after a timeout: Marathon answers 504 only since 1.3.13
-        answer = jetty_error(500, request.path, "java.lang.RuntimeException: while proxying")
+    except (OSError, HTTPException):  # 1.1.1 has closed its answer before it notices (LeaderProxyFilter.scala)
+        answer = jetty_error(504, request.path, "Connection to leader timed out.") if LATER else Response(200)
     connection.close()
     return answer
 
@@ -108,5 +122,6 @@ def _pieces(connection: HTTPConnection, response: HTTPResponse) -> Iterator[byte
         connection.close()
 
 
-def with_header(answer: Answer, name: str, value: str) -> Answer:
-    return replace(answer, headers={**answer.headers, name: value})
+def with_headers(answer: Answer, headers: Mapping[str, str]) -> Answer:
+    """Return the answer with those of the headers that it does not have yet."""
+    return replace(answer, headers={**headers, **answer.headers})

@@ -5,11 +5,15 @@
 - `/marathon/state/`: `framework:id`, `group:root`, `app:ID:VERSION`, `task:ID`, `taskFailure:ID` and `deployment:ID`
 """
 
+import dataclasses
 import json
+import logging
+import os
 import re
 import threading
 import uuid
 from collections.abc import Callable
+from contextlib import suppress
 
 from kazoo.client import KazooClient, KazooState
 from kazoo.exceptions import KazooException, NodeExistsError, NoNodeError
@@ -18,16 +22,25 @@ from ..common.http import Json
 from ..common.releases import LATER
 from ..common.zookeeper import PATIENCE, ZooKeeperUrl
 
+RECONNECT = 5.0
+"""Seconds for which a leader that has lost ZooKeeper may reconnect. Marathon ends at its first failed attempt."""
+
+log = logging.getLogger(__name__)
+
 
 def connect(url: str, session_timeout: float) -> tuple[KazooClient, str]:
-    """Return a client that is not started yet, and the path in `url`. Raises ValueError with Marathon's message."""
+    """Return a client that is not started yet, and the path in `url`. Raises ValueError with Marathon's message.
+
+    1.1.1 ignores credentials in the URL.
+    """
     try:
         parsed = ZooKeeperUrl.parse(url)
     except ValueError:
-        raise ValueError(f"{url} is not of the form zk://host1:port1,host2:port2,.../path") from None
-    for host in parsed.hosts.split(","):
-        if not re.fullmatch(r".+:\d+", host):
-            raise ValueError(f"{url}: {host} has no port")
+        raise ValueError(f"[scallop] Error: Validation failure for 'zk' option parameters: {url}") from None
+    if not all(re.fullmatch(r".+:\d+", host) for host in parsed.hosts.split(",")):
+        raise ValueError("java.lang.IllegalArgumentException: requirement failed: expected host:port for zk servers")
+    if not LATER:
+        parsed = dataclasses.replace(parsed, credentials=None)
     return parsed.client(session_timeout), parsed.path
 
 
@@ -36,6 +49,8 @@ class Election(threading.Thread):
 
     `changed` is called from this thread, with True when this instance becomes the leader, and with False when it no
     longer is. `leader` is the address of the current leader, or None if it is unknown.
+
+    A leader of 1.1.1 abdicates as soon as its connection drops, and ends if it then cannot delete its member.
     """
 
     def __init__(self, zookeeper: KazooClient, path: str, address: str, changed: Callable[[bool], None]) -> None:
@@ -49,14 +64,22 @@ class Election(threading.Thread):
         self._leads = False
         self._member: str | None = None
         self._wake = threading.Event()
+        self._abdicates = False
+        self._suicide: threading.Timer | None = None  # runs while a former leader has no connection
         self._state = KazooState.LOST
         zookeeper.add_listener(self._note_state)
 
+    def leave(self) -> None:
+        """Close the session, which removes this instance from the election at once."""
+        self._zookeeper.remove_listener(self._note_state)
+        self._zookeeper.stop()
+
     def run(self) -> None:
-        self._zookeeper.start_async()
         while True:
             self._wake.wait()
             self._wake.clear()
+            if self._abdicates:
+                self._set_leader(None, leads=False)
             if self._state == KazooState.LOST:
                 self._member = None
                 self._set_leader(None, leads=False)
@@ -69,8 +92,14 @@ class Election(threading.Thread):
 
     def abdicate(self) -> None:
         """Leave the election and join it again behind the other instances."""
-        if self._member:
-            self._zookeeper.delete(f"{self._directory}/{self._member}")
+        log.info("Abdicating")
+        self._abdicates = True
+        self._wake.set()
+
+    def give_up(self, reason: str) -> None:
+        """End the process with the status of Marathon's suicide. Its member stays until the session expires."""
+        log.error(reason)
+        os._exit(9)
 
     def restart(self) -> None:
         """Start a new term with the state in ZooKeeper, if this instance still leads."""
@@ -80,9 +109,26 @@ class Election(threading.Thread):
     def _note_state(self, state: str) -> None:
         """Record a new connection state. kazoo allows no requests to ZooKeeper in this callback."""
         self._state = state
+        if state == KazooState.CONNECTED and self._suicide:
+            self._suicide.cancel()
+            self._suicide = None
+        elif state != KazooState.CONNECTED and self._leads and not self._suicide and not LATER:
+            self._suicide = threading.Timer(RECONNECT, self._end_without_zookeeper)
+            self._suicide.start()
+            self.abdicate()
         self._wake.set()
 
+    def _end_without_zookeeper(self) -> None:
+        log.error("Got ZooKeeper exception: KeeperErrorCode = ConnectionLoss for %s/%s", self._directory, self._member)
+        self.give_up("Committing suicide to avoid invalidating ZooKeeper state")
+
     def _refresh(self) -> None:
+        if self._abdicates:
+            self._set_leader(None, leads=False)
+            if self._member:
+                with suppress(NoNodeError):  # deleted by an earlier attempt, before the connection was lost
+                    self._zookeeper.delete(f"{self._directory}/{self._member}")
+            self._abdicates = False
         self._zookeeper.ensure_path(self._directory)
         names = self._members()
         if self._member not in names:

@@ -13,7 +13,7 @@ Source4:   marathon.tar
 
 %description
 Replaces Mesosphere's package of Marathon 1.1.1 in rehearsals: the same unit, start script and configuration, with a
-double of the program in Python. It identifies itself as a double in --version and on its page.
+double of the program in Python. It identifies itself as a double in --help and on its page.
 
 %install
 home=%{buildroot}/usr/libexec/marathon-rehearsal
