@@ -1,6 +1,6 @@
 """A real MySQL on the loopback, from conda-forge.
 
-RUNBOOK_CONTRACT_MYSQL names another installation: a directory with `bin/mysqld` and `bin/mysql` of version 8 or later.
+RUNBOOK_CONTRACT_MYSQL names another installation, of 5.7 or later: a directory with `bin/mysqld` and `bin/mysql`.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ import os
 import socket
 import subprocess
 from dataclasses import dataclass, field
+from functools import cached_property
 from pathlib import Path
 
 import conda_forge
@@ -17,7 +18,7 @@ import conda_forge
 from rehearsal.waiting import until
 
 SERIES = "8.4"
-_SMALL = ("--performance-schema=OFF", "--innodb-buffer-pool-size=16M", "--innodb-redo-log-capacity=8M")
+_SMALL = ("--performance-schema=OFF", "--innodb-buffer-pool-size=16M")
 
 
 def installation() -> Path:
@@ -36,10 +37,18 @@ class Mysqld:
     port: int = 0
     _process: subprocess.Popen[bytes] | None = field(default=None, repr=False)
 
+    @cached_property
+    def is_5_7(self) -> bool:
+        return " Ver 5.7." in subprocess.check_output([self.programs / "mysqld", "--version"], text=True)
+
     def command(self, *options: str) -> list[str]:
         fixed = ("--no-defaults", f"--user={getpass.getuser()}", f"--datadir={self.data}", "--skip-log-bin")
-        network = ("--bind-address=127.0.0.1", "--mysqlx=OFF", "--socket=", "--skip-name-resolve")
-        return [str(self.programs / "mysqld"), *fixed, *network, *_SMALL, *options]
+        network = ("--bind-address=127.0.0.1", "--socket=", "--skip-name-resolve")
+        if self.is_5_7:
+            by_version = ("--innodb-log-file-size=4M", f"--lc-messages-dir={self.programs.parent}/share/mysql")
+        else:
+            by_version = ("--innodb-redo-log-capacity=8M", "--mysqlx=OFF")
+        return [str(self.programs / "mysqld"), *fixed, *network, *_SMALL, *by_version, *options]
 
     def run(self, *options: str) -> subprocess.CompletedProcess[str]:
         """Run a server that ends by itself."""

@@ -1,4 +1,4 @@
-"""Clients, checks and diagnosis of chapter 6 against a real MySQL 8 or later. Hints are tested by following them."""
+"""Clients, checks and diagnosis of chapter 6 against a real MySQL 5.7 or later. Hints are tested by following them."""
 
 from __future__ import annotations
 
@@ -95,7 +95,7 @@ def test_clients_agree(mysqld: Mysqld) -> None:
     ]
     outcome = checks.agreement(SITE, answers)
     assert outcome.holds, outcome.text
-    assert int(from_here(mysqld, USER).version.partition(".")[0]) >= 8
+    assert from_here(mysqld, USER).version.startswith("5.7.") == mysqld.is_5_7
     assert checks.SYSTEM not in from_here(mysqld, USER).databases
 
 
@@ -143,10 +143,12 @@ def test_row_outlives_a_killed_server(mysqld: Mysqld) -> None:
 @pytest.mark.parametrize(
     ("option", "cause"),
     [
-        ("--query-cache-size=1", "does not support an option"),
+        ("--table-cache=1", "does not support an option"),
         ("--lower-case-table-names=1", "lower_case_table_names differs"),
         ("--initialize-insecure", "contains files that are not MySQL data"),
     ],
 )
 def test_server_that_ends_has_a_cause(initialised: Mysqld, option: str, cause: str) -> None:
+    if initialised.is_5_7 and "lower-case" in option:
+        pytest.skip("5.7 does not compare this setting with its data")
     assert cause in cause_of(initialised.run(option)).cause
