@@ -92,7 +92,7 @@ class AppChange:
     outcome: Literal["created", "changed", "unchanged", "deleted"]
     deployment: str | None = None
     version: str | None = None
-    restarts: bool = field(default=False, compare=False)
+    restarts: bool = field(default=False, compare=False, kw_only=True)
 
     @classmethod
     def unchanged(cls, app: App) -> AppChange:
