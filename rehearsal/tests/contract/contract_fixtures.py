@@ -9,7 +9,7 @@ RUNBOOK_CONTRACT_MARATHON, and optionally RUNBOOK_CONTRACT_MARATHON_STANDBY (bas
 at least two slaves with 0.5 CPUs, 256 MB and ten free ports, whose hosts have `python3` and can reach this machine.
 
 Otherwise the doubles run on the loopback interface, with a ZooKeeper in the lab's engine, or the one in
-RUNBOOK_CONTRACT_ZOOKEEPER (`host:port`).
+RUNBOOK_CONTRACT_ZOOKEEPER (`host:port`). The commands of real programs replace the doubles (programs.py).
 """
 
 from __future__ import annotations

@@ -13,7 +13,7 @@ from marathons import SERVE, SLEEP, Contract, Instance, Marathons, fresh
 
 from runbook.errors import AppInvalid, AppLocked, DeploymentFailed, NotFound, RequestMalformed
 from runbook.services.marathon.checks import StoredState
-from runbook.services.marathon.client import AppChange, Marathon
+from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.deployments import Progress, follow
 from runbook.services.marathon.tables import apps_table, tasks_table
 from runbook.services.mesos.client import MesosMaster
@@ -63,16 +63,47 @@ def test_the_defaults_of_a_docker_app_are_no_difference(client: Marathon) -> Non
     assert client.put(app).outcome == "unchanged"
 
 
-def test_scaling_restarting_and_deleting_are_followed(client: Marathon, marathon: Instance) -> None:
+def test_scaling_restarting_and_deleting_are_followed(client: Marathon) -> None:
     name = fresh("moved")
     follow(client, client.put({"id": name, **SLEEP}), deadline=60)
     assert follow(client, client.scale(name, 3), deadline=60).running == 3
     assert client.put({"id": name, **SLEEP, "instances": 1}, keep_instances=True).outcome == "unchanged"
-    restart = marathon.ask("POST", f"/v2/apps{name}/restart").json()
-    last = follow(client, AppChange(name, "changed", restart["deploymentId"], restart["version"]), deadline=60)
+    last = follow(client, client.restart(name), deadline=60)  # through the standby
     assert (last.running, last.old) == (3, 0)
     follow(client, client.delete(name), deadline=60)
     assert client.find(name) is None
+
+
+def test_an_app_with_a_dependency_outside_its_group_is_scaled(client: Marathon, marathon: Instance) -> None:
+    group = fresh("shop")
+    apps = [{"id": "worker", **SLEEP, "dependencies": ["/outside"]}, {"id": "other", **SLEEP, "uris": []}]
+    assert marathon.ask("POST", "/v2/groups", {"id": group, "apps": apps}).status_code == 201
+    marathon.settle()
+    worker, other = marathon.ids(f"{group}/worker"), marathon.app(f"{group}/other")
+    follow(client, client.scale(f"{group}/worker", 2), deadline=60)
+    assert worker < marathon.ids(f"{group}/worker")
+    assert marathon.app(f"{group}/other") == other
+    created = client.put({"id": f"{group}/new", **SLEEP, "instances": 0, "dependencies": ["/outside"]})
+    assert created.outcome == "created"
+
+
+def test_a_change_right_after_a_kill_succeeds(client: Marathon, marathon: Instance) -> None:
+    name = fresh("killed")
+    (task,) = marathon.deploy({"id": name, **SLEEP})["tasks"]
+    client.kill_task(name, task["id"])
+    assert follow(client, client.scale(name, 2), deadline=60).running == 2
+
+
+def test_tasks_that_a_forced_cancel_left_are_a_difference(client: Marathon, marathon: Instance) -> None:
+    app = {"id": fresh("left"), **SLEEP}
+    (old,) = marathon.deploy(app)["tasks"]
+    stuck = marathon.ask("PUT", f"/v2/apps{app['id']}", {"cpus": 1000}).json()["deploymentId"]
+    eventually(lambda: marathon.get("/v2/queue")["queue"], "the new task waits")
+    marathon.ask("DELETE", f"/v2/deployments/{stuck}", force="true")
+    marathon.settle()
+    assert client.compare({**app, "cpus": 1000})[1] != []
+    follow(client, client.put(app), deadline=60)
+    assert old["id"] not in marathon.ids(app["id"])
 
 
 def test_a_deployment_that_cannot_end_is_explained(client: Marathon, marathon: Instance) -> None:

@@ -1,0 +1,191 @@
+"""The runbook's client with the answers that Marathon 1.1.1 gave (tests/payloads/marathon-1.1.1/http)."""
+
+from __future__ import annotations
+
+import json
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
+from typing import Any
+from urllib.parse import urlsplit
+
+import pytest
+from recorded_programs import MARATHON
+
+from rehearsal.doubles.common.http import Request, Response, Server
+from runbook import errors
+from runbook.board.readers import event_of
+from runbook.services.marathon.apps import differences, outdated_tasks
+from runbook.services.marathon.client import Marathon
+from runbook.services.marathon.diagnose import explain_app
+from runbook.services.marathon.tables import apps_table, tasks_table
+
+Json = dict[str, Any]
+Serve = Callable[..., Marathon]
+REFUSALS = sorted(file.stem for file in MARATHON.directory.glob("*-[45]??.json") if "locked" not in file.stem)
+
+
+def response(exchange: Json) -> Response:
+    body = exchange["body"]
+    headers = {name: value for name, value in exchange["headers"] if name not in ("Date", "Content-Length")}
+    if exchange["request"]["path"] == "/v2/events":
+        body = "".join(f"event: {event['eventType']}\r\ndata: {json.dumps(event)}\r\n\r\n" for event in body)
+    return Response(exchange["status"], (body if isinstance(body, str) else json.dumps(body)).encode(), headers)
+
+
+@pytest.fixture
+def serve() -> Iterator[Serve]:
+    """Return a client of a server that has these recordings.
+
+    A request gets the next recording with its method and path, and the last one repeatedly. `otherwise` answers all
+    other requests. `path` replaces the recorded paths.
+    """
+    with ExitStack() as stack:
+
+        def start(*names: str, otherwise: str = "app-unknown-404", path: str = "") -> Marathon:
+            by_route: dict[tuple[str, str], list[Json]] = {}
+            for exchange in map(MARATHON.load, names):
+                request = exchange["request"]
+                by_route.setdefault((request["method"], path or urlsplit(request["path"]).path), []).append(exchange)
+
+            def answer(request: Request) -> Response:
+                left = by_route.get((request.method, request.path), [MARATHON.load(otherwise)])
+                return response(left.pop(0) if len(left) > 1 else left[0])
+
+            server = stack.enter_context(Server(("127.0.0.1", 0), answer, {}))
+            threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+            stack.callback(server.shutdown)
+            return stack.enter_context(Marathon({"recorded": f"http://127.0.0.1:{server.server_port}"}))
+
+        yield start
+
+
+def body(name: str) -> Any:
+    return MARATHON.load(name)["body"]
+
+
+# Refusals
+
+ERRORS: dict[int, type[Exception]] = {
+    400: errors.RequestMalformed,
+    401: errors.UnexpectedAnswer,
+    404: errors.NotFound,
+    405: errors.UnexpectedAnswer,
+    409: errors.AppExists,
+    415: errors.UnexpectedAnswer,
+    422: errors.AppInvalid,
+    502: errors.LeaderUnreachable,
+}
+
+
+@pytest.mark.parametrize("name", REFUSALS)
+def test_a_refusal_raises_its_error_with_the_reasons(serve: Serve, name: str) -> None:
+    exchange = MARATHON.load(name)
+    with pytest.raises(ERRORS[exchange["status"]]) as refused:
+        serve(otherwise=name).deploy_unchanged("/web")
+    content = exchange["body"] if isinstance(exchange["body"], dict) else {}
+    details = content["details"] if isinstance(content.get("details"), list) else []
+    for reason in (content.get("message") or "", *(error for detail in details for error in detail["errors"])):
+        assert reason in str(refused.value)
+
+
+def test_a_request_without_credentials_names_the_parameter(serve: Serve) -> None:
+    with pytest.raises(errors.UnexpectedAnswer, match=r"marathon\.credentials"):
+        serve("unauthorized-401").apps()
+
+
+@pytest.mark.parametrize("name", ["leader-silent-get-200", "leader-silent-put-200"])
+def test_the_empty_answer_of_a_standby_is_no_success(serve: Serve, name: str) -> None:
+    client = serve(otherwise=name)
+    for request in (client.apps, client.abdicate, lambda: client.kill_task("/web", "web.1")):
+        with pytest.raises(errors.LeaderUnreachable):
+            request()
+
+
+def test_a_lock_names_its_deployment(serve: Serve) -> None:
+    with pytest.raises(errors.AppLocked) as locked:
+        serve("app-healthy", "locked-409").scale("/web", 3)
+    assert locked.value.deployments == (body("locked-409")["deployments"][0]["id"],)
+
+
+def test_a_lock_without_a_deployment_is_awaited(serve: Serve) -> None:
+    client = serve("locked-without-deployment-409", "app-noop", path="/v2/apps/slow")
+    assert client.deploy_unchanged("/slow").deployment == body("app-noop")["deploymentId"]
+
+
+# Changes
+
+
+def test_a_created_app_has_a_deployment_and_no_difference(serve: Serve) -> None:
+    desired, created = MARATHON.load("app-create")["request"]["body"], body("app-create")
+    change = serve("info", "app-create").put(desired)
+    assert (change.outcome, change.deployment) == ("created", created["deployments"][0]["id"])
+    assert serve("info", "app-healthy").put(desired).outcome == "unchanged"
+
+
+@pytest.mark.parametrize(
+    ("name", "change"),
+    [
+        ("app-scale", lambda client: client.scale("/web", 2)),
+        ("app-noop", lambda client: client.deploy_unchanged("/web")),
+        ("restart-through-standby-with-type", lambda client: client.restart("/web")),
+        ("kill-and-scale", lambda client: client.kill_and_scale("/web", ["web.1"])),
+        ("app-delete", lambda client: client.delete("/web")),
+    ],
+)
+def test_a_change_returns_its_deployment(serve: Serve, name: str, change: Callable[[Marathon], Any]) -> None:
+    assert change(serve("app-healthy", name)).deployment == body(name)["deploymentId"]
+
+
+def test_sets_and_defaults_are_no_difference() -> None:
+    idle = {"cmd": "exec sleep 1000", "cpus": 0.01, "mem": 16, "instances": 0}
+    sets = {"acceptedResourceRoles": list("abcde"), "constraints": [["hostname", "UNIQUE"]] * 2, "ipAddress": {}}
+    assert differences({"id": "/sets", **idle, **sets}, body("app-sets")["app"]) == []
+    docker = {"image": "t:1", "network": "BRIDGE", "portMappings": [{"containerPort": 80}]}
+    assert (
+        differences({"id": "/bridge", **idle, "container": {"docker": docker}}, body("app-docker-bridge")["app"]) == []
+    )
+
+
+@pytest.mark.parametrize(
+    ("name", "count"), [("app-healthy", 0), ("app-after-forced-cancel", 1), ("app-changed-and-scaled-to-0", 1)]
+)
+def test_tasks_of_an_earlier_definition_are_outdated(name: str, count: int) -> None:
+    assert len(outdated_tasks(body(name)["app"])) == count
+
+
+# Reading
+
+
+def test_apps_tasks_groups_and_deployments_are_understood(serve: Serve) -> None:
+    client = serve("apps", "tasks", "groups", "deployments-group", "info", "pods-404")
+    assert apps_table(client.apps())[["app", "running"]].to_dict("records") == [{"app": "/web", "running": 1}]
+    assert tasks_table(client.tasks())[["app", "state"]].to_dict("records") == [{"app": "/web", "state": "healthy"}]
+    assert client.group_dependencies() == {"/sites/blog": ["/sites/db"]}
+    assert [len(step) for step in client.deployments()[0]["steps"]] == [2, 1, 1]
+    assert client.pods() == []
+
+
+def test_a_standby_names_the_leader(serve: Serve) -> None:
+    (view,) = serve("info-through-standby").views()
+    assert (view.version, view.leader, view.problem) == ("1.1.1", body("info-through-standby")["leader"], None)
+
+
+@pytest.mark.parametrize(
+    ("app", "names", "words"),
+    [
+        ("/fails", ("app-failing", "queue-backoff"), "Command exited with status 3"),
+        ("/sick", ("app-unhealthy", "queue-waiting", "deployments-stuck"), "Connection attempt to"),
+        ("/unready", ("app-not-ready", "queue-waiting", "deployments-not-ready"), "readinessCheck fails"),
+    ],
+)
+def test_an_app_that_does_not_run_is_explained(serve: Serve, app: str, names: tuple[str, ...], words: str) -> None:
+    assert words in str(explain_app(serve(*names), app))
+
+
+def test_events_reach_the_board_in_their_order(serve: Serve) -> None:
+    recorded = body("events")
+    stream = filter(None, serve("events").events())
+    events = [next(stream) for _ in recorded]
+    assert events == recorded
+    assert [event.app for event in map(event_of, events) if event.kind == "status update"] == ["/web"] * 2
