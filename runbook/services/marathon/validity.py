@@ -20,6 +20,7 @@ from runbook.services.marathon.apps import App, app_id, as_request, differences,
 
 _PROTOCOLS = ("HTTP", "HTTPS", "TCP", "COMMAND")
 _OPERATORS = ("UNIQUE", "CLUSTER", "GROUP_BY", "LIKE", "UNLIKE")
+_EXECUTOR = re.compile(r"//cmd|/?[^/]+(?:/[^/]+)*|")
 _PORT_NAME = re.compile(r"[a-z0-9-]+")
 _ROUTE = re.compile(r"/.+/(?P<word>tasks|versions)(?:/.*)?|/.+/(?P<last>restart)")
 """Ids that Marathon's API takes for a request about another app: `/shop/tasks` are the tasks of `/shop`."""
@@ -54,13 +55,17 @@ def refusals(
         yield from rules(app)
     if _persistent_volumes(app) or _persistent_volumes(current or {}):
         yield from _residency(app, current, info)
+    features = (info.get("marathon_config") or {}).get("features")
+    if features is not None and "external_volumes" not in features:
+        external = (volume for volume in volumes_of(app) if volume.get("external"))
+        yield from ("container.volumes: an external one needs --enable_features external_volumes" for _ in external)
     if ports := service_ports(app):
         yield from _taken_ports(app["id"], ports, others())
 
 
 def service_ports(app: App) -> set[int]:
     """Return the service ports of an app's port mappings, without those that are left to Marathon."""
-    return {mapping.get("servicePort") or 0 for mapping in _mappings(app)} - {0}
+    return {mapping.get("servicePort") or 0 for mapping in _bridged(app) or ()} - {0}
 
 
 def _updated(current: App | None, request: App) -> App:
@@ -79,6 +84,8 @@ def _command(app: App) -> Iterator[str]:
         yield "cmd: an app needs cmd, args or a container"
     if app.get("cmd") == "":
         yield "cmd: must not be empty"
+    if not _EXECUTOR.fullmatch(app.get("executor", "")):
+        yield "executor: must be a path, or //cmd"
 
 
 def _values(app: App) -> Iterator[str]:
@@ -119,6 +126,16 @@ def _mappings(app: App) -> list[App]:
     return docker_of(app).get("portMappings") or []
 
 
+def _bridged(app: App) -> list[App] | None:
+    """Return the port mappings if they are in effect; None if the app has the ports of `_definitions`."""
+    return docker_of(app).get("portMappings") if docker_of(app).get("network") == "BRIDGE" else None
+
+
+def _task_ports(app: App) -> list[App]:
+    mappings = _bridged(app)
+    return _definitions(app) if mappings is None else mappings
+
+
 def _definitions(app: App) -> list[App]:
     """Return the ports on the host's network. Without `ipAddress` an app has one by default."""
     if app.get("portDefinitions") is not None:
@@ -132,6 +149,8 @@ def _ports(app: App) -> Iterator[str]:
         yield "ipAddress: an app cannot have both an address and ports"
     for port in _repeated(definition.get("port") for definition in definitions):
         yield f"portDefinitions: port {port} is given twice"
+    for port in _repeated(mapping.get("servicePort") for mapping in _bridged(app) or ()):
+        yield f"container.docker.portMappings: the service port {port} is given twice"
     for field, ports, protocols in (
         ("portDefinitions", definitions, ("tcp", "udp")),
         ("container.docker.portMappings", _mappings(app), ("tcp", "udp", "tcp,udp", "udp,tcp")),
@@ -150,15 +169,18 @@ def _repeated(values: Iterable[Any]) -> list[Any]:
 
 
 def _health_checks(app: App) -> Iterator[str]:
-    ports = len(_mappings(app) or _definitions(app))
+    ports = len(_task_ports(app))
     for number, check in enumerate(app.get("healthChecks", ())):
         protocol = check.get("protocol", "HTTP")
         if protocol not in _PROTOCOLS:
             yield f"healthChecks[{number}].protocol: must be one of {', '.join(_PROTOCOLS)}"
-        elif protocol != "COMMAND" and "port" in check and "portIndex" not in check:
+        elif protocol == "COMMAND":
+            if not isinstance(check.get("command", {}), dict):
+                yield f"healthChecks[{number}].command: write {{value: COMMAND}}"
+        elif "port" in check and "portIndex" not in check:
             if ports != 1:
                 yield f"healthChecks[{number}].port: needs an app with exactly one port"
-        elif protocol != "COMMAND" and check.get("portIndex", 0) >= ports:
+        elif check.get("portIndex", 0) >= ports:
             yield f"healthChecks[{number}].portIndex: the app has no such port"
 
 
@@ -166,13 +188,15 @@ def _readiness_checks(app: App) -> Iterator[str]:
     checks = app.get("readinessChecks", ())
     if len(checks) > 1:
         yield "readinessChecks: only one is allowed"
-    names = [port.get("name") for port in _mappings(app) or _definitions(app)]
+    names = [port.get("name") for port in _task_ports(app)]
     names += [port.get("name") for port in (app.get("ipAddress", {}).get("discovery") or {}).get("ports", ())]
     for number, check in enumerate(checks):
         if (name := check.get("portName", "http-api")) not in names:
             yield f"readinessChecks[{number}].portName: the app has no port named {name}"
         if not 0 < check.get("timeoutSeconds", 10) < check.get("intervalSeconds", 30):
             yield f"readinessChecks[{number}].timeoutSeconds: must be above 0 and below intervalSeconds"
+        if check.get("httpStatusCodesForReady") == []:
+            yield f"readinessChecks[{number}].httpStatusCodesForReady: must not be empty"
 
 
 def _capacities(app: App) -> tuple[float, float]:
