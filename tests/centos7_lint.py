@@ -373,6 +373,12 @@ RULES: tuple[Rule, ...] = (
         _text(r"\$\{\w+:?[-+=?][^}\n]*?(?:''|(?<![\w}])\"\"(?![\w$]))"),
     ),
     Rule(
+        "a copy of standard input by <&0",
+        "bash 4.2 then frees the buffer of a script on standard input twice; >&0 makes the same copy",
+        "bash 4.2.45 under valgrind; input.c, copy_buffered_stream",
+        _text(r"\d<&0"),
+    ),
+    Rule(
         "process substitution",
         "/bin/sh of CentOS 7 is bash in POSIX mode, which does not support it",
         "bash 4.2, POSIX mode, 6.11: process substitution is not available",

@@ -34,10 +34,11 @@ CHUNK = 1 << 20
 _KEPT = 1 << 15
 """Bytes that are kept of the beginning of a text, and of its end."""
 
-KEEP_INPUT, TAKE_INPUT = "exec 8<&0\n", "<&8 8<&-\n"
-"""A piece has no standard input. The first text keeps it before the piece, and the second gives it to a command there.
+KEEP_INPUT, TAKE_INPUT = "exec 8>&0\n", "exec <&8 8<&-\n"
+"""A piece has no standard input. The first text keeps it before the piece, and the second takes it there.
 
-With `exec` in front, bash 4.2 would free the buffer of its own script twice, and abort in the next child process.
+`8>&0` copies the descriptor as `8<&0` does. With the latter, bash 4.2 would share the buffer of its script between
+both descriptors and free it twice, which aborts the shell or corrupts its memory (`copy_buffered_stream` in input.c).
 """
 
 # A cut connection looks like the end of the input. So the input is sent in frames, each after a line with its size, and
@@ -113,11 +114,6 @@ def write_stream(
     return printed.text()
 
 
-def with_open_input(script: str) -> str:
-    """Return the text of a piece whose script reads the input of the connection, after `KEEP_INPUT`."""
-    return f"{{ :\n{script}\n}} {TAKE_INPUT}"
-
-
 @contextmanager
 def serving(session: SshSession, script: str, label: str, *, silence: float = SILENCE) -> Iterator[None]:
     """Keep a script running during a `with` block, such as one that provides a temporary server.
@@ -126,7 +122,7 @@ def serving(session: SshSession, script: str, label: str, *, silence: float = SI
     block or with the connection, and cleans up. Raises what `read_stream` does.
     """
     with _Stream(session, label, 0, silence) as stream:
-        channel = stream.start(with_open_input(script), KEEP_INPUT)
+        channel = stream.start(f"{TAKE_INPUT}{script}", KEEP_INPUT)
         is_ready = False
         while not (is_ready or stream.is_over):
             is_ready = bool(stream.receive(wait=True))

@@ -22,7 +22,7 @@ SUDO_TEXT = "; ".join(
         "message=$(LC_ALL=C sudo -n /bin/sh -c : 2>&1 </dev/null) && "
         '{ IFS= read -r secret; exec sudo -n /bin/sh "$@"; }',
         'case $RUNBOOK_TERMINAL$message in ("sudo: "*"must have a tty"*) command -v script >/dev/null && '
-        "{ RUNBOOK_TERMINAL=$text SHELL=/bin/sh; export RUNBOOK_TERMINAL SHELL; exec 3<&0 4>&1 5>&2; "
+        "{ RUNBOOK_TERMINAL=$text SHELL=/bin/sh; export RUNBOOK_TERMINAL SHELL; exec 3>&0 4>&1 5>&2; "
         r'status=$(script -q -c "( eval \"\$RUNBOOK_TERMINAL\" ) <&3 >&4 2>&5 3<&- 4>&- 5>&- 6>&-; echo \$? >&6" '
         "/dev/null 6>&1 </dev/null >/dev/null 2>&1); "
         '[ -z "$status" ] || exit "$status"; }; '

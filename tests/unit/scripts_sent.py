@@ -58,7 +58,7 @@ from runbook.remote.modes import Mode
 from runbook.remote.session import exclusive_prologue
 from runbook.remote.shell import Piece, compose, heredoc, question
 from runbook.remote.step import Change, Step, Upload, artifact_path
-from runbook.remote.streams import KEEP_INPUT, with_input, with_open_input
+from runbook.remote.streams import KEEP_INPUT, TAKE_INPUT, with_input
 from runbook.remote.sudo import SUDO_TEXT
 from runbook.remote.uploads import placing
 from runbook.rollout import anchors
@@ -578,7 +578,7 @@ def collected() -> dict[str, str]:
     made["frame"] = compose(pieces, MARKER, f"RUNBOOK_BACKUP=/x\n{exclusive_prologue(5)}")
     made["address of a name"] = lookup_script("node1.example.org")
     made["scratch ZooKeeper"] = scratch_zookeeper.server_script(site(), 20000)
-    made["input of a script"] = KEEP_INPUT + with_open_input("cat")
+    made["input of a script"] = KEEP_INPUT + TAKE_INPUT
     made["sudo"] = SUDO_TEXT
     made |= _streamed_data(site()) | dict(_of_software())
     made["input of a stream"] = with_input("cat > /x && input_complete")
