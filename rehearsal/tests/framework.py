@@ -17,6 +17,7 @@ Json = dict[str, Any]
 PATH = "/api/v1/scheduler"
 PATIENCE = 120.0
 """Seconds. A wait ends as soon as its condition holds, so that only a fault takes as long."""
+TERMINAL = ("TASK_FINISHED", "TASK_FAILED", "TASK_KILLED", "TASK_LOST", "TASK_ERROR")
 HEADERS = {"Content-Type": "application/json", "Accept": "application/json"}
 
 
@@ -142,6 +143,7 @@ class Framework:
             self.acknowledge(status)
             if status["state"] == state:
                 return status
+            assert status["state"] not in TERMINAL, f"{task_id} ended without being {state}: {status}"
 
     def acknowledge(self, status: Json) -> None:
         if "uuid" in status:

@@ -13,4 +13,21 @@ MARATHON = Program(
     ),
     unordered=("acceptedResourceRoles", "affectedApps", "actions", "apps", "groups", "details", "errors"),
 )
+MESOS = Program(
+    "mesos-0.28.0",
+    varying=(
+        "build_date",
+        "build_time",
+        "build_user",
+        "git_sha",
+        "address.port",
+        "start_time",
+        "elected_time",
+        "registered_time",
+        "unregistered_time",
+        "timestamp",
+        "flags.port",
+        "uuid",
+    ),
+)
 REGISTRY = Program("registry-2.3.0", unordered=("tags",))

@@ -67,7 +67,7 @@ class Daemon:
 
     def answers(self) -> Self:
         """Wait until it answers HTTP."""
-        eventually(lambda: requests.get(f"{self.url}/version", timeout=5).ok, f"{self.program} answers: {self.text()}")
+        eventually(lambda: requests.get(f"{self.url}/state", timeout=5).ok, f"{self.program} answers: {self.text()}")
         return self
 
     def get(self, path: str) -> Any:
@@ -123,7 +123,7 @@ class Mesos:
         port = free_port()
         directory = self.directory / f"slave{len(self.slaves)}"
         common = ["--ip=127.0.0.1", f"--port={port}", f"--master={self.zk}", f"--work_dir={directory}"]
-        common += ["--no-systemd_enable_support"]
+        common += ["--no-systemd_enable_support", "--launcher=posix"]  # a real slave then leaves the cgroups alone
         if not programs.is_real("slave"):
             common += [f"--launcher_dir={self.directory}/libexec"]
         common += [f"--resources={resources}", "--registration_backoff_factor=100ms"]

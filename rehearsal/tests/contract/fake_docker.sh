@@ -1,7 +1,7 @@
 #!/bin/sh
-# A docker command for tests of mesos-slave's double: `docker -H SOCKET COMMAND ...`. A container is a process `sleep` with
+# A docker command for tests of mesos-slave: `docker -H SOCKET COMMAND ...`. A container is a process `sleep` with
 # the files NAME.pid and NAME.argv in $0.d. The image t:1 is present, pulled:1 can be pulled, pulling slow:1 takes a
-# minute, and there is no other.
+# minute, and there is no other. The Pid of a container is 0, so that a real slave changes no cgroup of this machine.
 set -u
 state=$0.d
 mkdir -p "$state"
@@ -11,6 +11,7 @@ case $socket in unix://*) ;; *) echo "no socket: $socket" >&2; exit 1 ;; esac
 command=$1
 shift
 alive() { kill -0 "$(cat "$state/$1.pid" 2>/dev/null)" 2>/dev/null; }
+image='[{"ContainerConfig": {"Entrypoint": null, "Env": null}}]'
 case $command in
     --version) echo 'Docker version 1.11.1, build 5604cbe' ;;
     pull)
@@ -22,12 +23,13 @@ case $command in
         ;;
     inspect)
         case $1 in
-            t:1) ;;
-            pulled:1) [ -e "$state/pulled" ] ;;
+            t:1) echo "$image" ;;
+            pulled:1) [ -e "$state/pulled" ] && echo "$image" ;;
             *)
                 [ -e "$state/$1.pid" ] || exit 1
                 alive "$1" && running=true || running=false
-                echo "[{\"State\": {\"Running\": $running}, \"NetworkSettings\": {\"IPAddress\": \"172.17.0.2\"}}]"
+                printf '[{"Id": "%s", "Name": "/%s", "NetworkSettings": {"IPAddress": "172.17.0.2"},' "$1" "$1"
+                printf ' "State": {"Running": %s, "Pid": 0, "StartedAt": "2016-05-31T07:00:00Z"}}]\n' "$running"
                 ;;
         esac
         ;;
@@ -41,7 +43,10 @@ case $command in
         wait $!
         ;;
     stop) kill -9 "$(cat "$state/$3.pid")" ;;
-    ps) for pid in "$state"/*.pid; do [ ! -e "$pid" ] || basename "$pid" .pid; done ;;
+    ps)
+        case $* in *--format*) ;; *) echo NAMES ;; esac
+        for pid in "$state"/*.pid; do [ ! -e "$pid" ] || basename "$pid" .pid; done
+        ;;
     rm)
         kill -9 "$(cat "$state/$3.pid")" 2>/dev/null
         rm "$state/$3.pid"

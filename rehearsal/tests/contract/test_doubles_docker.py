@@ -1,4 +1,4 @@
-"""Docker tasks on the double of mesos-slave, with a docker command that runs `sleep` (fake_docker.sh)."""
+"""Docker tasks on mesos-slave, with a docker command that runs `sleep` (fake_docker.sh)."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def container(image: str, **more: object) -> Json:
 
 def names(docker: Path) -> list[str]:
     """Return the names of all containers."""
-    result = subprocess.run([docker, "-H", "unix://x", "ps"], capture_output=True, text=True, check=True)
+    result = subprocess.run([docker, "-H", "unix://x", "ps", "--format"], capture_output=True, text=True, check=True)
     return result.stdout.split()
 
 
@@ -64,7 +64,7 @@ def test_a_docker_task_is_pulled_run_recovered_and_killed(mesos: Mesos, docker: 
         mesos.registered(1)
         assert names(docker) == [name]
         framework.call("KILL", kill={"task_id": {"value": "web"}})
-        assert framework.status("web", "TASK_KILLED")["message"] == "Container exited with status 137"
+        assert framework.status("web", "TASK_KILLED")["message"] == ""
 
 
 def recorded_containers() -> list[Json]:
@@ -86,8 +86,10 @@ def test_containers_are_shown_as_recorded(mesos: Mesos, docker: Path) -> None:
         if shown["docker"]["network"] == "HOST":
             del requested["docker"]["network"]
         name = f"web{number}"
+        ports = tuple(mapping["host_port"] for mapping in requested["docker"]["port_mappings"])
+        info = task(name, None, ports=ports, container=requested) | {"command": {"shell": False}}
         with Framework(master.url) as framework:
-            framework.launch(framework.offer(), task(name, None, container=requested) | {"command": {"shell": False}})
+            framework.launch(framework.offer(), info)
             framework.status(name, "TASK_RUNNING")
             on_slave, on_master = (
                 next(known for known in daemon.get("/state")["frameworks"] if known["id"] == framework.id)
@@ -103,13 +105,9 @@ def test_containers_are_shown_as_recorded(mesos: Mesos, docker: Path) -> None:
 @pytest.mark.parametrize(
     ("image", "containerizers", "message"),
     [
-        ("none:1", "docker,mesos", "Failed to launch container: Failed to run '"),
-        ("slow:1", "docker,mesos", "Container destroyed while pulling image"),
-        (
-            "t:1",
-            "mesos",
-            "None of the enabled containerizers (mesos) could create a container for the provided TaskInfo",
-        ),
+        ("none:1", "docker,mesos", "Failed to launch container: Failed to '"),
+        ("slow:1", "docker,mesos", "Failed to launch container: discarded"),
+        ("t:1", "mesos", "Abnormal executor termination"),
     ],
 )
 def test_a_docker_task_that_cannot_start_fails(
@@ -125,10 +123,24 @@ def test_a_docker_task_that_cannot_start_fails(
         assert framework.status("x", "TASK_FAILED")["message"].startswith(message)
     if image == "slow:1":
         assert "because it did not register within 1secs" in slave.text()
+    if containerizers == "mesos":
+        assert "None of the enabled containerizers (mesos) could create a container" in slave.text()
 
 
-def test_a_new_slave_removes_the_containers_of_the_old_one(mesos: Mesos, docker: Path) -> None:
-    """Processes of the old slave would run on."""
+def test_a_container_that_ends_reports_its_status(mesos: Mesos, docker: Path) -> None:
+    master = mesos.master()
+    docker_slave(mesos, docker)
+    mesos.registered(1)
+    with Framework(master.url) as framework:
+        framework.launch(framework.offer(), task("ends", "serve", container=container("t:1")))
+        framework.status("ends", "TASK_RUNNING")
+        subprocess.run([docker, "-H", "unix://x", "stop", "-t", "0", *names(docker)], check=True)
+        message = framework.status("ends", "TASK_FAILED")["message"]
+    assert message == "Docker container run error: Container exited on error: exited with status 137"
+
+
+def test_a_new_slave_leaves_the_containers_of_the_old_one(mesos: Mesos, docker: Path) -> None:
+    """It lists only containers whose name has its own id (`recover` in src/slave/containerizer/docker.cpp)."""
     master = mesos.master()
     slave = docker_slave(mesos, docker)
     mesos.registered(1)
@@ -139,7 +151,8 @@ def test_a_new_slave_removes_the_containers_of_the_old_one(mesos: Mesos, docker:
         (slave.directory / "meta/slaves/latest").unlink()
         slave.start()
         framework.status("left", "TASK_LOST")
-    eventually(lambda: names(docker) == [], "the container is removed")
+    mesos.registered(1)
+    assert len(names(docker)) == 1
 
 
 def test_a_slave_ends_without_a_docker_command(mesos: Mesos) -> None:
@@ -148,12 +161,16 @@ def test_a_slave_ends_without_a_docker_command(mesos: Mesos) -> None:
     assert "Failed to create a containerizer: Could not create DockerContainerizer" in slave.text()
 
 
-def test_a_slave_ends_without_a_running_docker_daemon(mesos: Mesos) -> None:
+def test_a_slave_that_was_registered_ends_without_a_running_docker_daemon(mesos: Mesos) -> None:
     program = mesos.directory / "docker"
     program.write_text(
         '#!/bin/sh\n[ "$3" = --version ] && exec echo Docker version 1.11.1,\necho is it running >&2; exit 1\n'
     )
     program.chmod(0o755)
+    mesos.master()
     slave = docker_slave(mesos, program)
-    assert slave.ends() == 1
-    assert f"Failed to perform recovery: Collect failed: Failed to run '{program} -H unix" in slave.text()
+    mesos.registered(1)
+    eventually(lambda: list(slave.directory.glob("meta/slaves/latest/slave.info")), "it stores its registration")
+    slave.stop()
+    assert slave.start().ends() == 1
+    assert f"Failed to perform recovery: Collect failed: Failed to '{program} -H unix" in slave.text()

@@ -1,4 +1,4 @@
-"""How the Mesos doubles fail, as recorded from Mesos 0.28.0 (tests/payloads/README.md), with shorter timeouts."""
+"""How masters and slaves of Mesos 0.28.0 fail (tests/payloads/README.md), with shorter timeouts."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from recordings import MESOS
 from relay import relay
 
 Json = dict[str, Any]
-PINGS = ("--slave_ping_timeout=500ms", "--max_slave_ping_timeouts=4")
+PINGS = ("--slave_ping_timeout=1secs", "--max_slave_ping_timeouts=2")
 
 
 def launch(framework: Framework, name: str, command: str = "sleep 1000") -> Json:
@@ -68,7 +68,7 @@ def test_tasks_survive_a_restart_of_their_slave(mesos: Mesos) -> None:
         slave.start()
         (registered,) = mesos.registered(1)
         assert registered["id"] == status["agent_id"]["value"]
-        assert framework.status("brief", "TASK_FAILED")["message"] == "Command exited with status 7"
+        assert framework.status("brief", "TASK_FAILED")["message"] == "Executor terminated"
         framework.call("KILL", kill={"task_id": {"value": "sleeper"}})
         framework.status("sleeper", "TASK_KILLED")
     assert f"Re-registered with master master@127.0.0.1:{master.port}" in slave.text()
@@ -81,22 +81,36 @@ def test_tasks_without_checkpoints_end_with_their_slave(mesos: Mesos) -> None:
     with Framework(master.url, checkpoint=False) as framework:
         launch(framework, "sleeper")
         slave.signal(signal.SIGKILL)
-        assert framework.status("sleeper", "TASK_LOST")["message"] == "Slave disconnected"
+        assert framework.status("sleeper", "TASK_LOST")["message"] == "Slave localhost disconnected"
     eventually(lambda: not mesos.executors(), "the executors end")
 
 
-def test_a_slave_that_is_away_during_a_failover_is_removed(mesos: Mesos) -> None:
-    master = mesos.master("--slave_reregister_timeout=1secs")
+def test_a_slave_that_is_away_during_a_failover_is_awaited(mesos: Mesos) -> None:
+    master = mesos.master()
     slave = mesos.slave()
     (registered,) = mesos.registered(1)
+    eventually(lambda: list(slave.directory.glob("meta/slaves/latest/slave.info")), "it stores its registration")
     slave.stop()
     master.stop()
     master.start()
-    line = f"Slave {registered['id']} did not re-register within the timeout; removing it from the registrar"
-    eventually(lambda: line in master.text(), "the slave is removed")
-    assert master.get("/metrics/snapshot")["master/recovery_slave_removals"] == 1
-    assert slave.start().ends() == 0
-    assert "because 'Slave attempted to re-register after removal'" in slave.text()
+    eventually(lambda: "Recovered 1 slaves from the Registry" in master.text(), "the master recovers")
+    assert "allowing 10mins for slaves to re-register" in master.text()
+    assert master.get("/slaves")["slaves"] == []
+    slave.start()
+    assert [known["id"] for known in mesos.registered(1)] == [registered["id"]]
+
+
+@pytest.mark.parametrize(
+    ("flag", "message"),
+    [
+        ("--slave_ping_timeout=500ms", "Expected `--slave_ping_timeout` to be between 1secs and 15mins"),
+        ("--slave_reregister_timeout=1secs", "'1secs' for --slave_reregister_timeout: Must be at least 10mins"),
+    ],
+)
+def test_a_master_refuses_timeouts_that_are_too_short(mesos: Mesos, flag: str, message: str) -> None:
+    master = mesos.master(flag)
+    assert master.ends() == 1
+    assert message in master.text()
 
 
 def test_sigusr1_unregisters_a_slave(mesos: Mesos) -> None:
@@ -301,5 +315,5 @@ def test_a_daemon_ends_if_its_port_is_taken(mesos: Mesos) -> None:
     slave = mesos.slave()
     slave.stop()
     _replace(slave, f"--port={slave.port}", f"--port={master.port}")
-    assert slave.start().ends() == 1
+    assert slave.start().ends() == -signal.SIGABRT
     assert f"Failed to bind on 127.0.0.1:{master.port}: Address already in use" in slave.text()

@@ -1,4 +1,4 @@
-"""Docker apps on the doubles, with a docker command that runs `sleep` (fake_docker.sh)."""
+"""Docker apps, with a docker command that runs `sleep` (fake_docker.sh)."""
 
 from __future__ import annotations
 
@@ -88,4 +88,4 @@ def test_a_missing_image_is_the_last_task_failure(marathon: Instance) -> None:
     assert marathon.ask("POST", "/v2/apps", {**app, "backoffSeconds": 60}).status_code == 201
     failure: Json = eventually(lambda: marathon.app("none").get("lastTaskFailure"), "the task fails")
     assert failure["state"] == "TASK_FAILED"
-    assert failure["message"].startswith("Failed to launch container: Failed to run '")
+    assert failure["message"].startswith("Failed to launch container: Failed to '")

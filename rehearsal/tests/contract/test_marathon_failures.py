@@ -69,7 +69,7 @@ def test_election_state_and_abdication_in_zookeeper(marathons: Marathons) -> Non
     assert all(name.startswith("member_") and len(name) == len("member_") + 10 for name in members)
     (task,) = leader.tasks("/group/kept")
     version = leader.app("/group/kept")["version"]
-    state = {"framework:id", "group:root", f"task:{task['id']}", f"app:_group_kept:{version}"}
+    state = {"framework:id", "group:root", f"task:{task['id']}", f"app:group_kept:{version}"}
     assert znodes(marathons, "state").keys() >= state
 
     assert leader.ask("DELETE", "/v2/leader").json() == {"message": "Leadership abdicated"}
@@ -218,12 +218,15 @@ def test_a_task_without_an_app_is_killed(marathons: Marathons) -> None:
 
 
 def test_a_removed_framework_ends_and_registers_with_a_new_id_at_its_next_start(marathons: Marathons) -> None:
+    """Mesos 0.28.0 tells a framework of its removal only when it registers again."""
     marathon = marathons.instance()
     marathons.leader()
     marathon.deploy({"id": "/again", **SLEEP})
     framework, tasks = marathon.get("/v2/info")["frameworkId"], marathon.ids("/again")
     answer = requests.post(f"{marathons.mesos.leader().url}/teardown", f"frameworkId={framework}", timeout=5)
     assert answer.status_code == 200
+    assert marathon.ids("/again") == tasks
+    marathon.ask("DELETE", "/v2/leader")
     assert exit_status(marathon) == 9
     assert "Error: Framework has been removed" in marathon.log.read_text()
     marathon.start()

@@ -220,6 +220,8 @@ def test_an_id_collides_with_a_route(replay: Replay, leader: Instance) -> None:
     assert leader.ask("POST", "/v2/apps", {"id": "/shop/tasks", **IDLE, "ports": [10003]}).ok
     leader.settle()
     replay.send("app-named-tasks-404", leader.url, "GET", "/v2/apps/shop/tasks")
+    replay.send("app-named-tasks-405", leader.url, "PUT", "/v2/apps/shop/tasks", {"mem": 17})
+    replay.send("app-named-restart-405", leader.url, "GET", "/v2/apps/shop/restart")
     replay.send("app-named-tasks-listed", leader.url, "GET", "/v2/apps?id=/shop/tasks")
 
 
@@ -228,6 +230,8 @@ def persistent(**volume: object) -> Json:
     return {"container": {"type": "MESOS", "volumes": [volume]}}
 
 
+NAMED = {"portDefinitions": [{"port": 0, "name": "http-api"}]}
+RESIDENT = {"upgradeStrategy": {"minimumHealthCapacity": 0.5, "maximumOverCapacity": 0}}
 REFUSED: dict[str, object] = {
     "body-broken-400": '{"id": ',
     "body-empty-400": "",
@@ -236,12 +240,54 @@ REFUSED: dict[str, object] = {
     "mesos-http-check-400": {"id": "/r", **IDLE, "healthChecks": [{"protocol": "MESOS_HTTP"}]},
     "persistent-volume-422": {"id": "/p", **IDLE, **persistent()},
     "readiness-without-port-422": {"id": "/r", **IDLE, "readinessChecks": [{"path": "/up"}]},
+    "readiness-twice-422": {"id": "/r", **IDLE, **NAMED, "readinessChecks": [{}, {"name": "other"}]},
+    "readiness-timeout-422": {"id": "/r", **IDLE, **NAMED, "readinessChecks": [{"intervalSeconds": 5}]},
+    "readiness-other-port-422": {"id": "/r", **IDLE, **NAMED, "readinessChecks": [{"portName": "admin"}]},
+    "persistent-path-422": {"id": "/p", **IDLE, **RESIDENT, **persistent(containerPath="/d", mode="RO")},
+    "persistent-size-422": {"id": "/p", **IDLE, **RESIDENT, **persistent(persistent={"size": 0})},
+    "persistent-roles-422": {"id": "/p", **IDLE, **RESIDENT, **persistent(), "acceptedResourceRoles": ["a"]},
+    "residency-without-volume-422": {"id": "/p", **IDLE, "residency": {}},
+    "id-422": {"id": "/Upper", **IDLE},
+    "port-name-422": {"id": "/r", **IDLE, "portDefinitions": [{"port": 0, "name": "A_b"}]},
+    "port-names-422": {"id": "/r", **IDLE, "portDefinitions": [{"port": 0, "name": "a"}] * 2},
+    "port-twice-400": {"id": "/r", **IDLE, "ports": [10005, 10005]},
+    "health-check-without-port-422": {"id": "/r", **IDLE, "ports": [], "healthChecks": [{"port": 80}]},
+    "mesos-with-docker-422": {"id": "/r", **IDLE, "container": {"type": "MESOS", "docker": {"image": "t:1"}}},
+    "roles-empty-400": {"id": "/r", **IDLE, "acceptedResourceRoles": []},
+    "backoff-fraction-400": {"id": "/r", **IDLE, "backoffSeconds": 0.5},
+    "args-empty-422": {"id": "/r", **IDLE, "args": []},
+    "ip-address-with-ports-400": {"id": "/r", **IDLE, "ipAddress": {}, "ports": [0]},
 }
 
 
 def test_definitions_that_are_refused(replay: Replay, leader: Instance) -> None:
     for name, body in REFUSED.items():
         replay.send(name, leader.url, "POST", "/v2/apps", body)
+
+
+def test_a_resident_app_keeps_its_volumes_and_resources(replay: Replay, leader: Instance) -> None:
+    replay.send("persistent-create", leader.url, "PUT", "/v2/apps/p", {**IDLE, **persistent()})
+    leader.settle()
+    replay.send("app-persistent", leader.url, "GET", "/v2/apps/p")
+    replay.send("persistent-change-422", leader.url, "PUT", "/v2/apps/p", {"mem": 17, **persistent(containerPath="e")})
+
+
+def test_changes_that_conflict_with_other_apps(replay: Replay, leader: Instance) -> None:
+    leader.deploy({"id": "/shop/a", **IDLE, **bridged(servicePort=10002), "dependencies": ["/shop/b"]})
+    for name, method, path, body in (
+        ("dependency-cycle-422", "POST", "/v2/apps", {"id": "/shop/b", **IDLE, "dependencies": ["/shop/a"]}),
+        ("app-with-id-of-group-422", "POST", "/v2/apps", {"id": "/shop", **IDLE}),
+        ("service-port-in-group-422", "PUT", "/v2/apps/shop/c", {**IDLE, **bridged(servicePort=10002)}),
+        ("service-port-in-other-group", "PUT", "/v2/apps/other/c", {**IDLE, **bridged(servicePort=10002)}),
+        ("change-422", "PUT", "/v2/apps/shop/a", {"mem": -1}),
+        ("group-exists-409", "POST", "/v2/groups", {"id": "/shop"}),
+        ("group-invalid-422", "POST", "/v2/groups", {"id": "/new", "apps": [{"id": "a", **IDLE, "mem": -1}]}),
+        ("group-unknown-404", "GET", "/v2/groups/nothing", None),
+        ("group-delete-404", "DELETE", "/v2/groups/nothing", None),
+        ("delete-unknown-404", "DELETE", "/v2/apps/nothing", None),
+        ("restart-unknown-404", "POST", "/v2/apps/nothing/restart", None),
+    ):
+        replay.send(name, leader.url, method, path, body)
 
 
 def test_the_leader_abdicates(replay: Replay, instances: Marathons, standby: Instance) -> None:

@@ -110,7 +110,7 @@ def test_a_failed_pull_reports_the_output_of_docker(script: Script) -> None:
     with pytest.raises(DockerError) as failure:
         Docker(Flags(SLAVE, [f"--docker={program}"], {})).provide("t:1", True, 5)
     command = f"{program} -H unix:///var/run/docker.sock pull t:1"
-    assert str(failure.value) == f"Failed to run '{command}': exited with status 1; stderr='no such host'"
+    assert str(failure.value) == f"Failed to '{command}': exit status = exited with status 1 stderr = no such host\n"
 
 
 # Recovery

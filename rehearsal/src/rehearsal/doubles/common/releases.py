@@ -11,6 +11,7 @@ These differences were read in the sources; no recording confirms them.
 | the elected master does not log its own name, and recovers `agents from the registry` | `src/master/master.cpp` |
 | DEACTIVATE_AGENT, DRAIN_AGENT and REACTIVATE_AGENT; the registry keeps their effect | `src/master/http.cpp` |
 | the name of a Docker container lacks the id of the slave | `src/slave/containerizer/docker.hpp` |
+| a new slave removes the containers of the one before it | `src/slave/containerizer/docker.cpp` |
 | a slave keeps its id after missed pings, and after a reboot | `src/master/master.cpp`, `src/slave/slave.cpp` |
 
 | Marathon 1.8.222 | source |

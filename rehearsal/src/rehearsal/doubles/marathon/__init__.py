@@ -24,7 +24,9 @@ Differences from 1.1.1 that it does not report:
 - A deployment never gets stuck after a change of leader. A new leader continues it at its current step, and scales all
   apps at once. A rollback keeps the groups that the deployment created.
 - A leader ends 5 s after it has lost ZooKeeper, not at its first failed attempt to reconnect. It abdicates when its
-  connection to the master closes, not when ZooKeeper reports that.
+  connection to the master closes, not when ZooKeeper reports that. It notices the removal of its framework after
+  45 s, not at its next registration.
+- The state has no `app:ID`, `group:root:VERSION` and `internal:storage:version`.
 - All groups have the version of the root group, and `embed` has no effect on them. Globs in ids and sets in label
   selectors are not supported.
 - There are no events for removed health checks, for refused changes and for the registration of the scheduler.

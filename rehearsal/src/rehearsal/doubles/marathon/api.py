@@ -19,7 +19,7 @@ from .groups_api import GroupsApi
 from .ids import absolute, parent
 from .scheduler import Scheduler
 from .tasks import Task
-from .web import JETTY_NO_CACHE, PREFERRED_JSON, Answer, Stream, jetty_error, message, refusal, reply
+from .web import JETTY_NO_CACHE, PREFERRED_JSON, Answer, Stream, jetty_error, message, refusal, reply, reply_created
 
 Handler = Callable[..., Answer]
 
@@ -31,7 +31,7 @@ class Api:
         self._scheduler = scheduler
         self._flags = flags
         self._address = address
-        app, groups = r"/v2/apps/(.+)", GroupsApi(scheduler, f"http://{address}")
+        app, groups = r"/v2/apps/(.+)", GroupsApi(scheduler)
         routes: dict[str, dict[str, Handler]] = {
             "/v2/apps": {"GET": self._list, "POST": self._create},
             f"{app}/versions/(.+)": {"GET": self._version},
@@ -111,7 +111,7 @@ class Api:
         self._publish_post(request, app)
         counts = dict.fromkeys(("tasksStaged", "tasksRunning", "tasksHealthy", "tasksUnhealthy"), 0)
         shown = {**app, **counts, "deployments": [{"id": deployment.id}], "tasks": []}
-        return reply(shown, 201, Location=f"http://{self._address}/v2/apps{app_id}")
+        return reply_created(shown, request, app_id)
 
     def _put(self, request: Request, name: str) -> Answer:
         """Create or change the app in the path. An id in the body has no effect."""
@@ -133,7 +133,7 @@ class Api:
         deployment = self._deploy(app_id, after, force=request.flag("force"))
         self._publish_post(request, self._scheduler.app(app_id))
         if before is None:
-            return reply(deployment.receipt(), 201, Location=f"http://{self._address}/v2/apps{app_id}")
+            return reply_created(deployment.receipt(), request, app_id)
         return reply(deployment.receipt())
 
     def _delete(self, request: Request, name: str) -> Answer:

@@ -10,15 +10,14 @@ from .errors import Refused, Violation, refuse_invalid, unknown_group
 from .ids import absolute, parent
 from .scheduler import Scheduler
 from .schema import check_group_types
-from .web import Answer, reply
+from .web import Answer, reply, reply_created
 
 
 class GroupsApi:
-    """The handlers for groups. `name` is the group in the path, empty for the root. `url` is that of this instance."""
+    """The handlers for groups. `name` is the group in the path, empty for the root."""
 
-    def __init__(self, scheduler: Scheduler, url: str) -> None:
+    def __init__(self, scheduler: Scheduler) -> None:
         self._scheduler = scheduler
-        self._url = url
 
     def show(self, request: Request, name: str) -> Answer:
         group = absolute(name)
@@ -34,7 +33,7 @@ class GroupsApi:
         if group in root.apps:
             raise Refused(409, {"message": f"An app with the path {group} already exists."})
         deployment = self._scheduler.deploy(root.with_group(group, update), group, force=request.flag("force"))
-        return reply(deployment.receipt(), 201, Location=f"{self._url}/v2/groups{group}")
+        return reply_created(deployment.receipt(), request, group)
 
     def change(self, request: Request, name: str) -> Answer:
         group, update = _read_update(request, name)

@@ -141,8 +141,7 @@ class Scheduler:
 
     def versions(self, app_id: str) -> list[str]:
         """Return the stored versions of an app, newest first."""
-        prefix = len(f"app:{app_id}:")
-        return sorted((key[prefix:] for key in self._version_keys(app_id)), reverse=True)
+        return sorted((key.split(":", 2)[2] for key in self._version_keys(app_id)), reverse=True)
 
     def deployments_of(self, app_id: str) -> list[Deployment]:
         return [deployment for deployment in self.deployments.values() if app_id in deployment.target]

@@ -34,10 +34,13 @@ def _number(value: Any, path: str) -> None:
         raise malformed(path, "error.expected.jsnumber")
 
 
-def _integer(value: Any, path: str) -> None:
-    _number(value, path)
-    if not isinstance(value, int):
-        raise malformed(path, "error.expected.int")
+def _whole(name: str) -> Check:
+    def check(value: Any, path: str) -> None:
+        _number(value, path)
+        if not isinstance(value, int):
+            raise malformed(path, f"error.expected.{name}")
+
+    return check
 
 
 def _of(kind: type, name: str) -> Check:
@@ -49,6 +52,7 @@ def _of(kind: type, name: str) -> Check:
 
 
 _string, _boolean, _map = _of(str, "string"), _of(bool, "boolean"), _of(dict, "object")
+_integer, _long = _whole("int"), _whole("long")
 
 
 def _list(of: Check) -> Check:
@@ -158,7 +162,8 @@ _FIELDS: dict[str, Check] = {
     "acceptedResourceRoles": _roles,
     **_each(["env", "labels"], _strings_by_name),
     **_each(["cpus", "mem", "disk", "backoffFactor"], _number),
-    **_each(["instances", "backoffSeconds", "maxLaunchDelaySeconds"], _integer),
+    "instances": _integer,
+    **_each(["backoffSeconds", "maxLaunchDelaySeconds"], _long),
     **_each(["ipAddress", "residency"], _map),
     "ports": _ports,
     "portDefinitions": _list(_object(port=_integer, protocol=_string, name=_string, labels=_strings_by_name)),

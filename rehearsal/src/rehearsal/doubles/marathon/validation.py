@@ -35,8 +35,8 @@ def of_single_app(app: Json) -> Iterator[Violation]:
 def of_app(app: Json) -> Iterator[Violation]:
     """Yield the violations of an app, wherever it is sent."""
     yield from of_fields(app)
-    container = app["container"]
-    if bool(app["cmd"]) == bool(app["args"]) and (app["cmd"] or not container):
+    commands = [name for name in ("cmd", "args") if app[name] is not None and (app[name] or not LATER)]
+    if len(commands) > 1 or not (commands or app["container"]):
         yield "/", "AppDefinition must either contain one of 'cmd' or 'args', and/or a 'container'."
     for number, check in enumerate(app["healthChecks"]):
         if check.get("portIndex", 0) >= len(app["ports"]) or ("portIndex" not in check and len(app["ports"]) != 1):
@@ -71,6 +71,7 @@ def of_root(before: Root, after: Root) -> Iterator[Violation]:
         after.levels()
     except CycleError:
         yield "/dependencies", "Dependency graph has cyclic dependencies."
+        yield "/id.isRoot", "must be false"
     yield from _of_group(after, "/", "/")
     for app_id, app in after.apps.items():
         earlier = before.apps.get(app_id)
@@ -133,7 +134,7 @@ def _of_container(container: Json) -> Iterator[Violation]:
 def _of_readiness_checks(app: Json) -> Iterator[Violation]:
     checks = app["readinessChecks"]
     if len(checks) > 1:
-        yield "/value/readinessChecks/size", f"got {len(checks)}, expected 1 or less"
+        yield "/", f"got {len(checks)}, expected 1 or less"
     names = [port["name"] for port in port_mappings(app) or app["portDefinitions"] if "name" in port]
     for number, check in enumerate(checks):
         if check["portName"] not in names:

@@ -47,6 +47,11 @@ def reply(value: object, status: int = 200, **headers: str) -> Response:
     return Response(status, json.dumps(value).encode(), {"Content-Type": PREFERRED_JSON, **CHUNKED, **named})
 
 
+def reply_created(value: object, request: Request, created_id: str) -> Response:
+    """Return a 201. Its Location is the URL of the request with the id appended, even if that URL ends in the id."""
+    return reply(value, 201, Location=f"http://{request.headers.get('host')}{request.path.rstrip('/')}{created_id}")
+
+
 def message(status: int, text: str, **more: object) -> Response:
     """Return an error in Marathon's own form: JSON with a `message`."""
     return reply({"message": text, **more}, status)

@@ -188,12 +188,17 @@ class Store:
             return
 
     def keys(self, prefix: str) -> list[str]:
-        """Return the sorted keys that start with `prefix`. In the result, `_` replaces each `/`."""
+        """Return the sorted keys that start with `prefix`. In the result, ids are in the form of `_name`."""
         try:
             names = self._zookeeper.retry(self._zookeeper.get_children, self._directory)
         except NoNodeError:
             return []
-        return sorted(name for name in names if name.startswith(prefix.replace("/", "_")))
+        return sorted(name for name in names if name.startswith(_name(prefix)))
 
     def _path(self, key: str) -> str:
-        return f"{self._directory}/{key.replace('/', '_')}"
+        return f"{self._directory}/{_name(key)}"
+
+
+def _name(key: str) -> str:
+    """Return the name of a key's znode: `app:/shop/web` is `app:shop_web`."""
+    return key.replace(":/", ":").replace("/", "_")

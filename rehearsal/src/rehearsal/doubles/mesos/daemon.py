@@ -15,7 +15,8 @@ BUILD: dict[str, Any] = {  # the date of the release
     "build_date": "2016-03-17 00:00:00",
     "build_time": 1458172800.0,
     "build_user": "rehearsal double",
-    "git_branch": "refs/heads/master",
+    "git_sha": "0" * 40,
+    "git_tag": MESOS,
     "version": MESOS,
 }
 
@@ -49,12 +50,13 @@ def open_log(program: str, flags: Flags, lines: tuple[int, int]) -> Log:
 
 
 def listen(name: str, flags: Flags, log: Log) -> Routes:
-    """Return an HTTP server with the paths that both daemons have. Exit with status 1 if the port is in use."""
+    """Return an HTTP server with the paths that both daemons have. Abort if the port is in use."""
     address = flags.get("ip") or "0.0.0.0", int(flags["port"])
     try:
         server = Routes(address, log)
     except OSError as error:
-        leave(f"Failed to initialize: Failed to bind on {address[0]}:{address[1]}: {error.strerror}")
+        reason = f"Failed to bind on {address[0]}:{address[1]}: {error.strerror}"
+        Log(name).fatal("process.cpp:889", f"Failed to initialize: {reason}")  # before Mesos opens its log files
 
     def front(request: Request) -> Response:
         page = f"<!DOCTYPE html><title>Mesos</title><p>A rehearsal double of mesos-{name} {MESOS}. "

@@ -35,8 +35,8 @@ class Docker:
         except OSError as error:
             raise DockerError(f"Failed to run '{shown}': {error}") from error
         if done.returncode:
-            stderr = done.stderr.strip()
-            raise DockerError(f"Failed to run '{shown}': exited with status {done.returncode}; stderr='{stderr}'")
+            outcome = f"exit status = exited with status {done.returncode} stderr = {done.stderr}"
+            raise DockerError(f"Failed to '{shown}': {outcome}")
         return done.stdout
 
     def check_version(self) -> None:

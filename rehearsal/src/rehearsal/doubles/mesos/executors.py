@@ -117,11 +117,11 @@ class Executor:
 
 
 class _NotLaunched(Exception):
-    """A task for which no container was created."""
+    """A task that could not be started. The slave logs `cause`; the task's status has the same text, or `status`."""
 
-    def __init__(self, message: str, reason: str = "REASON_CONTAINER_LAUNCH_FAILED") -> None:
-        super().__init__(message)
-        self.reason = reason
+    def __init__(self, cause: str, status: str | None = None) -> None:
+        super().__init__(cause)
+        self.status = status or cause
 
 
 class Launcher:
@@ -150,6 +150,10 @@ class Launcher:
         executor.pid = live_pid(executor.run)
         if executor.task.terminal and executor.pid is None:
             executor.over.set()
+        elif executor.pid is None:  # its last status ended with it
+            reason = "REASON_COMMAND_EXECUTOR_FAILED"
+            arguments = (executor, "TASK_FAILED", "Executor terminated", reason)
+            threading.Thread(target=self._end, args=arguments, daemon=True).start()
         else:
             threading.Thread(target=self._watch, args=(executor, None), daemon=True).start()
 
@@ -173,7 +177,7 @@ class Launcher:
                 f"Container '{executor.run.container}' for executor '{executor.task.id}' of framework "
                 f"{executor.task.framework_id} failed to start: {failure}",
             )
-            self._end(executor, "TASK_FAILED", str(failure), failure.reason)
+            self._end(executor, "TASK_FAILED", failure.status, "REASON_CONTAINER_LAUNCH_FAILED")
             return
         self._watch(executor, process)
 
@@ -183,10 +187,11 @@ class Launcher:
         containerizer = info.get("container", {}).get("type", "MESOS").lower()
         containerizers = self._flags["containerizers"]
         if containerizer not in containerizers.split(","):
-            raise _NotLaunched(
+            cause = (
                 f"None of the enabled containerizers ({containerizers}) could create a container "
                 "for the provided TaskInfo/ExecutorInfo message"
             )
+            raise _NotLaunched(cause, status="Abnormal executor termination")
         if info.get("command", {}).get("uris"):
             raise _NotLaunched("Failed to launch container: the rehearsal double fetches no URIs")
         command = info.get("command", {})
@@ -202,6 +207,8 @@ class Launcher:
         if containerizer == "docker" and self._docker:
             name = executor.container_name(slave_id)
             self._provide_image(executor, self._docker)
+            if info["container"]["docker"].get("port_mappings") and not executor.task.resources.ranges.get("ports"):
+                raise _NotLaunched("Docker container run error: Port mappings require port resources")
             inside = {"MESOS_SANDBOX": self._docker.mapped_sandbox, "MESOS_CONTAINER_NAME": name}
             stop = ["stop", "-t", f"{self._flags.seconds('docker_stop_timeout'):.0f}", name]
             argv = self._docker.run_command(name, executor.task, str(executor.run.sandbox), variables | inside)
@@ -241,7 +248,7 @@ class Launcher:
                 f"Terminating executor {executor.task.id} of framework {executor.task.framework_id} because it did "
                 f"not register within {self._flags['executor_registration_timeout']}",
             )
-            raise _NotLaunched("Container destroyed while pulling image", "REASON_COMMAND_EXECUTOR_FAILED") from error
+            raise _NotLaunched("Failed to launch container: discarded; Abnormal executor termination") from error
 
     def _user(self, executor: Executor) -> str | None:
         """Return the user that runs the task, and make that user the owner of the sandbox.
@@ -315,7 +322,7 @@ class Launcher:
             message = f"Failed to launch container: {outcome['error']}"
             self._end(executor, "TASK_FAILED", message, "REASON_CONTAINER_LAUNCH_FAILED")
             return
-        state, message = _describe("Container" if executor.is_docker else "Command", outcome)
+        state, message = _describe(outcome, in_docker=executor.is_docker)
         self._end(executor, state, message, None, self._network(self._address.ip))
         if executor.is_docker and self._docker:
             self._remove_later(executor, self._docker)
@@ -382,8 +389,11 @@ def _grace(info: Json) -> float | None:
     return None if nanoseconds is None else float(nanoseconds) / 1e9
 
 
-def _describe(what: str, outcome: Json) -> tuple[str, str]:
+def _describe(outcome: Json, *, in_docker: bool) -> tuple[str, str]:
+    """Return the state and the message of a task that has ended."""
     status: int = outcome["status"]
     ended = f"terminated with signal {signal.strsignal(-status)}" if status < 0 else f"exited with status {status}"
     state = "TASK_FINISHED" if status == 0 else "TASK_KILLED" if outcome["killed"] else "TASK_FAILED"
-    return state, f"{what} {ended}"
+    if not in_docker:
+        return state, f"Command {ended}"
+    return state, f"Docker container run error: Container exited on error: {ended}" if state == "TASK_FAILED" else ""

@@ -278,7 +278,9 @@ class Master:
                     for task in list(slave.tasks.values()):
                         framework = self.cluster.frameworks.get(task.framework_id)
                         if framework and not framework.info.get("checkpoint") and not task.terminal:
-                            self.scheduler.lose(task, "Slave disconnected", "REASON_AGENT_DISCONNECTED")()
+                            self.scheduler.lose(
+                                task, f"Slave {slave.info['hostname']} disconnected", "REASON_AGENT_DISCONNECTED"
+                            )()
 
     def _rescind_offers(self, slave: RegisteredSlave) -> None:
         for offer in [offer for offer in self.cluster.offers.values() if offer.slave is slave]:
@@ -490,6 +492,11 @@ def main() -> None:
     flags = flag_tables.load("mesos-master", flag_tables.MASTER, sys.argv[1:])
     if flags.get("work_dir") is None:
         leave("--work_dir needed for replicated log based registry")
+    if not 1 <= flags.seconds("slave_ping_timeout") <= 900:
+        leave("Expected `--slave_ping_timeout` to be between 1secs and 15mins")
+    if flags.seconds("slave_reregister_timeout") < 600:
+        value = flags["slave_reregister_timeout"]
+        leave(f"Invalid value '{value}' for --slave_reregister_timeout: Must be at least 10mins")
     if flags.get("zk") is not None:
         if flags.get("quorum") is None:
             leave("Need to specify --quorum for replicated log based registry when using ZooKeeper")

@@ -155,9 +155,7 @@ class Scheduler:
         self._cluster.completed.append(framework)
         while len(self._cluster.completed) > self._cluster.max_completed_frameworks:
             self._cluster.completed.popleft()
-        stream, framework.stream = framework.stream, None
-        if stream:
-            stream.close()
+        framework.stream = None  # Mesos 0.28.0 leaves it open, and sends no error
 
     # Time and offers
 

@@ -113,7 +113,7 @@ class Slave:
                     self.completed.append(executor)
                 else:
                     self.executors[executor.key] = executor
-        if self.docker and self.flags.is_true("docker_kill_orphans"):
+        if self.docker and self.flags.is_true("docker_kill_orphans") and (directory is not None or LATER):
             try:
                 self._remove_orphans(self.docker)
             except DockerError as error:
@@ -124,9 +124,11 @@ class Slave:
         self.log.info("slave.cpp:4565", "Finished recovery")
 
     def _remove_orphans(self, docker: Docker) -> None:
+        """Remove containers without an executor. 0.28.0 looks only at those with the id of this slave."""
+        prefix = PREFIX if LATER else f"{PREFIX}{self.id}"
         known = {executor.container_name(self.id) for executor in self.executors.values()}
         for name in docker.containers():
-            if name.startswith(PREFIX) and name not in known:
+            if name.startswith(prefix) and name not in known:
                 self.log.info("docker.cpp:1000", f"Removing the orphaned Docker container '{name}'")
                 docker.remove(name)
 
