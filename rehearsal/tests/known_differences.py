@@ -12,7 +12,7 @@ class KnownDifference(NamedTuple):
 
 
 KNOWN = (
-    KnownDifference("marathon-1.1.1/body-*-400", "body.details", "the text comes from the JSON parser"),
+    KnownDifference("marathon-1.1.1/body-broken-400", "body.details", "the text comes from the JSON parser"),
     # Debian's registry 2.8.2 replaces 2.3.0.
     KnownDifference("registry-2.3.0/oci-put", "status|headers.*|body", "2.3.0 refuses OCI manifests"),
     KnownDifference(

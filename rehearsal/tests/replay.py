@@ -35,6 +35,7 @@ PLACEHOLDERS = {
     r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z": "TIME",
     r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}(-[SO]?\d+)?": "UUID",
     r"(127\.0\.0\.\d+|localhost)(:\d+)?": "ADDRESS",
+    r"\[B@[0-9a-f]+": "JAVA_OBJECT",
 }
 """Parts of strings that differ from run to run."""
 

@@ -46,7 +46,7 @@ OF_REQUESTS = ("api_post_event", "group_change_success")
 def instances(zookeeper_for_doubles: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Marathons]:
     with over_mesos(zookeeper_for_doubles, tmp_path_factory.mktemp("recorded"), slaves=1) as marathons:
         for _ in range(2):
-            marathons.instance()
+            marathons.instance("--scale_apps_initial_delay", "3600000")
         yield marathons
 
 
@@ -91,7 +91,6 @@ def test_an_instance_without_apps(replay: Replay, leader: Instance, standby: Ins
 
 def test_the_life_of_an_app(replay: Replay, leader: Instance, standby: Instance) -> None:
     replay.send("app-create", leader.url, "POST", "/v2/apps", WEB)
-    replay.send("deployments-start", leader.url, "GET", "/v2/deployments", until=is_scaling)
     leader.settle()
     replay.send("app-healthy", leader.url, "GET", "/v2/apps/web")
     replay.send(
@@ -158,6 +157,16 @@ def test_a_change_that_cannot_start_is_cancelled(replay: Replay, leader: Instanc
     eventually(lambda: leader.get("/v2/queue") == {"queue": []}, "nothing waits")
 
 
+def test_the_steps_of_deployments_that_wait_for_resources(replay: Replay, leader: Instance) -> None:
+    leader.ask("POST", "/v2/apps", {**WEB, "cpus": 100})
+    replay.send("deployments-start", leader.url, "GET", "/v2/deployments", until=is_scaling)
+    leader.ask("DELETE", "/v2/apps/web")
+    leader.settle()
+    too_big = {"id": "db", "apps": [{"id": "mysql", **SLEEP, "cpus": 100}]}
+    leader.ask("POST", "/v2/groups", {**SITES, "groups": [too_big, SITES["groups"][1]]})
+    replay.send("deployments-group", leader.url, "GET", "/v2/deployments", until=is_scaling)
+
+
 def test_an_app_that_fails(replay: Replay, leader: Instance) -> None:
     leader.ask("POST", "/v2/apps", {"id": "/fails", **SLEEP, "cmd": "exit 3", "backoffSeconds": 60})
 
@@ -191,7 +200,6 @@ def test_a_change_with_no_instances_leaves_the_tasks(replay: Replay, leader: Ins
 
 def test_a_group_has_dependencies_that_a_single_app_cannot_have(replay: Replay, leader: Instance) -> None:
     replay.send("group-create", leader.url, "POST", "/v2/groups", SITES)
-    replay.send("deployments-group", leader.url, "GET", "/v2/deployments", until=is_scaling)
     leader.settle()
     replay.send("groups", leader.url, "GET", "/v2/groups")
     path = "/v2/apps/sites/blog/wordpress"

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+import requests
 from daemons import Mesos, eventually
 from marathons import SLEEP, Marathons, fresh
 
@@ -64,6 +65,15 @@ def test_the_members_of_curators_latch_are_found(later: Marathons, site: Site) -
     leader, standby = members_of(site)
     assert leader.address == later.leader().address != standby.address
     assert "-latch-" in leader.znode
+
+
+def test_marathon_has_not_the_faults_of_1_1_1(later: Marathons) -> None:
+    leader, name = later.leader(), fresh("shop/worker")
+    (task,) = leader.deploy({"id": name, **SLEEP, "dependencies": ["/outside"]})["tasks"]
+    assert leader.ask("DELETE", f"/v2/apps{name}/tasks/{task['id']}").ok
+    assert requests.post(f"{later.standby().url}/v2/apps{name}/restart", timeout=20).ok
+    assert leader.ask("DELETE", f"/v2/apps{name}").ok
+    leader.settle()
 
 
 def test_a_standby_master_leads_to_the_state_and_its_flags(masters: Masters) -> None:

@@ -19,6 +19,7 @@ from runbook.services.marathon.apps import differences, outdated_tasks
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.diagnose import explain_app
 from runbook.services.marathon.tables import apps_table, tasks_table
+from runbook.services.marathon.validity import require_valid
 
 Json = dict[str, Any]
 Serve = Callable[..., Marathon]
@@ -87,6 +88,22 @@ def test_a_refusal_raises_its_error_with_the_reasons(serve: Serve, name: str) ->
     details = content["details"] if isinstance(content.get("details"), list) else []
     for reason in (content.get("message") or "", *(error for detail in details for error in detail["errors"])):
         assert reason in str(refused.value)
+
+
+NOT_BY_REQUIRE_VALID = ("app-", "id-", "dependency-", "service-port-", "persistent-size-")
+"""Refusals that depend on other apps, or that `require_valid` does not foresee."""
+POSTED = {name: MARATHON.load(name)["request"] for name in REFUSALS if not name.startswith(NOT_BY_REQUIRE_VALID)}
+DEFINITIONS = {
+    name: request["body"]
+    for name, request in POSTED.items()
+    if request["path"] == "/v2/apps" and isinstance(request["body"], dict)
+}
+
+
+@pytest.mark.parametrize("name", DEFINITIONS)
+def test_a_definition_that_was_refused_is_refused_in_the_plan(name: str) -> None:
+    with pytest.raises(errors.AppInvalid):
+        require_valid(DEFINITIONS[name], None, body("info"), list)
 
 
 def test_a_request_without_credentials_names_the_parameter(serve: Serve) -> None:

@@ -408,6 +408,8 @@ class Scheduler:
             task.addresses = [network["ip_address"] for network in networks if "ip_address" in network]
             self.store.put(f"task:{task.id}", task.kept())
             self._publish_status(task, state, status)
+            for deployment in self.deployments_of(task.app_id):  # at once: the task may fail before the next tick
+                self._advance(deployment)
         if "uuid" in status:
             acknowledged = {"agent_id": status["agent_id"], "task_id": status["task_id"], "uuid": status["uuid"]}
             self.driver.call("ACKNOWLEDGE", acknowledge=acknowledged)
