@@ -75,8 +75,8 @@ from runbook.services.docker import steps as docker_steps
 from runbook.services.docker import tables as docker_tables
 from runbook.services.docker import workload as docker_workload
 from runbook.services.docker.saved_images import undeclared_images
+from runbook.services.marathon import stalls, temporary
 from runbook.services.marathon import steps as marathon_steps
-from runbook.services.marathon import temporary
 from runbook.services.marathon.chapter import MarathonChapter
 from runbook.services.marathon.recovery import CrashDrill
 from runbook.services.mesos import forecast, workload
@@ -439,6 +439,7 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
         "services.marathon.chapter.MarathonChapter.installed": ask_in(MarathonChapter, "installed"),
         "services.marathon.chapter.MarathonChapter.lost_hosts": ask_in(MarathonChapter, "lost_hosts"),
         "services.marathon.recovery.CrashDrill.kill": ask(drill.kill),
+        "services.marathon.stalls.stalled_hosts": ask(stalls.stalled_hosts),
         "services.marathon.temporary.can_run_clock": ask(lambda hosts: temporary.can_run_clock(hosts, "x:1")),
         "services.marathon.temporary.without_nc": ask(temporary.without_nc),
         "services.mesos.chapter.MesosChapter._versions": ask_in(MesosMasters, "_versions"),

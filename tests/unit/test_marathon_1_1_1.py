@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -17,12 +18,13 @@ from runbook.errors import AppInvalid, ApplyFailed, GateRefused, StepFailed
 from runbook.remote.gates import Approval
 from runbook.remote.modes import Mode, Status
 from runbook.services.common.known_failures import find_failures
-from runbook.services.marathon import groups
+from runbook.services.marathon import groups, stalls
 from runbook.services.marathon.apps import differences, update_of
 from runbook.services.marathon.client import AppChange, Marathon
 from runbook.services.marathon.completeness import is_rolled_out, with_known_health
 from runbook.services.marathon.deployments import DeployedApp, ScaledApp, _progress_of
-from runbook.services.marathon.diagnose import KNOWN, STUCK, explain_app
+from runbook.services.marathon.diagnose import KNOWN, STUCK, explain, explain_app
+from runbook.services.marathon.validity import require_free_id
 from runbook.site import Site
 from runbook.steps import api
 
@@ -265,6 +267,13 @@ def test_the_plan_of_a_new_cluster_refuses_by_the_version_in_the_parameters() ->
         DeployedApp(site_of(5), {**WEB, "healthChecks": [{"protocol": "MESOS_HTTP"}]}).run(Mode.PLAN)
 
 
+@pytest.mark.parametrize("name", ["/shop", "/shop/api/v2"])
+def test_an_id_is_an_app_or_a_group(name: str) -> None:
+    require_free_id(name, ["/shopping", "/shop-api"])
+    with pytest.raises(AppInvalid, match="cannot exist beside /shop/api"):
+        require_free_id(name, ["/shop/api"])
+
+
 def test_every_change_has_a_content_type() -> None:
     types = []
 
@@ -301,3 +310,32 @@ def test_every_change_has_a_content_type() -> None:
 def test_a_real_log_reveals_its_failure_and_no_other(log: str, failures: list[str]) -> None:
     lines = (RECORDED / "logs" / f"{log}.log").read_text().splitlines()
     assert [found.failure.name for found in find_failures(lines, KNOWN)] == failures
+
+
+@pytest.mark.parametrize(
+    ("log", "stalled"), [("standby-stalled", True), ("leader-rejoins", False), ("start-standby", False)]
+)
+def test_the_journal_shows_a_stalled_standby(log: str, stalled: bool) -> None:
+    programs = (
+        'systemctl() { [ "$1" != show ] || echo "ExecMainStartTimestamp=Sun 2026-12-27 05:16:11 UTC"; }\n'
+        'journalctl() { [ "$6" = "2026-12-27 05:16:11" ] && cat; }\n'
+    )
+    journal = (RECORDED / "logs" / f"{log}.log").read_text()
+    probed = subprocess.run(
+        ["sh", "-c", programs + stalls.PROBE], input=journal, text=True, capture_output=True, check=True
+    )
+    assert "election=" in probed.stdout
+    assert stalls.is_stalled(probed.stdout) is stalled
+
+
+@pytest.mark.parametrize(
+    ("message", "hint"),
+    [
+        ("Abnormal executor termination", "only in the slave's log"),
+        ("Failed to launch container: discarded; Abnormal executor termination", "pulling its image"),
+    ],
+)
+def test_the_terse_failures_of_mesos_do_not_blame_the_command(message: str, hint: str) -> None:
+    failure = {"timestamp": VERSION, "state": "TASK_FAILED", "message": message, "taskId": "web.0", "host": "node1"}
+    (finding,) = explain(in_11(WEB, lastTaskFailure=failure), [])
+    assert hint in finding.hint

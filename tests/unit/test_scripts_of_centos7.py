@@ -254,6 +254,7 @@ REJECTED = {
     'echo ${x:-""}': "null string",
     "while read -r x; do :; done < <(ls)": "process substitution",
     "diff <(ls) x": "",
+    "exec 8<&0": "a copy of standard input",
     "x=`uname`": "backquotes",
     'echo "it is `uname`"': "backquotes",
     "postrotate() { :; }\nsystemctl kill --signal=HUP rsyslog": "rotation",

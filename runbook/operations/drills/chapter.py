@@ -20,12 +20,14 @@ from runbook.operations.drills.observer import INTERVAL, Observer
 from runbook.operations.drills.removal import removal
 from runbook.operations.drills.scenario import DRILLS, ELECTED, ON_A_HOST, TAKEOVER, ClusterSnapshot, Scenario, is_lab
 from runbook.operations.operation import Operation, completeness
-from runbook.remote.checks import CheckOutcome, CheckResult
+from runbook.remote.checks import CheckOutcome, CheckResult, wait_for
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import BAD, StepResult
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.completeness import is_complete, with_known_health
+from runbook.services.marathon.stalls import stalled_hosts
+from runbook.services.marathon.steps import restart_stalled
 from runbook.services.mesos.client import MesosMaster
 from runbook.services.zookeeper.marathon import canary
 from runbook.site import HostParameters, Role, Site
@@ -35,6 +37,9 @@ from runbook.views.availability import Availability, ServiceLane
 from runbook.views.tables import Table
 
 HEALTHY, REACTS = "the cluster is healthy", "the cluster reacts"
+RECOVERED = "the cluster has recovered"
+STALL = 5.0
+"""Seconds between two searches of Marathon's logs for a stalled instance."""
 RECOVERY = 300.0
 """Seconds that the cluster may take to recover. systemd restarts a daemon 20 s after it exits."""
 WATCHDOG = 60
@@ -110,7 +115,7 @@ class FailoverDrill(Operation):
         observer = Observer(self.site)
         with observer.running():
             fault = self._cause(scenario, observer)
-            self.check("the cluster has recovered", lambda: _recovery(self.site, observer), RECOVERY)
+            self._recover(observer)
         lanes = [ServiceLane(ROLES[role].title, observer.samples[role], scenario.outage(role)) for role in ELECTED]
         self._availability = Availability(lanes, fault)
         canary(self.site, self.mode, self.hosts().approval, active=True)  # without offers no task is replaced
@@ -168,6 +173,22 @@ class FailoverDrill(Operation):
         finally:
             self._undo(scenario, hosts)
             observer.hidden = {}
+
+    def _recover(self, observer: Observer) -> None:
+        """Wait until all daemons take part again, and restart the instances of Marathon that the fault has stalled."""
+        marathons, deadline = self.hosts("marathon"), observer.now + RECOVERY
+
+        def recovery() -> CheckOutcome:
+            outcome = wait_for(RECOVERED, lambda: _recovery(self.site, observer), STALL)
+            if stalled := stalled_hosts(marathons):
+                hint = "restart it with chapter 4"
+                return CheckOutcome(False, f"Marathon on {', '.join(stalled)} has stalled", hint=hint, final=True)
+            return outcome
+
+        for _ in marathons:  # each one notices the end of its session at another time
+            if wait_for(RECOVERED, recovery, deadline - observer.now).holds or not restart_stalled(marathons):
+                break
+        self.check(RECOVERED, recovery, max(deadline - observer.now, 0.0))
 
     def _undo(self, scenario: Scenario, hosts: Hosts) -> None:
         """End the fault on all victims, and only then record it. Raises ApplyFailed."""

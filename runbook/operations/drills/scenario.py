@@ -178,6 +178,8 @@ class Scenario:
         for role in ELECTED:
             effect = f"up to {self.outage(role):.0f} s without a leader" if self.outage(role) else "keeps its leader"
             rows.append(("", ROLES[role].title, effect))
+        if self.hosts("zookeeper") or self.hosts("marathon"):
+            rows.append(("", "standbys of Marathon", "restarted afterwards if the end of their session stalls them"))
         rows.append(("", "tasks", f"up to {self.tasks} lost and started again" if self.tasks else "keep running"))
         if self.hosts("mesos_slave") and not self.awaits_removal:
             seconds = self.outage("mesos_master") + self.before.reregistration

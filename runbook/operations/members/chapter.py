@@ -26,6 +26,7 @@ from runbook.services.docker.chapter import DockerHosts
 from runbook.services.marathon.chapter import MarathonChapter
 from runbook.services.marathon.checks import Instances
 from runbook.services.marathon.client import Marathon
+from runbook.services.marathon.steps import restart_stalled
 from runbook.services.mesos.chapter import MesosMasters, MesosSlaves
 from runbook.services.mesos.checks import MasterEnsemble, masters_of
 from runbook.services.mesos.flags import SLAVE
@@ -88,6 +89,7 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
         self._change_ensemble(lambda stage: stage.joining)
         if self._transition.changes("zookeeper"):
             self.include(ZooKeeper, self.site, self.site.hosts).connection_string()
+        self._restart_stalled()
         return self.changes()
 
     @section("3", "Masters")
@@ -156,6 +158,7 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
         """Remove members one at a time. Their clients already have the new address."""
         self._approve()
         self._change_ensemble(lambda stage: not stage.joining)
+        self._restart_stalled()
         return self.changes()
 
     @section("7", "The cluster is complete")
@@ -198,6 +201,12 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
             yield GateRequest(QUORUM, consequence, table[table["role"] == "mesos_master"])
         if change.losses.had_registry:
             yield change.losses.abandonment()
+
+    def _restart_stalled(self) -> None:
+        """Restart the standbys of Marathon whose sessions have expired while ZooKeeper elected its leader."""
+        change = self._transition
+        if self.mode is Mode.APPLY and change.changes("zookeeper"):
+            restart_stalled(self.on(change.alive(change.overlap("marathon").having("marathon"))))
 
     def _leaving_masters(self) -> Members:
         """Return the masters that leave, in order: the lost ones first, the leader last."""

@@ -2,6 +2,7 @@
 
 - `chapter`: the chapter that the notebook opens.
 - `steps`: the configuration of a host that runs an instance.
+- `stalls`: standbys that can no longer become the leader.
 - `checks`: claims about the instances, their framework, their data, and the answers of apps.
 - `apps`: definitions of apps, and how the desired one differs from the current one.
 - `app_data`: what a change of an app does to its data, and the gate that follows.

@@ -128,13 +128,15 @@ class MarathonChapter(ChapterWithApps):
     def start(self) -> ApplyResult:
         """4.2: write the configuration of each instance and (re)start Marathon with it, one instance at a time.
 
-        Standbys are restarted before the leader. If there are several instances, a working instance is restarted only
-        while another one answers. The next restart begins when all earlier instances answer. Raises ApplyFailed
-        or CheckFailed, with findings from the logs.
+        Standbys are restarted before the leader, and stalled ones (`stalls`) first of all. If there are several
+        instances, a working instance is restarted only while another one answers. The next restart begins when all
+        earlier instances answer. Raises ApplyFailed or CheckFailed, with findings from the logs.
         """
         return self._roll()
 
     def _roll(self, upgrade: bool = False) -> ApplyResult:
+        if self.mode is Mode.APPLY:
+            steps.restart_stalled(self.members)
         return self.members.rolling(
             lambda host: self._start_steps(host, upgrade),
             deadline=UPLOAD_DEADLINE if upgrade else DEADLINE,

@@ -275,7 +275,11 @@ def _explain_failure(failure: Mapping[str, Any], delay: float) -> Finding:
     if known := find_failures([message], KNOWN_OF_MESOS):
         return Finding(failure["host"], known[0].failure.cause, evidence, known[0].failure.hint)
     hint = "read stderr in the task's sandbox (Mesos web UI), and correct the command or the image"
-    if "status 137" in message or "signal Killed" in message:
+    if "Failed to launch container: discarded" in message:
+        hint = "pulling its image took longer than executor_registration_timeout: load it in advance (chapter 5)"
+    elif message in ("Abnormal executor termination", "Executor terminated"):
+        hint = "Mesos 0.28 gives the cause only in the slave's log; a Docker task needs the containerizer docker there"
+    elif "status 137" in message or "signal Killed" in message:
         hint = "it was killed, often for lack of memory: look for oom-killer in dmesg on that host, and raise mem"
     return Finding(failure["host"], "tasks fail", evidence, hint)
 

@@ -27,6 +27,7 @@ from runbook.services.marathon.fit import slaves_of
 from runbook.services.marathon.listing import AppListing
 from runbook.services.marathon.room import Room
 from runbook.services.marathon.tables import apps_table
+from runbook.services.marathon.validity import require_free_id
 from runbook.site import Site
 from runbook.steps import api
 from runbook.views.tables import blank_missing
@@ -43,10 +44,12 @@ class OwnApp(DeployedApp):
     """An app of the operator. It is changed only while its dependencies run, and the summary names the cost.
 
     With `room`, the summary also states whether the new tasks fit. Each plan then takes from that room.
+    With `listing`, a plan refuses an id that clashes with those of the listed apps.
     """
 
     gated: bool = field(default=True, kw_only=True)
     room: Room | None = field(default=None, kw_only=True)
+    listing: AppListing | None = field(default=None, kw_only=True, compare=False)
 
     @property
     def dependencies(self) -> list[str]:
@@ -68,6 +71,8 @@ class OwnApp(DeployedApp):
     def validate(self, state: tuple[App | None, list[AppDifference]]) -> None:
         """Also raise StepFailed for a dependency that no chapter rolls out and that Marathon lacks."""
         super().validate(state)
+        if self.listing is not None and state[0] is None:
+            require_free_id(self.name, self.listing.by_id())
         names, mysql = list(self.site.undeclared_dependencies(self.name[1:])), self.site.mysql
         if mysql.image not in self.site.images and app_id(mysql.app) in self.dependencies:
             names.append(app_id(mysql.app))
@@ -103,7 +108,7 @@ class AppRollout:
     def __init__(self, site: Site, keys: Iterable[str], mode: Mode, approval: Approval, listing: AppListing) -> None:
         self._site, self._mode, self._approval, self._listing = site, mode, approval, listing
         room = Room(lambda: slaves_of(site)) if mode is Mode.PLAN else None
-        self._steps = [OwnApp(site, app_of(site, key), room=room) for key in keys]
+        self._steps = [OwnApp(site, app_of(site, key), room=room, listing=listing) for key in keys]
         self._errors: dict[str, RunbookError] = {}
         self._stopped: set[str] = set()  # the apps that failed or were refused, and those that depend on them
 

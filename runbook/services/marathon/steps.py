@@ -18,6 +18,7 @@ import shlex
 from dataclasses import dataclass
 
 from runbook.remote.hosts import Hosts
+from runbook.remote.results import ApplyResult
 from runbook.remote.shell import Facts
 from runbook.remote.step import Step
 from runbook.services.common.addresses import ip_of
@@ -27,6 +28,7 @@ from runbook.services.common.deployments import before_interruption
 from runbook.services.common.flag_directory import FlagDirectory
 from runbook.services.common.flags import FlagSource, ForeignFlags
 from runbook.services.common.protection import AsksForCredentials, UrlVariables, url_file, with_digest
+from runbook.services.marathon import stalls
 from runbook.services.marathon.apps import minor_version
 from runbook.services.versions.order import UpgradeOrder
 from runbook.services.versions.steps import MarathonPackage
@@ -145,10 +147,14 @@ def drift(site: Site) -> tuple[Step, ...]:
 
 @dataclass(frozen=True)
 class MarathonService(ConfiguredDaemon):
-    """Marathon's daemon. It is also restarted if an upgrade of Mesos has replaced the library that it has loaded."""
+    """Marathon's daemon. It is also restarted if it has stalled, or an upgrade of Mesos has replaced its library."""
 
     def probe(self) -> str:
-        return super().probe() + _LIBRARY
+        return super().probe() + _LIBRARY + stalls.PROBE
+
+    def _runs_differently(self, present: Facts, state: str) -> dict[str, tuple[str, str]]:
+        stall = {"election": ("stalled since its ZooKeeper session expired", "can be elected")}
+        return super()._runs_differently(present, state) | (stall if stalls.is_stalled(state) else {})
 
     def _stale(self, present: Facts, state: str, pending: frozenset[str]) -> list[str]:
         return [*super()._stale(present, state, pending), *(["libmesos"] if "libmesos" in present else [])]
@@ -176,6 +182,17 @@ def service(site: Site, host: HostParameters, hosts: Hosts | None = None) -> Con
         flags=flag_source(site),
         allowed=frozenset(site.marathon.allowed_flags),
     )
+
+
+def restart_stalled(hosts: Hosts) -> ApplyResult | None:
+    """Restart the instances on these hosts that have stalled (`stalls`). Return the result; None if there are none.
+
+    They restart together: none of them leads, and while one is left, it may keep all others from leading.
+    Raises ApplyFailed, CheckFailed and GateRefused.
+    """
+    if not (stalled := stalls.stalled_hosts(hosts)):
+        return None
+    return hosts.only(*stalled).apply(lambda host: [service(hosts.site, host, hosts)], name="restart stalled instances")
 
 
 _SWITCHES = """

@@ -44,6 +44,13 @@ def require_addressable(name: str) -> None:
         raise AppInvalid(f"{app_id(name)}: Marathon's API takes `/{word}` in an id for a route", "choose another id")
 
 
+def require_free_id(name: str, ids: Iterable[str]) -> None:
+    """Raise AppInvalid if one of the apps `ids` is in a group with this id, or has the id of a group around it."""
+    for other in ids:
+        if other.startswith(f"{name}/") or name.startswith(f"{other}/"):
+            raise AppInvalid(f"{name} cannot exist beside {other}: an id is an app or a group", "choose another id")
+
+
 def refusals(
     desired: App, current: App | None, info: Mapping[str, Any], others: Callable[[], list[App]]
 ) -> Iterator[str]:
@@ -231,6 +238,8 @@ def _residency(app: App, current: App | None, info: Mapping[str, Any]) -> Iterat
     for volume in _persistent_volumes(app):
         if "/" in volume.get("containerPath", "") or volume.get("mode") == "RO":
             yield "container.volumes: a persistent volume needs the mode RW, and a containerPath without /"
+        if volume["persistent"].get("size", 0) <= 0:
+            yield "container.volumes: a persistent volume needs a size above 0"
     if current is not None:
         fixed = ("cpus", "mem", "disk", "portDefinitions")
         changed = {difference.top_field for difference in differences(app, current)}

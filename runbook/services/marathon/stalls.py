@@ -1,0 +1,38 @@
+"""Standbys of Marathon 1.1 that can no longer become the leader.
+
+A standby whose ZooKeeper session has expired joins the election again, but ignores its results from then on. It
+answers as before. When its turn comes, Marathon has no leader until that instance is restarted. Nothing but its log
+shows this in advance: it was defeated, and joined again without offering leadership.
+
+Sources: the logs of 1.1.1 (tests/payloads/marathon-1.1.1); `offerLeadership` in its CandidateImpl.java.
+"""
+
+from __future__ import annotations
+
+from runbook.remote.hosts import Hosts
+from runbook.remote.probes import values
+from runbook.remote.shell import quote
+
+_OFFERED = "therefore offering leadership"
+_DEFEATED = "Defeated (Leader Interface)"
+_JOINED = "Set group member ID"
+EVENTS = (_OFFERED, _DEFEATED, _JOINED)
+
+PROBE = f"""\
+started=$(systemctl show -p ExecMainStartTimestamp marathon 2>/dev/null | cut -s -d ' ' -f 2,3)
+if [ -n "$started" ] && systemctl is-active -q marathon; then
+  journalctl -q -o cat --no-pager --since "$started" SYSLOG_IDENTIFIER=marathon |
+    grep -aoF {" ".join(f"-e {quote(event)}" for event in EVENTS)} | tail -n 2 | sed 's/^/election=/'
+fi
+"""
+"""The sh text that prints the last events of the election since the start of the process."""
+
+
+def is_stalled(output: str) -> bool:
+    """Return whether the output of `PROBE` shows a stalled instance."""
+    return list(values(output, "election")) == [_DEFEATED, _JOINED]
+
+
+def stalled_hosts(hosts: Hosts) -> list[str]:
+    """Return those of these hosts whose journal shows a stalled instance. One that does not answer is left out."""
+    return [host for host, output in hosts.run(PROBE).items() if is_stalled(output.stdout)]
