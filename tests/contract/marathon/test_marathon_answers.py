@@ -90,7 +90,7 @@ def test_a_refusal_raises_its_error_with_the_reasons(serve: Serve, name: str) ->
         assert reason in str(refused.value)
 
 
-NOT_BY_REQUIRE_VALID = ("app-", "id-", "dependency-", "service-port-", "persistent-size-")
+NOT_BY_REQUIRE_VALID = ("app-", "id-", "dependency-", "service-port-")
 """Refusals that depend on other apps, or that `require_valid` does not foresee."""
 POSTED = {name: MARATHON.load(name)["request"] for name in REFUSALS if not name.startswith(NOT_BY_REQUIRE_VALID)}
 DEFINITIONS = {
