@@ -21,8 +21,8 @@ Docker of a repository. The steps that install a package or start an image refus
 
 {supported}
 
-*Ran for real*: the named release ran under the runbook. *Recordings*: the tests use answers of the real program.
-*Source read*: the code was only compared with the program's source and documentation.
+*Ran for real*: the named release ran under the runbook. *Source read*: the code was only compared with the program's
+source and documentation. [The document's stack](limits.md#the-documents-stack) says what ran there, and on which builds.
 
 `check` reads the version of an image from its tag. Other releases of MariaDB get a warning.
 Clusterd, the fork of Mesos, is refused.

@@ -71,31 +71,28 @@ class Support:
     basis: str
 
 
+_TOGETHER = "in the document's stack"
+
 SUPPORTED = (
-    Support(
-        Component.ZOOKEEPER, VersionRange((3, 4), (3, 4)), Proof.RECORDED, "answers of 3.4.6 that others have published"
-    ),
+    Support(Component.ZOOKEEPER, VersionRange((3, 4), (3, 4)), Proof.RUN, f"3.4.6 {_TOGETHER}"),
     Support(Component.ZOOKEEPER, VersionRange((3, 5), (3, 7)), Proof.READ, ""),
     Support(Component.ZOOKEEPER, VersionRange((3, 8), (3, 8)), Proof.RUN, "3.8.0 in the lab"),
     Support(Component.ZOOKEEPER, VersionRange((3, 9), (3, 9)), Proof.READ, ""),
-    Support(
-        Component.MESOS,
-        VersionRange((0, 28), (0, 28)),
-        Proof.RUN,
-        "0.28.0, built from its tag, in single runs; the tests use its recordings and a double",
-    ),
+    Support(Component.MESOS, VersionRange((0, 28), (0, 28)), Proof.RUN, f"0.28.0 {_TOGETHER}"),
     Support(Component.MESOS, VersionRange((1, 0), (1, 11)), Proof.READ, "Mesosphere's and Apache's packages"),
-    Support(Component.MARATHON, VersionRange((1, 1), (1, 1)), Proof.READ, "the tests use a double"),
+    Support(Component.MARATHON, VersionRange((1, 1), (1, 1)), Proof.RUN, f"1.1.1 {_TOGETHER}"),
     Support(Component.MARATHON, VersionRange((1, 3), (1, 11)), Proof.READ, ""),
-    Support(
-        Component.DOCKER, VersionRange((1, 11), (19,)), Proof.READ, "scripts are checked against the options of 1.11.1"
-    ),
+    Support(Component.DOCKER, VersionRange((1, 11), (1, 11)), Proof.RUN, f"1.11.1 {_TOGETHER}"),
+    Support(Component.DOCKER, VersionRange((1, 12), (19,)), Proof.READ, ""),
     Support(Component.DOCKER, VersionRange((20,), (20,)), Proof.RUN, "20.10.24 in the lab"),
     Support(Component.DOCKER, VersionRange((23,), (29,)), Proof.READ, ""),
-    Support(Component.REGISTRY, VersionRange((2, 3), (2, 7)), Proof.READ, "2.3 has no garbage collection"),
+    Support(
+        Component.REGISTRY, VersionRange((2, 3), (2, 3)), Proof.RUN, f"2.3.0 {_TOGETHER}; it has no garbage collection"
+    ),
+    Support(Component.REGISTRY, VersionRange((2, 4), (2, 7)), Proof.READ, ""),
     Support(Component.REGISTRY, VersionRange((2, 8), (2, 8)), Proof.RUN, "2.8.2 in the lab"),
     Support(Component.REGISTRY, VersionRange((3,), (3,)), Proof.READ, ""),
-    Support(Component.MYSQL, VersionRange((5, 7), (5, 7)), Proof.READ, "the official image"),
+    Support(Component.MYSQL, VersionRange((5, 7), (5, 7)), Proof.RUN, f"5.7.20 {_TOGETHER}"),
     Support(Component.MYSQL, VersionRange((8, 0), (8, 3)), Proof.READ, "the official image"),
     Support(
         Component.MYSQL,
