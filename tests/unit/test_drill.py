@@ -20,6 +20,7 @@ from runbook.remote.gate_request import GateAnswer
 from runbook.remote.gates import Approval
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import Mode
+from runbook.services.marathon import stalls
 from runbook.services.mesos.client import MesosMaster
 
 BEFORE = ClusterSnapshot(
@@ -36,6 +37,7 @@ def cluster(monkeypatch: pytest.MonkeyPatch) -> FakeSlaves:
     monkeypatch.setattr("runbook.remote.checks.poll", lambda ask, **options: ask())
     monkeypatch.setattr(ClusterSnapshot, "ask", lambda site: BEFORE)
     monkeypatch.setattr(chapter, "_health", lambda site: CheckOutcome(True, "healthy"))
+    monkeypatch.setattr(stalls, "stalled_hosts", lambda hosts: [])
     cluster = FakeSlaves(monkeypatch)
     cluster.deploy("/db", "node3", container={"volumes": [{"hostPath": "/srv/db", "mode": "RW"}]})
     return cluster
@@ -64,6 +66,13 @@ def test_refused_drill_is_skipped_and_its_gate_is_the_one_of_the_plan(journal: J
     assert last["gate"]["plan"] == expected["drill-slave"]
     assert last["gate"]["table"][-1]["subject"] == "/db: db.2"
     assert (last["step"]["host"], last["step"]["status"]) == ("node3", "skipped")
+
+
+def test_no_drill_begins_while_a_standby_cannot_take_over(journal: Journal, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(stalls, "stalled_hosts", lambda hosts: ["node2"])
+    with pytest.raises(CheckFailed, match="Marathon on node2 has stalled"):
+        drill(yes=True).run()
+    assert not [event for event in journal if event["event"] in ("gate", "step")]
 
 
 def test_approval_of_a_drill_does_not_let_an_app_leave_its_data() -> None:

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 from mesos_site import site
 
-from runbook.errors import ParameterError
+from runbook.errors import ParameterError, StepFailed
+from runbook.services.common.daemon import ConfiguredDaemon
 from runbook.services.common.flag_directory import FlagDirectory
 from runbook.services.marathon import steps
 from runbook.services.marathon.steps import CONF
@@ -95,3 +98,17 @@ def test_it_is_restarted_when_any_of_its_files_is_newer() -> None:
     service = steps.service(given, given.hosts[0])
     assert set(service.restart_if_newer) == {CONF, *files(given)}
     assert (service.name, service.enabled, service.gate) == ("marathon", True, None)
+
+
+def test_the_restart_for_a_stall_activates_nothing_else(monkeypatch: pytest.MonkeyPatch) -> None:
+    given = marathon_site()
+    service = replace(steps.service(given, given.hosts[0]), only_if_stalled=True)
+    stall, edited = {"election": ("stalled", "can be elected")}, {"configuration": ("older than zk", "current")}
+
+    def compared(differences: dict[str, tuple[str, str]]) -> object:
+        monkeypatch.setattr(ConfiguredDaemon, "compare", lambda *_: differences)
+        return service.compare("", frozenset())
+
+    assert (compared(stall), compared(edited)) == (stall, {})
+    with pytest.raises(StepFailed, match="would also change its configuration"):
+        compared(stall | edited)

@@ -12,7 +12,7 @@ import pandas as pd
 
 from runbook.chapter import section
 from runbook.concurrency import run_concurrently
-from runbook.errors import ApplyFailed, GateRefused
+from runbook.errors import ApplyFailed, CheckFailed, GateRefused
 from runbook.operations.arguments import Validation
 from runbook.operations.drain.placement import DrainForecast
 from runbook.operations.drills import faults
@@ -26,7 +26,7 @@ from runbook.remote.modes import Mode, Status
 from runbook.remote.results import BAD, StepResult
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.completeness import is_complete, with_known_health
-from runbook.services.marathon.stalls import stalled_hosts
+from runbook.services.marathon.stalls import none_stalled
 from runbook.services.marathon.steps import restart_stalled
 from runbook.services.mesos.client import MesosMaster
 from runbook.services.zookeeper.marathon import canary
@@ -105,7 +105,7 @@ class FailoverDrill(Operation):
         In plan and verify mode, only check that the cluster is healthy. Raises GateRefused and ApplyFailed, and
         CheckFailed if the cluster is not healthy, does not react within the limit, or does not recover.
         """
-        healthy = self.check(HEALTHY, lambda: _health(self.site), deadline=30.0)
+        healthy = self.check(HEALTHY, self._is_ready, deadline=30.0)
         if self.mode is not Mode.APPLY:
             if healthy.holds and self.mode is Mode.PLAN:
                 self._approved_scenario()
@@ -114,7 +114,12 @@ class FailoverDrill(Operation):
         scenario = self._approved_scenario()
         observer = Observer(self.site)
         with observer.running():
-            fault = self._cause(scenario, observer)
+            try:
+                fault = self._cause(scenario, observer)
+            except CheckFailed:  # the fault has ended, and must not leave Marathon without a leader
+                wait_for(RECOVERED, lambda: _recovery(self.site, observer), scenario.limit)
+                restart_stalled(self.hosts("marathon"))
+                raise
             self._recover(observer)
         lanes = [ServiceLane(ROLES[role].title, observer.samples[role], scenario.outage(role)) for role in ELECTED]
         self._availability = Availability(lanes, fault)
@@ -126,6 +131,13 @@ class FailoverDrill(Operation):
         """Return a picture of the drill, or None if it was not run."""
         return self._availability
 
+    def _is_ready(self) -> CheckOutcome:
+        """Check that the cluster is healthy, and that the standbys of Marathon can take over."""
+        health = _health(self.site)
+        if health.holds and not (standbys := none_stalled(self.hosts("marathon"))).holds:
+            return standbys
+        return health
+
     def _scenario(self) -> Scenario:
         scenario = Scenario.of(self.site, self._drill, self._host, ClusterSnapshot.ask(self.site))
         return scenario.with_tasks(DrainForecast.ask(self.site)) if scenario.hosts("mesos_slave") else scenario
@@ -136,7 +148,7 @@ class FailoverDrill(Operation):
 
         def plan() -> Scenario:
             if shown:  # the answer may have taken long
-                self.wait_until(f"{HEALTHY} after the approval", lambda: _health(self.site), 30.0)
+                self.wait_until(f"{HEALTHY} after the approval", self._is_ready, 30.0)
             shown.append(self._scenario())
             return shown[-1]
 
@@ -180,10 +192,8 @@ class FailoverDrill(Operation):
 
         def recovery() -> CheckOutcome:
             outcome = wait_for(RECOVERED, lambda: _recovery(self.site, observer), STALL)
-            if stalled := stalled_hosts(marathons):
-                hint = "restart it with chapter 4"
-                return CheckOutcome(False, f"Marathon on {', '.join(stalled)} has stalled", hint=hint, final=True)
-            return outcome
+            standbys = none_stalled(marathons)
+            return outcome if standbys.holds else standbys
 
         for _ in marathons:  # each one notices the end of its session at another time
             if wait_for(RECOVERED, recovery, deadline - observer.now).holds or not restart_stalled(marathons):

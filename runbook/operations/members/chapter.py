@@ -192,6 +192,7 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
 
         self.agree(plan, lambda requests: requests)
         self._approved = True
+        self._restart_stalled()
 
     def _requests(self) -> Iterator[GateRequest]:
         change, table = self._transition, self._transition.table()
@@ -203,10 +204,11 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
             yield change.losses.abandonment()
 
     def _restart_stalled(self) -> None:
-        """Restart the standbys of Marathon whose sessions have expired while ZooKeeper elected its leader."""
+        """Restart the standbys of Marathon that could not take over when a change makes its leader abdicate."""
         change = self._transition
-        if self.mode is Mode.APPLY and change.changes("zookeeper"):
-            restart_stalled(self.on(change.alive(change.overlap("marathon").having("marathon"))))
+        site = change.overlap("marathon")
+        if self.mode is Mode.APPLY and any(map(change.changes, ("zookeeper", "mesos_master", "marathon"))):
+            restart_stalled(self.on(change.alive(site.having("marathon")), site))
 
     def _leaving_masters(self) -> Members:
         """Return the masters that leave, in order: the lost ones first, the leader last."""

@@ -77,7 +77,8 @@ class AppTransition:
         if self.leaves_data or (self.shares_data and self._added > 0):
             return MOVE_DATA
         concerned = self.ending or self.desired is None
-        return RESTART_STATEFUL if concerned and (self._before or self._after) else None
+        has_data = self._before or self._after or data_volumes(self.current) or self._has_unknown_data
+        return RESTART_STATEFUL if concerned and has_data else None
 
     @property
     def starts(self) -> bool:
@@ -168,7 +169,8 @@ class AppTransition:
 
     @property
     def _data(self) -> str:
-        return ", ".join(dict.fromkeys(place for app in self._in_force for place in host_data(app)))
+        in_use = dict.fromkeys(place for app in self._in_force for place in host_data(app))
+        return ", ".join(in_use or host_data(self.current))
 
     @property
     def _in_force(self) -> list[App]:

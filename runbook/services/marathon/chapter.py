@@ -25,7 +25,7 @@ from runbook.remote.targets import NOT_SELECTED
 from runbook.services.common import logs
 from runbook.services.common.host_data import host_data
 from runbook.services.common.sections import if_available, skipped, unavailable
-from runbook.services.marathon import checks, steps, temporary
+from runbook.services.marathon import checks, stalls, steps, temporary
 from runbook.services.marathon.app_chapter import TITLE, ChapterWithApps
 from runbook.services.marathon.apps import App, app_from_file, app_id, app_of
 from runbook.services.marathon.checks import Instances, MarathonFramework, StoredState
@@ -135,8 +135,9 @@ class MarathonChapter(ChapterWithApps):
         return self._roll()
 
     def _roll(self, upgrade: bool = False) -> ApplyResult:
-        if self.mode is Mode.APPLY:
-            steps.restart_stalled(self.members)
+        if self.mode is Mode.APPLY and (stalled := stalls.stalled_hosts(self.members)):
+            # Not as a rolling change: while one of them is left, no restarted instance may find a leader.
+            self.members.only(*stalled).apply(self._start_steps, name="restart stalled instances")
         return self.members.rolling(
             lambda host: self._start_steps(host, upgrade),
             deadline=UPLOAD_DEADLINE if upgrade else DEADLINE,
@@ -153,6 +154,8 @@ class MarathonChapter(ChapterWithApps):
         is_first = self.mode is Mode.APPLY and not instances.answering
         if is_first and not (whole := checks.state_is_whole(self.site)).holds:
             return whole
+        if instances.leader == host.name and not (successors := stalls.none_stalled(self.members)).holds:
+            return successors
         return instances.can_spare(host.name)
 
     @section("4.2 leader", "One instance leads")

@@ -181,11 +181,11 @@ class Marathon(HttpClient):
         return self.with_task_definitions(self._object(self._send("GET", _path(name), embed=embeds), "app")["app"])
 
     def with_task_definitions(self, app: App) -> App:
-        """Return an app in which each outdated task that no deployment replaces has its `DEFINITION`.
+        """Return an app in which each outdated task has its `DEFINITION`.
 
         Such a task may keep its data elsewhere than the app's current definition says.
         """
-        versions = set() if app.get("deployments") else {task["version"] for task in outdated_tasks(app)}
+        versions = {task["version"] for task in outdated_tasks(app)}
         if not versions:
             return app
         definitions: dict[str, App | None] = dict.fromkeys(versions)

@@ -9,6 +9,7 @@ Sources: the logs of 1.1.1 (tests/payloads/marathon-1.1.1); `offerLeadership` in
 
 from __future__ import annotations
 
+from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
 from runbook.remote.probes import values
 from runbook.remote.shell import quote
@@ -16,7 +17,8 @@ from runbook.remote.shell import quote
 _OFFERED = "therefore offering leadership"
 _DEFEATED = "Defeated (Leader Interface)"
 _JOINED = "Set group member ID"
-EVENTS = (_OFFERED, _DEFEATED, _JOINED)
+_ELECTED = "Elected (Leader Interface)"
+EVENTS = (_OFFERED, _DEFEATED, _JOINED, _ELECTED)
 
 PROBE = f"""\
 started=$(systemctl show -p ExecMainStartTimestamp marathon 2>/dev/null | cut -s -d ' ' -f 2,3)
@@ -36,3 +38,11 @@ def is_stalled(output: str) -> bool:
 def stalled_hosts(hosts: Hosts) -> list[str]:
     """Return those of these hosts whose journal shows a stalled instance. One that does not answer is left out."""
     return [host for host, output in hosts.run(PROBE).items() if is_stalled(output.stdout)]
+
+
+def none_stalled(hosts: Hosts) -> CheckOutcome:
+    """Check that the journal of none of these hosts shows a stalled instance."""
+    if stalled := stalled_hosts(hosts):
+        text = f"Marathon on {', '.join(stalled)} has stalled, and cannot become the leader"
+        return CheckOutcome(False, text, hint="restart it with chapter 4", final=True)
+    return CheckOutcome(True, "no journal shows a stalled instance of Marathon")

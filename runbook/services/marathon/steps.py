@@ -15,8 +15,10 @@ read the directory).
 from __future__ import annotations
 
 import shlex
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 
+from runbook.errors import StepFailed
+from runbook.remote.diff import Differences
 from runbook.remote.hosts import Hosts
 from runbook.remote.results import ApplyResult
 from runbook.remote.shell import Facts
@@ -147,7 +149,23 @@ def drift(site: Site) -> tuple[Step, ...]:
 
 @dataclass(frozen=True)
 class MarathonService(ConfiguredDaemon):
-    """Marathon's daemon. It is also restarted if it has stalled, or an upgrade of Mesos has replaced its library."""
+    """Marathon's daemon. It is also restarted if it has stalled, or an upgrade of Mesos has replaced its library.
+
+    `only_if_stalled`: for nothing else, and only if the restart activates no other change.
+    """
+
+    only_if_stalled: bool = field(default=False, kw_only=True)
+
+    def compare(self, state: str, pending: frozenset[str]) -> Differences:
+        differences = super().compare(state, pending)
+        if not self.only_if_stalled or differences.keys() == {"election"}:
+            return differences
+        if "election" not in differences:
+            return {}
+        raise StepFailed(
+            f"marathon has stalled, but a restart would also change its {', '.join(differences.keys() - {'election'})}",
+            "review that in a plan of chapter 4, and apply it or run `systemctl restart marathon` there",
+        )
 
     def probe(self) -> str:
         return super().probe() + _LIBRARY + stalls.PROBE
@@ -166,7 +184,7 @@ pid=$(systemctl show -p MainPID {PROGRAM} 2>/dev/null | sed -n 's/^MainPID=//p')
 """
 
 
-def service(site: Site, host: HostParameters, hosts: Hosts | None = None) -> ConfiguredDaemon:
+def service(site: Site, host: HostParameters, hosts: Hosts | None = None) -> MarathonService:
     """Return the step that runs Marathon with its current configuration. Tasks continue to run during a restart.
 
     A start is refused unless its version fits the cluster, and a restart while a deployment runs.
@@ -187,12 +205,15 @@ def service(site: Site, host: HostParameters, hosts: Hosts | None = None) -> Con
 def restart_stalled(hosts: Hosts) -> ApplyResult | None:
     """Restart the instances on these hosts that have stalled (`stalls`). Return the result; None if there are none.
 
-    They restart together: none of them leads, and while one is left, it may keep all others from leading.
+    No restart waits for the instance to answer: while another stalled one is left, there may be no leader.
     Raises ApplyFailed, CheckFailed and GateRefused.
     """
-    if not (stalled := stalls.stalled_hosts(hosts)):
-        return None
-    return hosts.only(*stalled).apply(lambda host: [service(hosts.site, host, hosts)], name="restart stalled instances")
+
+    def restart(host: HostParameters) -> list[Step]:
+        return [replace(service(hosts.site, host, hosts), only_if_stalled=True)]
+
+    stalled = stalls.stalled_hosts(hosts)
+    return hosts.only(*stalled).apply(restart, name="restart stalled instances") if stalled else None
 
 
 _SWITCHES = """
