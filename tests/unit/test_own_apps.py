@@ -398,6 +398,17 @@ def test_verify_fails_for_an_app_without_its_instances(cluster: Cluster) -> None
         chapter.finish()
 
 
+@pytest.mark.parametrize(("instances", "error"), [(1, DriftFound), (0, ChapterFailed)])
+def test_verify_reports_outdated_tasks(cluster: Cluster, instances: int, error: type[Exception]) -> None:
+    cluster.has({"web": app()})
+    stored = cluster.fake.apps["/web"]
+    stored["instances"], stored["tasks"][0]["version"] = instances, "2016-05-30T00:00:00.000Z"
+    chapter = cluster.open("verify", {"web": app(instances=instances)})
+    chapter.own_apps()
+    with pytest.raises(error, match=r"1 outdated|1 of earlier versions"):
+        chapter.finish()
+
+
 @pytest.mark.parametrize("mode", ["plan", "verify"])
 def test_many_apps_take_one_listing(cluster: Cluster, mode: str) -> None:
     apps = {f"app{number}": app(killSelection="OLDEST_FIRST") for number in range(40)}

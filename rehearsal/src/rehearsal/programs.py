@@ -41,10 +41,11 @@ class Programs:
             return
         hint = f"give --packages a directory with any of {', '.join(_PATTERNS)}"
         known = {path for pattern in _PATTERNS for path in self._find(pattern)}
+        archives = (path for pattern in ("*.tar*", "*.tgz", "*.zip") for path in self._find(pattern))
+        if unknown := [path.name for path in archives if path not in known]:
+            raise LabError(f"{self.directory}: the lab has no use for {', '.join(unknown)}", hint)
         if not known:
             raise LabError(f"{self.directory} contains no RPM and no other program", hint)
-        if unknown := [path.name for path in self._find("*.tar*") if path not in known]:
-            raise LabError(f"{self.directory}: the lab has no use for {', '.join(unknown)}", hint)
         if len(self._find("zookeeper-*.tar.gz")) > 1:
             raise LabError(f"{self.directory} has more than one archive of ZooKeeper", "keep only one")
         self.files()

@@ -68,12 +68,13 @@ def test_the_status_tells_real_programs_from_doubles(given: Programs, tmp_path: 
     ("name", "content", "message"),
     [
         ("notes.txt", b"", "contains no RPM and no other program"),
+        ("zookeper-3.4.6.tgz", b"", "has no use for zookeper"),
         ("bash", b"#!/bin/sh", "is not a Linux program"),
         ("java.tar.gz", b"text", "cannot be read as an archive"),
         ("java.tar.gz", pack({"jre/README": Entry(b"", 0o644)}), "has no bin/java"),
         ("registry.tar.gz", pack({"manifest.json": Entry(b"[{}]", 0o644)}), "is not the archive of one tagged image"),
     ],
-    ids=["empty", "script", "no archive", "no java", "no tag"],
+    ids=["empty", "misnamed", "script", "no archive", "no java", "no tag"],
 )
 def test_what_the_lab_cannot_use_is_refused(tmp_path: Path, name: str, content: bytes, message: str) -> None:
     (tmp_path / name).write_bytes(content)

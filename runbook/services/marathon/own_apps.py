@@ -177,7 +177,8 @@ class AppRollout:
         return [listed[step.name] for step in self._steps if step.name in listed]
 
     def _instances_run(self, apps: Sequence[App]) -> CheckOutcome:
-        if short := [app for app in apps if not is_rolled_out(app)]:
+        # Outdated tasks are drift, except in an app without instances: there only Marathon's next scaling ends them.
+        if short := [app for app in apps if not (is_complete(app) if app["instances"] else is_rolled_out(app))]:
             hint = "run in mode apply: it waits for the instances, and explains what keeps them from running"
             return CheckOutcome(False, _counts(short), blank_missing(apps_table(short)), hint)
         instances = sum(app["instances"] for app in apps)
