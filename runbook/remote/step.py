@@ -54,6 +54,7 @@ class Change:
     consequence, evidence: shown by the gate: what the change does beyond the step itself, and a table of the affected
         containers, tags or tasks.
     kept: the difference is an administrator's choice. It is reported but never removed; no script runs.
+    after_crash: the action `restart` ends no process, only systemd's wait before the next start of a crashed service.
     """
 
     summary: str
@@ -66,6 +67,7 @@ class Change:
     consequence: str = ""
     kept: bool = False
     evidence: pd.DataFrame | None = field(default=None, repr=False, compare=False)
+    after_crash: bool = field(default=False, repr=False, compare=False, kw_only=True)
 
 
 class Step(ABC):

@@ -101,8 +101,8 @@ def starts(change: Change) -> bool:
 
 
 def interrupts(change: Change) -> bool:
-    """Return whether the change of a service ends a process. The summary calls the restart of a crashed one `start`."""
-    return "stop" in change.actions or "restart" in change.summary
+    """Return whether the change of a service ends a process."""
+    return "stop" in change.actions or ("restart" in change.actions and not change.after_crash)
 
 
 def pending_paths(change: Change) -> frozenset[str]:
@@ -237,6 +237,7 @@ class Service(_Guarded):
             actions=tuple(actions),
             gate=self.gate if gated else None,
             consequence=self.consequence if gated else "",
+            after_crash="restart" in actions and not ends,
         )
 
     def _runs_differently(self, present: Facts, state: str) -> dict[str, tuple[str, str]]:

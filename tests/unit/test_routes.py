@@ -348,6 +348,7 @@ ALLOWED = {
     ("services/mysql/client.py", "pymysql.connect"): "with defer_connect",
     ("signing/timestamps.py", "requests.post"): "a timestamp authority is no service of the cluster",
     ("sockets.py", "socket.socket"): "listens",
+    ("fleet/cluster.py", "socket.socket"): "asks the kernel for the route to the scheduler, and sends nothing",
     ("rollout/fork_server.py", "socket.socket"): "an inherited Unix socket",
 }
 
