@@ -360,7 +360,7 @@ def test_marathon_loads_the_new_library_last(cluster: Cluster, slave: str, allow
     replaced = NEW + "daemon=marathon 0 0.28.0.so (deleted)\n"
     cluster(replaced, replaced, replaced, slave)
     described = site("1.0.4-1")
-    (precondition,) = marathon.service(described, described.hosts[0]).preconditions("node1", RESTART)
+    precondition, *_ = marathon.service(described, described.hosts[0]).preconditions("node1", RESTART)
     assert precondition.probe().holds is allowed
 
 
