@@ -22,7 +22,7 @@ Docker of a repository. The steps that install a package or start an image refus
 {supported}
 
 *Ran for real*: the named release ran under the runbook. *Source read*: the code was only compared with the program's
-source and documentation. [The document's stack](limits.md#the-documents-stack) says what ran there, and on which builds.
+source and documentation. [The document's stack](limits.md#the-documents-stack) names the builds and the trials.
 
 `check` reads the version of an image from its tag. Other releases of MariaDB get a warning.
 Clusterd, the fork of Mesos, is refused.

@@ -207,7 +207,8 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
         """Restart the standbys of Marathon that could not take over when a change makes its leader abdicate."""
         change = self._transition
         site = change.overlap("marathon")
-        if self.mode is Mode.APPLY and any(map(change.changes, ("zookeeper", "mesos_master", "marathon"))):
+        may_abdicate = change.changes("zookeeper") or change.changes("mesos_master") or change.changes("marathon")
+        if self.mode is Mode.APPLY and may_abdicate:
             restart_stalled(self.on(change.alive(site.having("marathon")), site))
 
     def _leaving_masters(self) -> Members:
