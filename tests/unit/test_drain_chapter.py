@@ -347,3 +347,11 @@ def test_command_has_its_own_preconditions(
     with pytest.raises(CheckFailed):
         maintenance._maintain(NODE3)
     assert {event["event"] for event in journal} == {"check"}
+
+
+def test_a_slave_has_not_returned_until_its_tasks_have_a_result_of_their_health_checks(cluster: FakeSlaves) -> None:
+    cluster.deploy("/db", "node3", healthChecks=[{"protocol": "TCP"}])
+    outcome = chapter._accepts_tasks(SITE, NODE3)
+    assert (outcome.holds, outcome.text) == (False, "/db: not started yet")
+    cluster.tasks("/db")[0]["healthCheckResults"] = [{"alive": True}]
+    assert chapter._accepts_tasks(SITE, NODE3).holds
