@@ -136,7 +136,11 @@ def running(directory: Path, **environment: str) -> Iterator[JupyterLab]:
         yield lab
     finally:
         server.terminate()
-        server.wait(30)
+        try:
+            server.wait(30)
+        except subprocess.TimeoutExpired:  # JupyterLab can hang in its own shutdown; its kernels end with it
+            server.kill()
+            server.wait()
         reading.join()
         server.stderr.close()
 
