@@ -18,7 +18,7 @@ REAL, DOUBLE = "real", "double"
 
 @dataclass(frozen=True)
 class Program:
-    """The program of a system. `kind` is `real` or `double`; `origin` says which one it is."""
+    """The program of a system. `kind` is `real` or `double`; `origin` names its file or its source."""
 
     system: str
     kind: str

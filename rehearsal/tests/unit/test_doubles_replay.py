@@ -68,8 +68,8 @@ def test_only_the_real_program_is_recorded(tmp_path: Path, monkeypatch: pytest.M
     monkeypatch.setattr("replay.PAYLOADS", tmp_path)
     with pytest.raises(AssertionError, match="only the real p can be recorded"):
         Replay(Program("p"), real=False).check("a", {})
-    Replay(Program("p"), real=True, private={"/home/me": "/work"}).check("a", {"body": "/home/me/file"})
-    assert Program("p").load("a") == {"body": "/work/file"}
+    Replay(Program("p"), real=True, private={"/home/me": "/srv"}).check("a", {"body": "/home/me/file"})
+    assert Program("p").load("a") == {"body": "/srv/file"}
 
 
 def test_each_known_difference_names_a_recording() -> None:

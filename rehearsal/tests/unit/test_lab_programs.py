@@ -1,4 +1,4 @@
-"""The programs that a user supplies for a lab, and what `lab status` says of them."""
+"""The programs that a user supplies for a lab, and their rows in `lab status`."""
 
 from __future__ import annotations
 

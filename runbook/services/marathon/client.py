@@ -183,7 +183,7 @@ class Marathon(HttpClient):
     def with_task_definitions(self, app: App) -> App:
         """Return an app in which each outdated task has its `DEFINITION`.
 
-        Such a task may keep its data elsewhere than the app's current definition says.
+        Such a task may use other volumes than those in the app's current definition.
         """
         versions = {task["version"] for task in outdated_tasks(app)}
         if not versions:
