@@ -23,7 +23,7 @@ def restored(part: RestorablePart, backup: Backup) -> RestorePlan:
     backup.require(part.needs(backup))
     plan = part.plan(backup)
     require(part.preconditions(backup, plan))
-    part.restore(backup, plan)
+    assert not part.restore(backup, plan)
     assert list(part.compare(backup)) == []
     return plan
 

@@ -7,7 +7,7 @@ The operations run the parts. They take the lock, check the backup, ask at the g
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, ClassVar
 
@@ -22,8 +22,11 @@ from runbook.store import Backup, BackupWriter
 class Difference:
     """One thing that a restore would change: a row of its results. `host` may be a service, such as `marathon`.
 
-    `overwrites`: whether something is lost by the change, which must be saved first. `waits`: nothing is written; the
-    restore only waits until the difference is gone.
+    subject: the item, named as in `Part.save`.
+    overwrites: whether something is lost by the change, which must be saved first.
+    waits: nothing is written; the restore only waits until the difference is gone.
+    unreadable: what is overwritten cannot be saved first, such as a corrupt table. The restore asks at a gate.
+    obstacle: why this item cannot be restored, and what to do. It fails alone, and `restore` leaves it as it is.
     """
 
     host: str
@@ -32,6 +35,8 @@ class Difference:
     diff: str = ""
     overwrites: bool = True
     waits: bool = False
+    unreadable: bool = False
+    obstacle: str = ""
 
 
 @dataclass(frozen=True)
@@ -50,7 +55,7 @@ class RestorePlan:
 class Part(ABC):
     """Something that is saved. The names of its entries begin with `name` and a slash.
 
-    Methods raise a RunbookError if they cannot do all of their work.
+    One bad item, such as a table, fails alone. Methods raise a RunbookError if they cannot work on the part at all.
     """
 
     name: ClassVar[str]
@@ -72,11 +77,23 @@ class Part(ABC):
     def save(self, writer: BackupWriter) -> dict[str, Any]:
         """Add the entries of what is selected, and return a summary for the manifest, which is not encrypted.
 
-        Its key `text` is a line like that of `preview`. What is left out is named in `writer.uncovered`.
+        An item is named by its kind and its name: `table shop.orders`, `image shop/web:1`, `app /shop/web`.
+
+        text: a line like that of `preview`.
+        holds: the items that were saved, sorted.
+        empty: those of them without content, such as a table without rows. Optional.
+        lacks: for each item that should have been saved and was not, the reason. The part is then not whole. Optional.
+        unfinished: true if an interrupted restore has left half of a state. The part is then not whole. Optional.
+
+        What no backup can save is named in `writer.uncovered`.
         """
 
     def prove(self, backup: Backup) -> CheckOutcome | None:
-        """Load the part into a scratch server, compare, and remove the server. None if the part has no such proof."""
+        """Load the part into a scratch server, compare, and remove the server. None if the part has no such proof.
+
+        An outcome that does not hold means that the copy differs, or does not load. Raises a RunbookError if the proof
+        could not be tried, which says nothing about the backup.
+        """
         return None
 
 
@@ -97,7 +114,14 @@ class RestorablePart(Part):
         """Compare what is selected with the backup. Changes nothing. Called again after each gate."""
 
     def preconditions(self, backup: Backup, plan: RestorePlan) -> Sequence[Precondition]:
-        """Return the claims that must hold just before `restore`, when the earlier parts are restored."""
+        """Return the claims that must hold for `restore`. They only read, and do not depend on earlier parts.
+
+        They are evaluated in a plan, before the first change of any part, and again just before `restore`.
+        """
+        return ()
+
+    def half_restored(self, backup: Backup) -> Sequence[str]:
+        """Return the items that an interrupted restore has left in half of a state, as the cluster itself shows it."""
         return ()
 
     def save_overwritten(self, writer: BackupWriter, plan: RestorePlan) -> dict[str, Any]:
@@ -105,8 +129,12 @@ class RestorablePart(Part):
         return self.save(writer)
 
     @abstractmethod
-    def restore(self, backup: Backup, plan: RestorePlan) -> None:
-        """Carry out a plan that is current, approved and has differences. After a failure, a rerun must continue."""
+    def restore(self, backup: Backup, plan: RestorePlan) -> Mapping[str, str] | None:
+        """Carry out a plan that is current, approved and has differences. After a failure, a rerun must continue.
+
+        Return the reason for each item that failed alone, by its subject; later parts are then still restored.
+        Raises a RunbookError if they must not be.
+        """
 
     def compare(self, backup: Backup) -> Sequence[Difference]:
         """Return what differs from the backup: in mode `verify`, and after `restore`, when nothing may."""

@@ -15,6 +15,8 @@ class BackupSelection:
     hosts: names of hosts, for the part `configuration`.
     data: ids of apps, for the part `data`. A backup saves the data directories of these apps only.
     lock_tables: whether the dump may make writers wait, which tables other than InnoDB need.
+    databases: names of databases, for the part `database`.
+    tables: `DATABASE.TABLE`, for the part `database`.
 
     A part that is selected and whose tuple is empty takes all that it has.
     """
@@ -25,9 +27,17 @@ class BackupSelection:
     hosts: tuple[str, ...] = ()
     data: tuple[str, ...] = ()
     lock_tables: bool = False
+    databases: tuple[str, ...] = ()
+    tables: tuple[str, ...] = ()
 
     @property
     def named(self) -> frozenset[str]:
-        """The parts that were named, or of which something was."""
-        within = {"apps": self.apps, "registry": self.images, "configuration": self.hosts, "data": self.data}
+        """The parts selected by name, or through an option such as `--apps` or `--tables`."""
+        within = {
+            "apps": self.apps,
+            "registry": self.images,
+            "configuration": self.hosts,
+            "data": self.data,
+            "database": self.databases + self.tables,
+        }
         return frozenset(self.parts).union(part for part, names in within.items() if names)
