@@ -44,7 +44,7 @@ COMMANDS: Mapping[str, str] = {
     "operate": "operate",
     "open": "workspace",
     "record": "record",
-    "restore": "backup",
+    "restore": "restore",
     "rollout": "rollout",
     "status": "status",
 }

@@ -1,4 +1,4 @@
-"""`runbook backup` and `runbook restore`: the operations of these names, and what needs only the directory."""
+"""`runbook backup`: the operation of this name, and what needs only the directory."""
 
 from __future__ import annotations
 
@@ -15,12 +15,10 @@ from runbook.cli.common import (
     combined,
     cut_off,
     echo,
-    mode_option,
     print_table,
     showing_progress,
     site_argument,
 )
-from runbook.cli.gates import gate_options
 from runbook.cli.operate import validated_parameters
 from runbook.cli.running import Invocation, given_options, record_options
 from runbook.errors import BackupError
@@ -79,7 +77,7 @@ def _arguments(operation: str) -> set[str]:
     return set(kind.Arguments.model_fields)
 
 
-def _operate(ctx: click.Context, name: str, site: Path, mode: str, options: Mapping[str, Any]) -> None:
+def run_operation(ctx: click.Context, name: str, site: Path, mode: str, options: Mapping[str, Any]) -> None:
     """Run an operation as `runbook operate` does, and exit. The options that it has as arguments become its `-p`."""
     texts = texts_of(ctx, name)
     invocation = Invocation.of(ctx, options.keys() - _arguments(name))
@@ -122,7 +120,7 @@ def backup_make(ctx: click.Context, /, site: Path, **options: Any) -> None:
 
     If a part cannot be saved, the backup is marked as partial and the exit status is 1.
     """
-    _operate(ctx, "backup", site, options["mode"], options)
+    run_operation(ctx, "backup", site, options["mode"], options)
 
 
 def _open(directory: Path, identities: Sequence[Path] = ()) -> Store:
@@ -188,7 +186,7 @@ def backup_verify(ctx: click.Context, /, site: Path | None, **options: Any) -> N
     from runbook.signing.allowed_signers import AllowedSigners
 
     if site is not None:
-        _operate(ctx, "prove_backup", site, "verify", options)
+        run_operation(ctx, "prove_backup", site, "verify", options)
     idle = given_options(ctx, options.keys() - {"directory", "backup", "identities", "signers"})
     if flags := [option.opts[-1] for option in ctx.command.params if option.name in idle]:
         raise click.UsageError(f"{flags[0]} needs --restore")
@@ -284,33 +282,3 @@ def backup_extract(
     with showing_progress():
         count = extract(chosen, part, target)
     echo(f"{plural(count, 'file')} of {chosen.id} written to {target}")
-
-
-@click.command()
-@site_argument
-@click.option("--from", "directory", type=DIRECTORY, help="The directory of the backups. Not needed with --plan.")
-@backup_option
-@identity_option
-@signers_option
-@of_site_option
-@click.option("--only", metavar="PARTS", help="Restore these whole parts, for instance database, or znodes.")
-@without_option
-@click.option("--apps", metavar="APPS", help="Restore the definitions of these apps.")
-@click.option("--images", metavar="NAMES", help="Restore these repositories, or REPOSITORY:TAG.")
-@click.option("--hosts", metavar="NAMES", help="Restore the configuration of these hosts.")
-@click.option("--data", metavar="APPS", help="Restore the data directories of these apps.")
-@click.option("--save-to", type=DIRECTORY, help="Where what is overwritten is saved first.  [default: as --from]")
-@mode_option(
-    "plan shows what would be replaced; apply does it; verify reports differences as drift.", "apply", "verify"
-)
-@gate_options
-@record_options
-@click.pass_context
-def restore(ctx: click.Context, /, site: Path, **options: Any) -> None:
-    """Restore SITE from a backup, and write a record.
-
-    Without a selection, all parts but the znodes are restored. The cluster must be rolled out.
-    """
-    if options["directory"] is None and options["plan"] is None:
-        raise click.UsageError("Missing option '--from'.")
-    _operate(ctx, "restore", site, options["mode"], options)

@@ -8,8 +8,21 @@ proofs      the result of loading a backup into scratch servers
 extraction  write the files of a backup to a directory
 """
 
+from runbook.store.backup import Backup
 from runbook.store.encryption import Identities, Recipients
+from runbook.store.health import PartHealth
 from runbook.store.manifest import FORMAT, BackupManifest, Entry
-from runbook.store.store import Backup, BackupWriter, Store
+from runbook.store.store import Store
+from runbook.store.writer import BackupWriter
 
-__all__ = ["FORMAT", "Backup", "BackupManifest", "BackupWriter", "Entry", "Identities", "Recipients", "Store"]
+__all__ = [
+    "FORMAT",
+    "Backup",
+    "BackupManifest",
+    "BackupWriter",
+    "Entry",
+    "Identities",
+    "PartHealth",
+    "Recipients",
+    "Store",
+]

@@ -2,28 +2,23 @@
 
 from __future__ import annotations
 
-import re
-from datetime import datetime
+from datetime import UTC, datetime, timedelta
 from typing import Annotated, Any
 
 import msgspec
 
 from runbook.errors import BackupError
+from runbook.store import format1
+from runbook.store.health import PartHealth
 
-FORMAT = 1
-"""The format of stores and manifests."""
+FORMAT = 2
+"""The format in which stores and manifests are written. All earlier ones are read."""
+CLOCK_SKEW = timedelta(minutes=10)
+"""How far the clock of the machine that made a backup may be ahead before its date counts as in the future."""
 
 Digest = Annotated[str, msgspec.Meta(pattern=r"\A[0-9a-f]{64}\Z")]
 EntryName = Annotated[str, msgspec.Meta(pattern=r"\A(?!(.*/)?\.\.?(/|\Z))[^/\x00-\x1f]+(/[^/\x00-\x1f]+)*\Z")]
 """A relative path without `.` and `..`, which therefore stays below any directory."""
-
-_CONTENTS = ("database/dump.sql", "registry/manifests/", "znodes/")
-"""The entries that are missing or empty if their server is."""
-_COUNTED = ("apps", "database")
-"""The parts whose summary begins with the number of apps or tables. Their entries are not empty if that is 0: a MySQL
-that has lost its data creates its database again, and a Marathon its znodes."""
-_NO_SOFTWARE = re.compile(r"(?:package \S+|ZooKeeper's \S+|Java), which (?:is not|belongs to no) .*")
-"""The end of a text in `uncovered` about software that a host should have, and that could not be saved from it."""
 
 
 class Entry(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -41,10 +36,11 @@ class Entry(msgspec.Struct, frozen=True, omit_defaults=True):
 class BackupManifest(msgspec.Struct, frozen=True):
     """One backup.
 
-    `parts`: a summary of each part that was saved whole, such as `registry`. `failures`: the reason for each part that
+    `parts`: a summary of each part that was saved, such as `registry`. `failures`: the reason for each part that
     was not. `uncovered`: what the cluster has and this backup was not asked to save. `recipients`: the public keys;
     none if the files are not encrypted. `record`: the name of the record of the run. `before_restore`: if it has
-    what a restore was about to overwrite, the name of the backup that was restored.
+    what a restore was about to overwrite, the name of the backup that was restored. `during_restore`: if that
+    restore continued an interrupted one, the name of the backup that has the state before the first attempt.
     """
 
     format: int
@@ -60,16 +56,48 @@ class BackupManifest(msgspec.Struct, frozen=True):
     uncovered: tuple[str, ...]
     entries: dict[EntryName, Entry]
     before_restore: str = ""
+    during_restore: str = ""
+
+    def health(self, part: str) -> PartHealth:
+        """Return what a part holds and lacks. A part that failed or was left out has a `failure`."""
+        if part in self.failures or part not in self.parts:
+            return PartHealth(failure=self.failures.get(part) or "not saved")
+        if self.format == 1:
+            return format1.health(self, part)
+        try:
+            return msgspec.convert(self.parts[part], PartHealth)
+        except msgspec.ValidationError as error:
+            return PartHealth(failure=f"its summary cannot be read: {error}")
+
+    @property
+    def attempted(self) -> list[str]:
+        """The parts that were saved or failed, sorted."""
+        return sorted({*self.parts, *self.failures})
+
+    @property
+    def shortcomings(self) -> dict[str, str]:
+        """For each part that failed or is not whole, the reason in one line."""
+        return {part: text for part in self.attempted if (text := self.health(part).shortcoming)}
 
     @property
     def complete(self) -> bool:
-        """Whether everything that was asked for was saved."""
-        return not self.failures
+        """Whether every part that was asked for is whole."""
+        return not self.shortcomings
+
+    @property
+    def is_future(self) -> bool:
+        """Whether it is dated in the future, so that its real age is unknown."""
+        return self.started > datetime.now(UTC) + CLOCK_SKEW
+
+    @property
+    def is_routine(self) -> bool:
+        """Whether its parts can be the last of its site: no restore made it, and it is not dated in the future."""
+        return not (self.before_restore or self.is_future)
 
     @property
     def is_regular(self) -> bool:
-        """Whether it can be the last backup of its site: it is complete, and was not made by a restore."""
-        return self.complete and not self.before_restore
+        """Whether it is routine and complete."""
+        return self.is_routine and self.complete
 
     @property
     def size(self) -> int:
@@ -81,43 +109,17 @@ class BackupManifest(msgspec.Struct, frozen=True):
         """The apps whose data directories it has."""
         return set(self.parts.get("data", {}).get("apps", ()))
 
-    @property
-    def missed_images(self) -> set[str]:
-        """What `uncovered` has about images, such as one of which the registry had lost a blob."""
-        return {text for text in self.uncovered if text.startswith(("image ", "images "))}
-
-    @property
-    def missed_software(self) -> set[str]:
-        """What `uncovered` has about missing software, such as that of a host with a new disk, without the hosts."""
-        return {match[0] for text in self.uncovered if (match := _NO_SOFTWARE.search(text))}
-
     def covers(self, other: BackupManifest) -> bool:
-        """Return whether it is of the same site as `other`, has its parts and data, and misses no more than it.
+        """Return whether it is of the same site as `other`, and is known to have every item that `other` can restore."""
 
-        A part that is empty does not cover one that is not: a server that has lost its data is saved without an error.
-        """
-        if any(other._has(prefix) and not self._has(prefix) for prefix in _CONTENTS):
-            return False
-        if any(other._counts(part) and not self._counts(part) for part in _COUNTED):
-            return False
-        if "znodes" in other.parts and self._has_half_a_state and not other._has_half_a_state:
-            return False
-        if "software" in other.parts and self.missed_software - other.missed_software:
-            return False
-        if "registry" in other.parts and self.missed_images - other.missed_images:
-            return False
-        return self.site == other.site and self.parts.keys() >= other.parts.keys() and self.data_apps >= other.data_apps
+        def covered(part: str) -> bool:
+            own, theirs = self.health(part), other.health(part)
+            has_all = (
+                own.holds >= theirs.holds and own.filled >= theirs.filled and theirs.unlisted in ("", own.unlisted)
+            )
+            return not theirs.is_usable or (own.is_usable and has_all)
 
-    @property
-    def _has_half_a_state(self) -> bool:
-        """Whether its znodes were saved before a restore of them had finished."""
-        return bool(self.parts.get("znodes", {}).get("unfinished"))
-
-    def _has(self, prefix: str) -> bool:
-        return any(entry.size and name.startswith(prefix) for name, entry in self.entries.items())
-
-    def _counts(self, part: str) -> bool:
-        return part in self.parts and not str(self.parts[part].get("text")).startswith("0 ")
+        return self.site == other.site and all(map(covered, other.parts))
 
     def serialize(self) -> bytes:
         """Return the content of manifest.json."""
@@ -137,14 +139,15 @@ class _Versioned(msgspec.Struct):
     format: int
 
 
-def check_format(data: bytes, place: object) -> None:
-    """Raise BackupError unless a JSON object has a format that this version reads."""
+def check_format(data: bytes, place: object) -> int:
+    """Return the format of a JSON object. Raises BackupError unless this version reads it."""
     try:
         number = msgspec.json.decode(data, type=_Versioned).format
     except msgspec.MsgspecError as error:
         raise BackupError(f"{place}: damaged: {error}", "use another backup") from error
-    if number != FORMAT:
+    if not 1 <= number <= FORMAT:
         raise BackupError(f"{place}: format {number} is not known to this version", "use a later runbook")
+    return number
 
 
 def check_name(name: str) -> None:

@@ -1,28 +1,57 @@
-"""The result of loading a backup into scratch servers. It is kept beside the backup, and is not signed."""
+"""The results of loading the parts of a backup into scratch servers. They are kept beside it, and are not signed."""
 
 from __future__ import annotations
 
-from datetime import datetime
-from typing import Annotated
+from collections.abc import Mapping
+from datetime import UTC, datetime
+from enum import StrEnum
+from typing import TYPE_CHECKING, Annotated
 
 import msgspec
 
-from runbook.store.store import Backup
+if TYPE_CHECKING:
+    from runbook.store.backup import Backup
 
 _NAME = "proof"
+_Time = Annotated[datetime, msgspec.Meta(tz=True)]
+
+
+class ProofResult(StrEnum):
+    """How the proof of a part ended. One that was not tried is no evidence about the backup."""
+
+    EQUAL = "equal"
+    DIFFERS = "differs"
+    NOT_TRIED = "not tried"
+
+
+class PartProof(msgspec.Struct, frozen=True):
+    """The `result` of the proof of one part, its `time`, and the `record` of that run."""
+
+    result: ProofResult
+    time: _Time
+    record: str
+
+    def __str__(self) -> str:
+        words = {ProofResult.EQUAL: "proved", ProofResult.DIFFERS: "proof failed"}.get(self.result, "proof not tried")
+        return f"{words} {self.time:%Y-%m-%d}"
 
 
 class RestoreProof(msgspec.Struct, frozen=True):
-    """When these `parts` were loaded, whether all of them were equal afterwards, and the `record` of that run."""
+    """The note beside a backup, with the `results` by part.
 
-    time: Annotated[datetime, msgspec.Meta(tz=True)]
+    A note of format 1 has only the other fields: the `time` and `record` of the last proof, the `parts` that were
+    loaded, and whether all of them were equal (`holds`).
+    """
+
+    time: _Time
     record: str
     parts: tuple[str, ...]
     holds: bool
+    results: dict[str, PartProof] = {}  # msgspec copies it
 
     @classmethod
     def of(cls, backup: Backup) -> RestoreProof | None:
-        """Return the last proof of a backup; None if there is none that can be read."""
+        """Return the note of a backup; None if there is none that can be read."""
         try:
             return msgspec.convert(backup.annotation(_NAME), cls)
         except msgspec.ValidationError:
@@ -34,3 +63,30 @@ class RestoreProof(msgspec.Struct, frozen=True):
 
     def __str__(self) -> str:
         return f"{'proved' if self.holds else 'proof failed'} {self.time:%Y-%m-%d}"
+
+
+def proofs_of(backup: Backup) -> dict[str, PartProof]:
+    """Return the proof of each part that has one. A failure in a note of format 1 counts for all of its parts."""
+    note = RestoreProof.of(backup)
+    if note is None:
+        return {}
+    result = ProofResult.EQUAL if note.holds else ProofResult.DIFFERS
+    return note.results or dict.fromkeys(note.parts, PartProof(result, note.time, note.record))
+
+
+def refuted(backup: Backup) -> set[str]:
+    """Return the parts that differed when they were last loaded."""
+    return {part for part, proof in proofs_of(backup).items() if proof.result is ProofResult.DIFFERS}
+
+
+def keep_proofs(backup: Backup, record: str, results: Mapping[str, ProofResult]) -> None:
+    """Add the results of a run to the note of a backup. `NOT_TRIED` replaces no verdict. Raises RecordError."""
+    now = datetime.now(UTC)
+    proofs = proofs_of(backup)
+    for part, result in results.items():
+        has_verdict = part in proofs and proofs[part].result is not ProofResult.NOT_TRIED
+        if result is not ProofResult.NOT_TRIED or not has_verdict:
+            proofs[part] = PartProof(result, now, record)
+    verdicts = {part: proof.result for part, proof in proofs.items() if proof.result is not ProofResult.NOT_TRIED}
+    holds = set(verdicts.values()) == {ProofResult.EQUAL}
+    RestoreProof(now, record, tuple(verdicts), holds, proofs).keep(backup)

@@ -1,207 +1,31 @@
-"""The directory of backups. A backup appears by one rename after all its files are durable, or not at all."""
+"""The directory of backups: open and lock it, and begin, find and remove backups."""
 
 from __future__ import annotations
 
 import json
 import os
-import re
 import shutil
-import threading
-import uuid
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from importlib.metadata import version
 from pathlib import Path
-from typing import Any
 
-import msgspec
 from filelock import FileLock, Timeout
 
-from runbook.concurrency import run_concurrently
-from runbook.errors import BackupError, RecordError
-from runbook.events import emit
-from runbook.hashing import sha256
+from runbook.errors import BackupError
 from runbook.paths import read_regular
-from runbook.records import files, signatures
-from runbook.signing.allowed_signers import AllowedSigners
-from runbook.signing.envelope import Envelope
+from runbook.records import files
+from runbook.store import choosing
+from runbook.store.backup import Backup
 from runbook.store.blobs import Blobs, writing
 from runbook.store.encryption import Identities, Recipients
-from runbook.store.manifest import FORMAT, BackupManifest, Entry, check_format, check_name
+from runbook.store.layout import BACKUP_NAME, LARGEST, MANIFEST, MARKER, STATEMENT, TIME, is_stray
+from runbook.store.manifest import CLOCK_SKEW, FORMAT, BackupManifest, check_format
+from runbook.store.writer import BackupWriter
 
-MARKER = "store.json"
-MANIFEST = "manifest.json"
-STATEMENT = "manifest.dsse.json"
-_LARGEST = 1 << 30
-_ANOTHER = "use another backup"
-_NAME = re.compile(r"(?P<time>\d{8}T\d{6}Z)-(?P<site>.+)-[0-9a-f]{6}")
-
-
-@dataclass(frozen=True)
-class Backup:
-    """A backup in a store. `envelope` has the signatures of its manifest, which are valid."""
-
-    directory: Path
-    manifest: BackupManifest
-    envelope: Envelope
-    blobs: Blobs
-    identities: Identities = field(default_factory=Identities)
-
-    @property
-    def id(self) -> str:
-        """Its name: the time at which it began, and its site."""
-        return self.manifest.id
-
-    @property
-    def is_refuted(self) -> bool:
-        """Whether its last proof failed (`proofs.RestoreProof`)."""
-        proof = self.annotation("proof")
-        return isinstance(proof, dict) and proof.get("holds") is False
-
-    def names(self, prefix: str = "") -> list[str]:
-        """Return the names of the entries that begin with `prefix`, sorted."""
-        return sorted(name for name in self.manifest.entries if name.startswith(prefix))
-
-    def entry(self, name: str) -> Entry:
-        """Return an entry. Raises BackupError if there is none."""
-        if name not in self.manifest.entries:
-            raise BackupError(f"backup {self.id} has no {name}", _ANOTHER)
-        return self.manifest.entries[name]
-
-    def chunks(self, name: str) -> Iterator[bytes]:
-        """Yield the content of an entry. Raises BackupError; for damage, at the latest in place of the last chunk."""
-        return self.blobs.read(self.entry(name), self.identities if self.manifest.recipients else None, name)
-
-    def read(self, name: str) -> bytes:
-        """Return the content of a small entry. Raises BackupError."""
-        return b"".join(self.chunks(name))
-
-    def json(self, name: str) -> Any:
-        """Return the value of an entry that `BackupWriter.add_json` wrote. Raises BackupError."""
-        return json.loads(self.read(name))
-
-    def faults(self, names: Iterable[str] | None = None) -> dict[str, str]:
-        """Read every byte of these entries, or of all, and return what is wrong with each that is not intact.
-
-        The stored files are checked without a key. With one, they are decrypted and their contents are checked.
-        """
-
-        def fault(name: str) -> str | None:
-            emit(event="progress", host="", step=f"check {name}", done=0, total=0)
-            if not self.identities.keys:
-                return self.blobs.fault(self.entry(name).stored, name)
-            try:
-                for _ in self.chunks(name):
-                    continue
-            except BackupError as error:
-                return error.message
-            return None
-
-        chosen = self.names() if names is None else list(names)
-        sample = {self.entry(name).stored: name for name in chosen}
-        found = dict(zip(sample, run_concurrently(fault, sample.values()), strict=True))
-        return {name: text for name in chosen if (text := found[self.entry(name).stored])}
-
-    def require(self, names: Iterable[str] | None = None) -> None:
-        """Raise BackupError unless these entries, or all, can be read and are intact. Call it before any change."""
-        if self.manifest.recipients:
-            by_size = sorted(self.manifest.entries, key=lambda name: self.entry(name).size)
-            intact = (name for name in by_size if self.blobs.fault(self.entry(name).stored) is None)
-            self.read(next(intact, by_size[0]))  # names a wrong key once
-        self.require_intact(names)
-
-    def require_intact(self, names: Iterable[str] | None = None) -> None:
-        """Raise BackupError if these entries, or all, have `faults`. It needs no key."""
-        if faults := self.faults(names):
-            listed = "\n".join(f"{name}: {text}" for name, text in list(faults.items())[:10])
-            raise BackupError(f"backup {self.id} is damaged ({len(faults)} of its files):\n{listed}", _ANOTHER)
-
-    def signer(self, signers: AllowedSigners) -> str:
-        """Return who signed it with a key that was allowed then or is now. Raises BackupError if no such key did."""
-        times = self.manifest.finished, datetime.now(UTC)
-        answers = [signers.find(item.key.fingerprint, time) for item in self.envelope.signatures for time in times]
-        if who := next((who for who, _ in answers if who), None):
-            return who
-        reason = answers[0][1] if answers else "it is not signed"
-        raise BackupError(f"backup {self.id} has no signature that counts: {reason}", "find out who wrote it")
-
-    def annotate(self, name: str, data: Any) -> None:
-        """Keep something that was learned about the backup later, such as a proved restore. It is not signed."""
-        files.replace(self.directory / f"{name}.note.json", json.dumps(data, indent=1, default=str).encode() + b"\n")
-
-    def annotation(self, name: str) -> Any:
-        """Return what `annotate` kept; None if there is nothing, or if it cannot be read."""
-        try:
-            return json.loads(read_regular(self.directory / f"{name}.note.json", _LARGEST))
-        except (OSError, ValueError):
-            return None
-
-
-@dataclass
-class BackupWriter:
-    """A backup that is being made. Threads may add entries at the same time. `new_bytes`: the size of new contents."""
-
-    store: Store
-    site: str
-    recipients: Recipients
-    started: datetime = field(default_factory=lambda: datetime.now(UTC))
-    entries: dict[str, Entry] = field(default_factory=dict)
-    parts: dict[str, dict[str, Any]] = field(default_factory=dict)
-    failures: dict[str, str] = field(default_factory=dict)
-    uncovered: list[str] = field(default_factory=list)
-    before_restore: str = ""
-    new_bytes: int = 0
-    _counting: threading.Lock = field(default_factory=threading.Lock)
-
-    def reuse(self, name: str, digest: str, **facts: Any) -> Entry | None:
-        """Add an entry without a transfer if the store has the content with this SHA-256, intact. Otherwise None."""
-        entry = self.store.blobs.find(digest, self.recipients)
-        return entry and self._enter(name, entry, facts)
-
-    def add(self, name: str, chunks: Iterable[bytes], *, digest: str | None = None, **facts: Any) -> Entry:
-        """Store a content under `name`. Raises BackupError, also if its SHA-256 is not `digest`, and what `chunks` do.
-
-        `chunks` must raise an error if their source ends early: the store cannot tell.
-        """
-        check_name(name)
-        entry, new = self.store.blobs.add(chunks, self.recipients, digest)
-        with self._counting:
-            self.new_bytes += entry.size if new else 0
-        return self._enter(name, entry, facts)
-
-    def add_json(self, name: str, data: Any, **facts: Any) -> Entry:
-        """Store a value as JSON with sorted keys, so that equal values are stored once."""
-        return self.add(name, [json.dumps(data, indent=1, sort_keys=True).encode() + b"\n"], **facts)
-
-    def finish(self, record: str = "", note: Callable[[str], None] = lambda text: None) -> Backup:
-        """Write the manifest, signed as a record would be, and let the backup appear. Raises BackupError.
-
-        `note` is called with the reason if it cannot be signed.
-        """
-        if not self.entries:
-            raise BackupError("nothing was saved", "; ".join(self.failures.values()) or "choose at least one part")
-        name = f"{self.started:%Y%m%dT%H%M%SZ}-{self.site}-{uuid.uuid4().hex[:6]}"
-        origin = name, self.site, self.started, datetime.now(UTC), version("runbook"), record, self.recipients.keys
-        contents = self.parts, self.failures, tuple(self.uncovered), self.entries
-        content = BackupManifest(FORMAT, *origin, *contents, self.before_restore).serialize()
-        signed = signatures.envelopes({STATEMENT: _statement(content)}, note)
-        root, staged = self.store.root, self.store.blobs.temporary / name
-        with writing(root):
-            staged.mkdir()
-            for file, data in {MANIFEST: content, **signed}.items():
-                files.create(staged / file, data)
-            files.sync_directory(root / "files")
-            files.sync_directory(root)  # the names `files` and `backups`
-            staged.rename(root / "backups" / name)
-            files.sync_directory(root / "backups")
-        return self.store.backup(name)
-
-    def _enter(self, name: str, entry: Entry, facts: dict[str, Any]) -> Entry:
-        check_name(name)
-        self.entries[name] = msgspec.structs.replace(entry, facts=facts)
-        return self.entries[name]
+__all__ = ["MANIFEST", "MARKER", "STATEMENT", "Backup", "BackupWriter", "Store"]
 
 
 @dataclass(frozen=True)
@@ -215,7 +39,7 @@ class Store:
     def open(cls, root: Path, identities: Identities | None = None) -> Store:
         """Return an existing store. Raises BackupError if `root` is none, or has a later format."""
         try:
-            check_format(read_regular(root / MARKER, _LARGEST), root / MARKER)
+            check_format(read_regular(root / MARKER, LARGEST), root / MARKER)
         except OSError as error:
             hint = "name the directory that was given to `runbook backup --to`"
             raise BackupError(f"{root}: not a directory of backups: {MARKER}: {error.strerror}", hint) from error
@@ -230,10 +54,10 @@ class Store:
                 root.mkdir(parents=True, exist_ok=True)
                 for path in missing:
                     files.sync_directory(path.parent)
-                if any(not name.startswith((files.TEMPORARY, "lost+found")) for name in os.listdir(root)):
+                if not all(name.startswith(files.TEMPORARY) or is_stray(name) for name in os.listdir(root)):
                     raise BackupError(f"{root}: has other files than backups", "name a new or an empty directory")
                 root.chmod(0o700)
-                files.replace(root / MARKER, json.dumps({"format": FORMAT}).encode() + b"\n")
+                _mark(root)
         return cls.open(root)
 
     @property
@@ -266,23 +90,35 @@ class Store:
                 shutil.rmtree(self.blobs.temporary, ignore_errors=True)
                 for name in ("tmp", "files", "backups"):
                     (self.root / name).mkdir(exist_ok=True)
-            yield BackupWriter(self, site, recipients)
+                if check_format(read_regular(self.root / MARKER, LARGEST), self.root / MARKER) < FORMAT:
+                    _mark(self.root)  # an earlier version would take the new backups for damaged, and prune them
+            yield BackupWriter(self, site, recipients, runbook=version("runbook"))
 
     def ids(self) -> list[str]:
-        """Return the names of all backups, damaged ones too, sorted by the second in which they began."""
-        return sorted(path.name for path in self.root.glob("backups/*"))
+        """Return the names of all backups, damaged ones too, sorted by the second in which they began.
+
+        Stray files are left out. A backup that was renamed is not: its files must not be taken for unused.
+        """
+        paths = self.root.glob("backups/*")
+        return sorted(
+            path.name for path in paths if BACKUP_NAME.fullmatch(path.name) or os.path.isfile(path / MANIFEST)
+        )
 
     def backup(self, name: str) -> Backup:
         """Return a backup by its name. Raises BackupError if its manifest is not the one that was written."""
-        directory = self.root / "backups" / name
-        try:
-            content, envelope = files.read(directory / MANIFEST), Envelope.parse(files.read(directory / STATEMENT))
-        except (OSError, ValueError, RecordError) as error:
-            raise BackupError(f"backup {name} is damaged: {getattr(error, 'message', error)}", _ANOTHER) from error
-        manifest = BackupManifest.parse(content, directory / MANIFEST)
-        if envelope.payload != _statement(content) or envelope.invalid() or manifest.id != name:
-            raise BackupError(f"backup {name} is damaged: its manifest was modified", _ANOTHER)
-        return Backup(directory, manifest, envelope, self.blobs, self.identities)
+        return Backup.load(self.root / "backups" / name, self.blobs, self.identities)
+
+    def readable(self, site: str) -> Iterator[Backup]:
+        """Yield the backups of a site whose manifests can be read. Only one at a time is kept in memory."""
+        for name in self.ids():
+            if f"-{site}-" not in name:
+                continue
+            try:
+                backup = self.backup(name)
+            except BackupError:
+                continue
+            if backup.manifest.site == site:
+                yield backup
 
     def backups(self) -> tuple[list[Backup], dict[str, BackupError]]:
         """Return the backups, the oldest first, and the error of each whose manifest cannot be read."""
@@ -294,8 +130,18 @@ class Store:
                 damaged[name] = error
         return sorted(readable, key=lambda backup: backup.manifest.started), damaged
 
-    def find(self, reference: str = "last", site: str | None = None, parts: Collection[str] = ()) -> Backup:
-        """Return a backup by the beginning of its name, or for `last` the newest regular one of `site` with `parts`.
+    def find(
+        self,
+        reference: str = "last",
+        site: str | None = None,
+        parts: Collection[str] = (),
+        wanted: choosing.WantedItems | None = None,
+    ) -> Backup:
+        """Return a backup by the beginning of its name, or for `last` the newest of `site` in which `parts` are whole.
+
+        `last` is never made by a restore, nor dated in the future. Without `parts`, all of its own parts count. It may
+        lack an item that no earlier backup holds. Of a part in `wanted`, only the selected items count, and it must
+        hold one of them.
 
         Raises BackupError if there is none or several. `last` does not pass over a newer backup that is damaged.
         """
@@ -306,14 +152,21 @@ class Store:
                 raise BackupError(f"{self.root}: {len(matching) or 'no'} backups begin with {reference!r}", hint)
             return self.backup(matching[0])
         readable, damaged = self.backups()
-        of_site = [item for item in readable if item.manifest.is_regular and site in (None, item.manifest.site)]
-        complete = [item for item in of_site if item.manifest.parts.keys() >= set(parts)]
-        if newer := [error for name, error in damaged.items() if not complete or name[:16] >= complete[-1].id[:16]]:
+        of_site = [backup for backup in readable if site in (None, backup.manifest.site)]
+        last = choosing.last(of_site, parts, wanted or {})
+        if newer := [error for name, error in damaged.items() if _may_be_newer(name, site, last)]:
             raise BackupError(newer[-1].message, hint)
-        if not complete:
-            having = f" with {', '.join(parts)}" if of_site else ""
-            raise BackupError(f"{self.root}: no complete backup{f' of {site}' if site else ''}{having}", hint)
-        return complete[-1]
+        if last:
+            return last
+        owner = f" of {site}" if site else ""
+        if wanted and choosing.last(of_site, {*parts, *wanted}, {}):
+            raise BackupError(f"{self.root}: no backup{owner} holds what is selected of {', '.join(wanted)}", hint)
+        having = f" with {', '.join(parts)}" if of_site and parts else ""
+        raise BackupError(f"{self.root}: no complete backup{owner}{having}", hint)
+
+    def passed_over(self, backup: Backup, parts: Collection[str] = ()) -> list[str]:
+        """Return a line with the reason for each backup of the same site that has a later date and one of `parts`."""
+        return choosing.passed_over(self.readable(backup.manifest.site), backup, parts)
 
     def protected(self) -> set[str]:
         """Return the names of the backups that are never removed: the regular ones that no later one replaces.
@@ -367,16 +220,18 @@ class Store:
 
 def _is_followed(name: str, others: Iterable[BackupManifest]) -> bool:
     """Return whether one of `others` is a later backup of the site in a name. True if it is no name of a backup."""
-    match = _NAME.fullmatch(name)
+    match = BACKUP_NAME.fullmatch(name)
     return not match or any(other.site == match["site"] and other.id[:16] > match["time"] for other in others)
 
 
-def _statement(manifest: bytes) -> bytes:
-    """Return what is signed: an in-toto statement whose subject is the manifest."""
-    statement = {
-        "_type": "https://in-toto.io/Statement/v1",
-        "subject": [{"name": MANIFEST, "digest": {"sha256": sha256(manifest)}}],
-        "predicateType": "urn:runbook:backup:1",
-        "predicate": {},
-    }
-    return json.dumps(statement, separators=(",", ":")).encode()
+def _mark(root: Path) -> None:
+    files.replace(root / MARKER, json.dumps({"format": FORMAT}).encode() + b"\n")
+
+
+def _may_be_newer(name: str, site: str | None, last: Backup | None) -> bool:
+    """Return whether a backup that cannot be read could, by its name, be `last` in place of the one that was found."""
+    match = BACKUP_NAME.fullmatch(name)
+    if not match or site not in (None, match["site"]):
+        return False
+    since = f"{last.manifest.started:{TIME}}" if last else ""
+    return since <= match["time"] <= f"{datetime.now(UTC) + CLOCK_SKEW:{TIME}}"

@@ -1,0 +1,54 @@
+"""`runbook restore`."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import click
+
+from runbook.cli.backup import (
+    backup_option,
+    identity_option,
+    of_site_option,
+    run_operation,
+    signers_option,
+    without_option,
+)
+from runbook.cli.common import (
+    DIRECTORY,
+    mode_option,
+    site_argument,
+)
+from runbook.cli.gates import gate_options
+from runbook.cli.running import record_options
+
+
+@click.command()
+@site_argument
+@click.option("--from", "directory", type=DIRECTORY, help="The directory of the backups. Not needed with --plan.")
+@backup_option
+@identity_option
+@signers_option
+@of_site_option
+@click.option("--only", metavar="PARTS", help="Restore these whole parts, for instance database, or znodes.")
+@without_option
+@click.option("--apps", metavar="APPS", help="Restore the definitions of these apps.")
+@click.option("--images", metavar="NAMES", help="Restore these repositories, or REPOSITORY:TAG.")
+@click.option("--hosts", metavar="NAMES", help="Restore the configuration of these hosts.")
+@click.option("--data", metavar="APPS", help="Restore the data directories of these apps.")
+@click.option("--save-to", type=DIRECTORY, help="Where what is overwritten is saved first.  [default: as --from]")
+@mode_option(
+    "plan shows what would be replaced; apply does it; verify reports differences as drift.", "apply", "verify"
+)
+@gate_options
+@record_options
+@click.pass_context
+def restore(ctx: click.Context, /, site: Path, **options: Any) -> None:
+    """Restore SITE from a backup, and write a record.
+
+    Without a selection, all parts but the znodes are restored. The cluster must be rolled out.
+    """
+    if options["directory"] is None and options["plan"] is None:
+        raise click.UsageError("Missing option '--from'.")
+    run_operation(ctx, "restore", site, options["mode"], options)

@@ -1,0 +1,149 @@
+"""One backup of a store: read its entries, and check them."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any
+
+from runbook.concurrency import run_concurrently
+from runbook.errors import BackupError, RecordError
+from runbook.events import emit
+from runbook.hashing import sha256
+from runbook.paths import read_regular
+from runbook.records import files
+from runbook.signing.allowed_signers import AllowedSigners
+from runbook.signing.envelope import Envelope
+from runbook.store.blobs import Blobs
+from runbook.store.encryption import Identities
+from runbook.store.layout import LARGEST, MANIFEST, STATEMENT
+from runbook.store.manifest import BackupManifest, Entry
+from runbook.store.proofs import refuted
+
+_ANOTHER = "use another backup"
+
+
+@dataclass(frozen=True)
+class Backup:
+    """A backup in a store. `envelope` has the signatures of its manifest, which are valid."""
+
+    directory: Path
+    manifest: BackupManifest
+    envelope: Envelope
+    blobs: Blobs
+    identities: Identities = field(default_factory=Identities)
+
+    @classmethod
+    def load(cls, directory: Path, blobs: Blobs, identities: Identities) -> Backup:
+        """Return the backup in a directory. Raises BackupError if its manifest is not the one that was written."""
+        name = directory.name
+        try:
+            content, envelope = files.read(directory / MANIFEST), Envelope.parse(files.read(directory / STATEMENT))
+        except (OSError, ValueError, RecordError) as error:
+            raise BackupError(f"backup {name} is damaged: {getattr(error, 'message', error)}", _ANOTHER) from error
+        manifest = BackupManifest.parse(content, directory / MANIFEST)
+        if envelope.payload != statement_of(content) or envelope.invalid() or manifest.id != name:
+            raise BackupError(f"backup {name} is damaged: its manifest was modified", _ANOTHER)
+        return cls(directory, manifest, envelope, blobs, identities)
+
+    @property
+    def id(self) -> str:
+        """Its name: the time at which it began, and its site."""
+        return self.manifest.id
+
+    @property
+    def is_refuted(self) -> bool:
+        """Whether the last proof of one of its parts failed."""
+        return bool(refuted(self))
+
+    def names(self, prefix: str = "") -> list[str]:
+        """Return the names of the entries that begin with `prefix`, sorted."""
+        return sorted(name for name in self.manifest.entries if name.startswith(prefix))
+
+    def entry(self, name: str) -> Entry:
+        """Return an entry. Raises BackupError if there is none."""
+        if name not in self.manifest.entries:
+            raise BackupError(f"backup {self.id} has no {name}", _ANOTHER)
+        return self.manifest.entries[name]
+
+    def chunks(self, name: str) -> Iterator[bytes]:
+        """Yield the content of an entry. Raises BackupError; for damage, at the latest in place of the last chunk."""
+        return self.blobs.read(self.entry(name), self.identities if self.manifest.recipients else None, name)
+
+    def read(self, name: str) -> bytes:
+        """Return the content of a small entry. Raises BackupError."""
+        return b"".join(self.chunks(name))
+
+    def json(self, name: str) -> Any:
+        """Return the value of an entry that `BackupWriter.add_json` wrote. Raises BackupError."""
+        return json.loads(self.read(name))
+
+    def faults(self, names: Iterable[str] | None = None) -> dict[str, str]:
+        """Read every byte of these entries, or of all, and return what is wrong with each that is not intact.
+
+        The stored files are checked without a key. With one, they are decrypted and their contents are checked.
+        """
+
+        def fault(name: str) -> str | None:
+            emit(event="progress", host="", step=f"check {name}", done=0, total=0)
+            if not self.identities.keys:
+                return self.blobs.fault(self.entry(name).stored, name)
+            try:
+                for _ in self.chunks(name):
+                    continue
+            except BackupError as error:
+                return error.message
+            return None
+
+        chosen = self.names() if names is None else list(names)
+        sample = {self.entry(name).stored: name for name in chosen}
+        found = dict(zip(sample, run_concurrently(fault, sample.values()), strict=True))
+        return {name: text for name in chosen if (text := found[self.entry(name).stored])}
+
+    def require(self, names: Iterable[str] | None = None) -> None:
+        """Raise BackupError unless these entries, or all, can be read and are intact. Call it before any change."""
+        if self.manifest.recipients:
+            by_size = sorted(self.manifest.entries, key=lambda name: self.entry(name).size)
+            intact = (name for name in by_size if self.blobs.fault(self.entry(name).stored) is None)
+            self.read(next(intact, by_size[0]))  # names a wrong key once
+        self.require_intact(names)
+
+    def require_intact(self, names: Iterable[str] | None = None) -> None:
+        """Raise BackupError if these entries, or all, have `faults`. It needs no key."""
+        if faults := self.faults(names):
+            listed = "\n".join(f"{name}: {text}" for name, text in list(faults.items())[:10])
+            raise BackupError(f"backup {self.id} is damaged ({len(faults)} of its files):\n{listed}", _ANOTHER)
+
+    def signer(self, signers: AllowedSigners) -> str:
+        """Return who signed it with a key that was allowed then or is now. Raises BackupError if no such key did."""
+        times = self.manifest.finished, datetime.now(UTC)
+        answers = [signers.find(item.key.fingerprint, time) for item in self.envelope.signatures for time in times]
+        if who := next((who for who, _ in answers if who), None):
+            return who
+        reason = answers[0][1] if answers else "it is not signed"
+        raise BackupError(f"backup {self.id} has no signature that counts: {reason}", "find out who wrote it")
+
+    def annotate(self, name: str, data: Any) -> None:
+        """Keep something that was learned about the backup later, such as a proved restore. It is not signed."""
+        files.replace(self.directory / f"{name}.note.json", json.dumps(data, indent=1, default=str).encode() + b"\n")
+
+    def annotation(self, name: str) -> Any:
+        """Return what `annotate` kept; None if there is nothing, or if it cannot be read."""
+        try:
+            return json.loads(read_regular(self.directory / f"{name}.note.json", LARGEST))
+        except (OSError, ValueError):
+            return None
+
+
+def statement_of(manifest: bytes) -> bytes:
+    """Return what is signed: an in-toto statement whose subject is the manifest."""
+    statement = {
+        "_type": "https://in-toto.io/Statement/v1",
+        "subject": [{"name": MANIFEST, "digest": {"sha256": sha256(manifest)}}],
+        "predicateType": "urn:runbook:backup:1",
+        "predicate": {},
+    }
+    return json.dumps(statement, separators=(",", ":")).encode()

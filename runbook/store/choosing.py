@@ -1,0 +1,64 @@
+"""Decide which backup is `last`, for each part by itself."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+
+from runbook.store.backup import Backup
+from runbook.store.manifest import BackupManifest
+from runbook.wording import first
+
+WantedItems = Mapping[str, Callable[[str], bool]]
+"""For a part of which only some items are wanted: the function that returns whether an item is one of them."""
+
+
+def last(backups: Sequence[Backup], parts: Collection[str], wanted: WantedItems) -> Backup | None:
+    """Return the newest of `backups` (the oldest first) that serves for `parts`; without any, for all of its own."""
+    routine = [backup for backup in backups if backup.manifest.is_routine]
+    while routine:
+        backup = routine.pop()
+        manifest = backup.manifest
+        earlier = [other.manifest for other in routine if other.manifest.site == manifest.site]
+        needed = {*parts, *wanted} or manifest.attempted
+        if all(_serves(manifest, part, wanted.get(part), earlier) for part in needed):
+            return backup
+    return None
+
+
+def _serves(
+    manifest: BackupManifest, part: str, selects: Callable[[str], bool] | None, earlier: Sequence[BackupManifest]
+) -> bool:
+    """Return whether a part has something that is selected, and lacks nothing of it that an earlier backup holds."""
+    health = manifest.health(part)
+    if not health.is_usable:
+        return False
+    if selects and not (health.unlisted or any(map(selects, health.holds))):
+        return False
+    lacking = [item for item in health.lacks if selects is None or selects(item)]
+    if not lacking:
+        return True
+    copies = (other.health(part) for other in earlier)
+    return not any(copy.is_usable and any(map(copy.may_hold, lacking)) for copy in copies)
+
+
+def passed_over(backups: Iterable[Backup], chosen: Backup, parts: Collection[str]) -> list[str]:
+    """Return a line for each of `backups` that is newer than `chosen`, and has its site and one of `parts`."""
+    return [
+        f"passed over the newer backup {other.id}: {_reason(other, chosen.manifest, parts or other.attempted)}"
+        for other in (backup.manifest for backup in backups)
+        if other.site == chosen.manifest.site and other.started > chosen.manifest.started
+        if not parts or set(parts).intersection(other.attempted)
+    ]
+
+
+def _reason(other: BackupManifest, chosen: BackupManifest, parts: Collection[str]) -> str:
+    if other.is_future:
+        return "it is dated in the future"
+    if other.before_restore:
+        return f"it has only what the restore of {other.before_restore} overwrote"
+    shortcomings = {part: other.health(part).shortcoming for part in sorted(parts)}
+    if reasons := [f"{part}: {text}" for part, text in shortcomings.items() if text]:
+        whole = [part for part, text in shortcomings.items() if not text]
+        return "; ".join([*reasons, f"whole in it: {', '.join(whole)}"] if whole else reasons)
+    gone = [item for part in parts for item in chosen.health(part).holds - other.health(part).holds]
+    return f"it does not hold {first(sorted(gone), 3)}" if gone else "it was not selected"

@@ -1,0 +1,63 @@
+"""What one part of a backup holds and lacks. `last`, `prune` and the daily check decide by it."""
+
+from __future__ import annotations
+
+import msgspec
+
+from runbook.wording import first
+
+
+class PartHealth(msgspec.Struct, frozen=True):
+    """The state of one part of a backup. An item is named by its kind and its name, such as `table shop.orders`.
+
+    holds: the items that were saved.
+    empty: those of them without content.
+    lacks: the reason for each item that should have been saved and was not.
+    unfinished: an interrupted restore had left half of a state.
+    failure: why the part was not saved at all.
+    unlisted: in format 1, the SHA-256 of an entry with further items, which the manifest does not name.
+    """
+
+    holds: frozenset[str] = frozenset()
+    empty: frozenset[str] = frozenset()
+    lacks: dict[str, str] = {}  # msgspec copies it
+    unfinished: bool = False
+    failure: str = ""
+    unlisted: str = ""
+
+    @property
+    def is_usable(self) -> bool:
+        """Whether the items that it holds can be restored."""
+        return not (self.failure or self.unfinished)
+
+    @property
+    def is_whole(self) -> bool:
+        """Whether it is usable and lacks nothing."""
+        return self.is_usable and not self.lacks
+
+    @property
+    def filled(self) -> frozenset[str]:
+        """The items with content."""
+        return self.holds - self.empty
+
+    @property
+    def has_content(self) -> bool:
+        """Whether it has more than a server that has lost its data, which creates databases and accounts again."""
+        return bool(self.unlisted) or any(not item.startswith(("database ", "account ")) for item in self.filled)
+
+    @property
+    def shortcoming(self) -> str:
+        """Why it is not whole, in one line; empty if it is."""
+        if self.failure:
+            text = self.failure
+        elif self.unfinished:
+            text = "half of a state: a restore had not finished"
+        elif self.lacks:
+            text = "lacks " + first([f"{item} ({reason})" for item, reason in sorted(self.lacks.items())], 3)
+        else:
+            text = ""
+        return " ".join(text.split())
+
+    def may_hold(self, item: str) -> bool:
+        """Return whether it holds an item, or could hold it among those that the manifest does not name."""
+        return item in self.holds or (bool(self.unlisted) and item not in self.lacks)
