@@ -29,6 +29,8 @@ clientPort={port}
 clientPortAddress=127.0.0.1
 maxClientCnxns=0
 admin.enableServer=false
+# On a busy disk, an fsync can outlast the short sessions of the tests.
+forceSync=no
 """
 IN_A_CONTAINER = """
 mkdir /tmp/zookeeper

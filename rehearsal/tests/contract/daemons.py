@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
 import os
 import random
 import signal
@@ -26,6 +27,7 @@ TIMEOUT = 120.0 if programs.is_real("marathon") else 30.0  # seconds; a JVM star
 FIRST_PORT = 10000 + 2500 * int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
 """Each worker of a parallel run has 2,000 ports for daemons, and 500 for tasks."""
 TASK_PORTS = FIRST_PORT + 2000
+_PORTS = itertools.cycle(random.sample(range(FIRST_PORT, TASK_PORTS), TASK_PORTS - FIRST_PORT))
 
 
 def eventually(probe: Callable[[], T | None], claim: str, seconds: float = TIMEOUT) -> T:
@@ -40,9 +42,12 @@ def eventually(probe: Callable[[], T | None], claim: str, seconds: float = TIMEO
 
 
 def free_port() -> int:
-    """Return an unused port outside the range from which the kernel takes ports for clients."""
+    """Return an unused port outside the range from which the kernel takes ports for clients.
+
+    Ports are taken in turn: one that was just returned looks unused until its daemon has started.
+    """
     while True:
-        port = random.randrange(FIRST_PORT, TASK_PORTS)
+        port = next(_PORTS)
         with socket.socket() as probe, contextlib.suppress(OSError):
             probe.bind(("127.0.0.1", port))
             return port

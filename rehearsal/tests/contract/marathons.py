@@ -180,7 +180,9 @@ class Marathons:
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         for instance in self.instances:
-            instance.stop()
+            status = instance.stop()
+            output = instance.log.read_text(encoding="utf-8", errors="replace")
+            print(f"{instance.address} ended with {status}:\n{output[-3000:]}")  # pytest shows it after a failure
 
 
 @contextmanager
