@@ -23,6 +23,8 @@ from runbook.store.layout import LARGEST, MANIFEST, STATEMENT
 from runbook.store.manifest import BackupManifest, Entry
 from runbook.store.proofs import refuted
 
+_READERS = 8
+"""How many files are checked at the same time. Each takes a few MB of memory."""
 _ANOTHER = "use another backup"
 
 
@@ -84,13 +86,15 @@ class Backup:
     def faults(self, names: Iterable[str] | None = None) -> dict[str, str]:
         """Read every byte of these entries, or of all, and return what is wrong with each that is not intact.
 
-        The stored files are checked without a key. With one, they are decrypted and their contents are checked.
+        The stored files are checked without a key. Their contents are checked too, unless that needs a missing key.
         """
 
         def fault(name: str) -> str | None:
             emit(event="progress", host="", step=f"check {name}", done=0, total=0)
             if not self.identities.keys:
-                return self.blobs.fault(self.entry(name).stored, name)
+                text = self.blobs.fault(self.entry(name).stored, name)
+                if text or self.manifest.recipients or not self.entry(name).compression:
+                    return text
             try:
                 for _ in self.chunks(name):
                     continue
@@ -100,7 +104,7 @@ class Backup:
 
         chosen = self.names() if names is None else list(names)
         sample = {self.entry(name).stored: name for name in chosen}
-        found = dict(zip(sample, run_concurrently(fault, sample.values()), strict=True))
+        found = dict(zip(sample, run_concurrently(fault, sample.values(), workers=_READERS), strict=True))
         return {name: text for name in chosen if (text := found[self.entry(name).stored])}
 
     def require(self, names: Iterable[str] | None = None) -> None:

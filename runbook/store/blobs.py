@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import hashlib
 import os
+import shutil
 import tempfile
 import time
-from collections.abc import Iterable, Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Generator, Iterable, Iterator
+from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from functools import partial
+from itertools import chain
 from pathlib import Path
+from typing import IO
 
 import msgspec
 
@@ -18,14 +21,19 @@ from runbook.errors import BackupError
 from runbook.events import emit
 from runbook.paths import open_regular, read_regular
 from runbook.records.files import sync_directory
+from runbook.store.compression import SAMPLE, compressed, decompressed, is_worthwhile
 from runbook.store.encryption import Identities, Recipients
-from runbook.store.manifest import Digest, Entry
+from runbook.store.layout import is_stray
+from runbook.store.manifest import Compression, Digest, Entry
 from runbook.wording import size
 
 CHUNK = 1 << 20
 REPORT_INTERVAL = 1.0
 """Seconds between two progress events while a file is read."""
-_SMALL = 1 << 16
+_DIGEST_PATH = f"{'[0-9a-f]' * 2}/{'[0-9a-f]' * 64}"
+"""The pattern of the store's own files, which no stray file matches."""
+_INDEX_SUFFIXES: dict[Compression, str] = {"gzip": ".gz", "": ""}
+"""A writer of format 1 finds only names without a suffix, and so never takes a compressed file for its content."""
 
 
 @dataclass(frozen=True)
@@ -48,45 +56,63 @@ class Blobs:
 
     def find(self, sha256: str, recipients: Recipients) -> Entry | None:
         """Return the entry of a content that is stored for these recipients. The file is read: it may have decayed."""
-        try:
-            entry = msgspec.json.decode(read_regular(self._index(sha256, recipients), CHUNK), type=Entry)
-        except (OSError, msgspec.MsgspecError):
-            return None
-        return entry if entry.sha256 == sha256 and self.fault(entry.stored) is None else None
+        for compression in _INDEX_SUFFIXES:
+            entry = _indexed(self._index(sha256, recipients, compression))
+            if entry and (entry.sha256, entry.compression) == (sha256, compression) and not self.fault(entry.stored):
+                return entry
+        return None
 
     def add(self, chunks: Iterable[bytes], recipients: Recipients, expected: str | None = None) -> tuple[Entry, bool]:
         """Store a content, and return its entry and whether it is new. Nothing stays if `chunks` raises an error.
 
         Raises BackupError if it cannot be written, or if its SHA-256 is not `expected`.
         """
+        pieces = _gathered(chunks)
+        head = next(pieces)
+        if len(head) < SAMPLE:  # that is all of it, so an unchanged small table needs no temporary file
+            known = self.find(hashlib.sha256(head).hexdigest(), recipients)
+            if known and expected in (None, known.sha256):
+                return known, False
+        return self._write(chain([head], pieces), recipients, "gzip" if is_worthwhile(head) else "", expected)
+
+    def _write(
+        self, chunks: Iterable[bytes], recipients: Recipients, compression: Compression, expected: str | None
+    ) -> tuple[Entry, bool]:
         content, stored, length = hashlib.sha256(), hashlib.sha256(), 0
+        is_verbatim = not (recipients.keys or compression)
 
         def measured() -> Iterator[bytes]:
             nonlocal length
-            for chunk in _gathered(chunks):
+            for chunk in chunks:
                 content.update(chunk)
                 length += len(chunk)
                 yield chunk
 
         def write(data: bytes) -> None:
-            if recipients.keys:
+            if not is_verbatim:
                 stored.update(data)
             with writing(self.root):
                 _write_all(handle, data)
 
         with self._staged() as (handle, name):
-            recipients.encrypt(measured(), write)
+            recipients.encrypt(compressed(measured()) if compression else measured(), write)
             sha256 = content.hexdigest()
             if expected not in (None, sha256):
                 raise BackupError(f"a content arrived with SHA-256 {sha256}, not {expected}", "examine its source")
             if known := self.find(sha256, recipients):
                 return known, False
-            entry = Entry(sha256, length, stored.hexdigest() if recipients.keys else sha256)
+            entry = Entry(sha256, length, sha256 if is_verbatim else stored.hexdigest(), compression=compression)
             self._publish(handle, name, self.path(entry.stored))
         with self._staged() as (handle, name), writing(self.root):
             _write_all(handle, msgspec.json.encode(entry))
-            self._publish(handle, name, self._index(sha256, recipients), durable=False)  # it is checked when it is used
+            self._publish(handle, name, self._index(sha256, recipients, compression), durable=False)  # checked on use
         return entry, True
+
+    def sync(self, entries: Iterable[Entry]) -> None:
+        """Make the names of these files durable, as their contents are. Raises OSError."""
+        for directory in {self.path(entry.stored).parent for entry in entries}:
+            sync_directory(directory)
+        sync_directory(self.root / "files")
 
     def read(self, entry: Entry, identities: Identities | None, name: str = "") -> Iterator[bytes]:
         """Yield a content; with `identities`, the file is decrypted. `name` is shown with the progress.
@@ -95,8 +121,8 @@ class Blobs:
         """
         path, content, previous = self.path(entry.stored), hashlib.sha256(), b""
         try:
-            with open_regular(path) as file:
-                chunks = identities.decrypt(file) if identities else iter(partial(file.read, CHUNK), b"")
+            with open_regular(path) as file, closing(_decrypted(file, identities)) as plain:
+                chunks = decompressed(plain, entry.size) if entry.compression else plain
                 for chunk in _reported(chunks, f"read {name or entry.stored[:12]}", entry.size):
                     content.update(chunk)
                     if previous:
@@ -128,18 +154,32 @@ class Blobs:
     def unused(self, used: Iterable[str]) -> list[Path]:
         """Return the files whose digests are not among `used`."""
         names = set(used)
-        return sorted(path for path in self.root.glob("files/??/*") if path.name not in names)
+        return sorted(path for path in self.root.glob(f"files/{_DIGEST_PATH}") if path.name not in names)
 
     def tidy_index(self) -> None:
         """Remove what the index has about files that are gone."""
-        for path in self.root.glob("index/*/??/*"):
-            with suppress(msgspec.MsgspecError):
-                if self.path(msgspec.json.decode(path.read_bytes(), type=Entry).stored).exists():
-                    continue
-            path.unlink()
+        for suffix in _INDEX_SUFFIXES.values():
+            for path in self.root.glob(f"index/*/{_DIGEST_PATH}{suffix}"):
+                entry = _indexed(path)
+                if entry is None or not self.path(entry.stored).exists():
+                    path.unlink()
 
-    def _index(self, sha256: str, recipients: Recipients) -> Path:
-        return self.root / "index" / recipients.id / sha256[:2] / msgspec.convert(sha256, Digest)
+    def clear_temporary(self) -> None:
+        """Create the directory `temporary`, or remove what earlier commands have left in it. Raises OSError."""
+        self.temporary.mkdir(exist_ok=True)
+        if self.temporary.is_symlink():  # the files at its target may be another program's
+            return
+        for path in self.temporary.iterdir():
+            if is_stray(path.name):
+                continue
+            if path.is_dir() and not path.is_symlink():
+                shutil.rmtree(path, ignore_errors=True)
+            else:
+                path.unlink()
+
+    def _index(self, sha256: str, recipients: Recipients, compression: Compression) -> Path:
+        name = f"{msgspec.convert(sha256, Digest)}{_INDEX_SUFFIXES[compression]}"
+        return self.root / "index" / recipients.id / sha256[:2] / name
 
     @contextmanager
     def _staged(self) -> Iterator[tuple[int, str]]:
@@ -157,8 +197,18 @@ class Blobs:
                 os.fsync(handle)
             path.parent.mkdir(parents=True, exist_ok=True)
             os.replace(name, path)
-            if durable:
-                sync_directory(path.parent)
+
+
+def _indexed(path: Path) -> Entry | None:
+    """Return the entry in a file of the index; None if it is missing or damaged."""
+    try:
+        return msgspec.json.decode(read_regular(path, SAMPLE), type=Entry)
+    except (OSError, ValueError, msgspec.MsgspecError):
+        return None
+
+
+def _decrypted(file: IO[bytes], identities: Identities | None) -> Generator[bytes, None, None]:
+    yield from identities.decrypt(file) if identities else iter(partial(file.read, CHUNK), b"")
 
 
 def _reported(chunks: Iterable[bytes], step: str, total: int) -> Iterator[bytes]:
@@ -173,12 +223,12 @@ def _reported(chunks: Iterable[bytes], step: str, total: int) -> Iterator[bytes]
 
 
 def _gathered(chunks: Iterable[bytes]) -> Iterator[bytes]:
-    """Yield the chunks with small ones joined, such as lines: each costs a system call."""
+    """Yield the chunks joined so that only the last has fewer than `SAMPLE` bytes: each costs a system call."""
     pending, length = [], 0
     for chunk in chunks:
         pending.append(chunk)
         length += len(chunk)
-        if length >= _SMALL:
+        if length >= SAMPLE:
             yield b"".join(pending)
             pending, length = [], 0
     yield b"".join(pending)

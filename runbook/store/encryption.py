@@ -12,6 +12,8 @@ from pathlib import Path
 from typing import IO, Any
 
 import pyrage
+from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, load_pem_private_key
 
 from runbook.errors import BackupError
 from runbook.hashing import sha256
@@ -86,10 +88,10 @@ class Identities:
             text = _read(Path(path).expanduser())
             try:
                 if "PRIVATE KEY-----" in text:
-                    keys.append(pyrage.ssh.Identity.from_buffer(text.encode()))
+                    keys.append(pyrage.ssh.Identity.from_buffer(_as_openssh(text.encode())))
                 else:
                     keys += [pyrage.x25519.Identity.from_str(line) for line in _lines(text) or [""]]
-            except pyrage.IdentityError:
+            except (pyrage.IdentityError, ValueError, TypeError, UnsupportedAlgorithm):
                 hint = "use a file of age-keygen, or a copy of the SSH key without a passphrase (ssh-keygen -p)"
                 raise BackupError(f"{path}: not a private key that can decrypt", hint) from None
         return cls(tuple(keys))
@@ -167,6 +169,13 @@ class _Sink(io.RawIOBase):
 
 def _recipient(key: str) -> Any:
     return (pyrage.ssh.Recipient if key.startswith("ssh-") else pyrage.x25519.Recipient).from_str(key)
+
+
+def _as_openssh(key: bytes) -> bytes:
+    """Convert a private key in PKCS #8, which ssh and age read and pyrage does not. Return any other unchanged."""
+    if b"BEGIN PRIVATE KEY" not in key:
+        return key
+    return load_pem_private_key(key, None).private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption())
 
 
 def _read(path: Path) -> str:

@@ -6,12 +6,15 @@ import os
 import tempfile
 from pathlib import Path
 
+import msgspec
+
 from runbook.errors import BackupError
-from runbook.store.store import Backup
+from runbook.store.backup import Backup
+from runbook.store.manifest import EntryName
 
 
 def extract(backup: Backup, part: str, target: Path) -> int:
-    """Write the entries of a part to a new directory that only its owner can enter, and return their number.
+    """Write the files of a part to a new directory that only its owner can enter, and return their number.
 
     The directory appears whole or not at all. Raises BackupError.
     """
@@ -19,18 +22,29 @@ def extract(backup: Backup, part: str, target: Path) -> int:
         raise BackupError(f"backup {backup.id} has no {part}", f"it has {', '.join(backup.manifest.parts)}")
     if os.path.lexists(target):
         raise BackupError(f"{target} exists", "name a new directory")
-    names = backup.names(f"{part}/")
+    contents = _contents(backup, part)
     try:
         target.parent.mkdir(parents=True, exist_ok=True)
         with tempfile.TemporaryDirectory(dir=target.absolute().parent) as place:
             staged = Path(place, "files")
             staged.mkdir(0o700)
-            for name in names:
-                path = staged / name.removeprefix(f"{part}/")  # a manifest has no name that leaves a directory
+            for name, entries in contents.items():
+                path = staged / name  # a manifest has no name that leaves a directory
                 path.parent.mkdir(parents=True, exist_ok=True)
                 with path.open("xb") as file:
-                    file.writelines(backup.chunks(name))
+                    for entry in entries:
+                        file.writelines(backup.chunks(entry))
             staged.rename(target)
     except OSError as error:
         raise BackupError(f"{target}: cannot be written: {error.strerror}", "name another directory") from error
-    return len(names)
+    return len(contents)
+
+
+def _contents(backup: Backup, part: str) -> dict[str, list[str]]:
+    """Return the entries of each file by its path: one each, or those that the part's summary has as `joined`."""
+    try:
+        joined = msgspec.convert(backup.manifest.parts[part].get("joined", {}), dict[EntryName, list[str]])
+    except msgspec.ValidationError as error:
+        raise BackupError(f"backup {backup.id} is damaged: {part}: {error}", "use another backup") from error
+    single = {name: [name] for name in backup.names(f"{part}/")}
+    return {name.removeprefix(f"{part}/"): entries for name, entries in (joined | single).items()}

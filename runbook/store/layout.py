@@ -13,7 +13,7 @@ LARGEST = 1 << 30
 TIME = "%Y%m%dT%H%M%SZ"
 BACKUP_NAME = re.compile(r"(?P<time>\d{8}T\d{6}Z)-(?P<site>.+)-[0-9a-f]{6}")
 
-_STRAY = ("._", ".DS_Store", ".Spotlight-", ".Trash", ".fseventsd", ".snapshot", ".@", "@", "#", "lost+found")
+_STRAY = ("._", ".DS_Store", ".Spotlight-", ".Trash", ".fseventsd", ".snapshot", ".nfs", ".@", "@", "#", "lost+found")
 _STRAY_OF_WINDOWS = ("Thumbs.db", "desktop.ini", "$RECYCLE.BIN", "System Volume Information")
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta
-from typing import Annotated, Any
+from typing import Annotated, Any, Literal
 
 import msgspec
 
@@ -16,6 +16,7 @@ FORMAT = 2
 CLOCK_SKEW = timedelta(minutes=10)
 """How far the clock of the machine that made a backup may be ahead before its date counts as in the future."""
 
+Compression = Literal["", "gzip"]
 Digest = Annotated[str, msgspec.Meta(pattern=r"\A[0-9a-f]{64}\Z")]
 EntryName = Annotated[str, msgspec.Meta(pattern=r"\A(?!(.*/)?\.\.?(/|\Z))[^/\x00-\x1f]+(/[^/\x00-\x1f]+)*\Z")]
 """A relative path without `.` and `..`, which therefore stays below any directory."""
@@ -24,13 +25,14 @@ EntryName = Annotated[str, msgspec.Meta(pattern=r"\A(?!(.*/)?\.\.?(/|\Z))[^/\x00
 class Entry(msgspec.Struct, frozen=True, omit_defaults=True):
     """One file of a backup: `sha256` and `size` of its content, and the digest under which it is `stored`.
 
-    `facts`: what its part records about it; never a secret.
+    `facts`: what its part records about it; never a secret. `compression`: what was applied before the encryption.
     """
 
     sha256: Digest
     size: int
     stored: Digest
     facts: dict[str, Any] = {}  # msgspec copies it
+    compression: Compression = ""
 
 
 class BackupManifest(msgspec.Struct, frozen=True):
@@ -110,7 +112,7 @@ class BackupManifest(msgspec.Struct, frozen=True):
         return set(self.parts.get("data", {}).get("apps", ()))
 
     def covers(self, other: BackupManifest) -> bool:
-        """Return whether it is of the same site as `other`, and is known to have every item that `other` can restore."""
+        """Return whether it has the site of `other`, and is known to have every item that `other` can restore."""
 
         def covered(part: str) -> bool:
             own, theirs = self.health(part), other.health(part)

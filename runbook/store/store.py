@@ -87,8 +87,8 @@ class Store:
                 if not recipients.keys and self.root.stat().st_mode & 0o077:
                     message = f"{self.root}: others can enter it, and the backup would not be encrypted"
                     raise BackupError(message, f"chmod 700 {self.root}, or encrypt the backup")
-                shutil.rmtree(self.blobs.temporary, ignore_errors=True)
-                for name in ("tmp", "files", "backups"):
+                self.blobs.clear_temporary()
+                for name in ("files", "backups"):
                     (self.root / name).mkdir(exist_ok=True)
                 if check_format(read_regular(self.root / MARKER, LARGEST), self.root / MARKER) < FORMAT:
                     _mark(self.root)  # an earlier version would take the new backups for damaged, and prune them

@@ -91,7 +91,7 @@ class BackupWriter:
             staged.mkdir()
             for file, data in {MANIFEST: content, **signed}.items():
                 files.create(staged / file, data)
-            files.sync_directory(root / "files")
+            self.store.blobs.sync(self.entries.values())
             files.sync_directory(root)  # the names `files` and `backups`
             staged.rename(root / "backups" / name)
             files.sync_directory(root / "backups")

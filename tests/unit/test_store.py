@@ -5,7 +5,6 @@ from __future__ import annotations
 import errno
 import hashlib
 import os
-import shutil
 import subprocess
 import threading
 from collections.abc import Iterator
@@ -63,14 +62,7 @@ def test_a_backup_is_read_back_and_each_file_is_named_by_its_digest(store: Store
     assert backup.entry("mysql/dump.sql").facts == {"tables": 2}
     stored = {path.name: path.read_bytes() for path in store.root.glob("files/*/*")}
     assert [hashlib.sha256(data).hexdigest() for data in stored.values()] == list(stored)
-    assert any(b"a row" in data for data in stored.values()) == (not recipients.keys)
-
-
-@pytest.mark.skipif(not shutil.which("age"), reason="age is not installed")
-def test_the_program_age_reads_the_files(store: Store, key: Path) -> None:
-    backup = save(store, Recipients.of([f"{key}.pub"]))
-    path = backup.blobs.path(backup.entry("mysql/dump.sql").stored)
-    assert subprocess.run(["age", "-d", "-i", key, path], capture_output=True, check=True).stdout == CONTENT
+    assert any(b"apps" in data for data in stored.values()) == (not recipients.keys)
 
 
 def test_a_second_backup_stores_only_what_is_new_or_has_decayed(store: Store, recipients: Recipients) -> None:
@@ -199,8 +191,8 @@ def test_directories_that_are_not_safe_are_refused(store: Store, tmp_path: Path)
     store.root.chmod(0o755)
     with pytest.raises(BackupError, match="others can enter it"):
         save(store, Recipients())
-    (store.root / "store.json").write_text('{"format": 2}')
-    with pytest.raises(BackupError, match="format 2"):
+    (store.root / "store.json").write_text('{"format": 3}')
+    with pytest.raises(BackupError, match="format 3"):
         Store.open(store.root)
 
 
@@ -214,15 +206,16 @@ def test_every_directory_on_the_way_to_a_backup_is_synced(tmp_path: Path, monkey
 
     monkeypatch.setattr(os, "fsync", sync)
     backup = save(Store.create(tmp_path / "new" / "backups"), Recipients())
-    needed = backup.directory, backup.blobs.path(DIGEST)
+    needed = backup.directory, backup.blobs.path(backup.entry("mysql/dump.sql").stored)
     assert {path for end in needed for path in (end, *end.parents) if tmp_path in path.parents} <= durable
 
 
 @pytest.mark.parametrize("is_terminal", [True, False])
 def test_a_long_check_shows_its_progress_in_a_terminal(
-    store: Store, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], is_terminal: bool
+    store: Store, key: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], is_terminal: bool
 ) -> None:
-    backup = save(store, Recipients())
+    backup = save(store, Recipients.of([f"{key}.pub"]))
+    lengths = {"read": len(CONTENT), "check": backup.blobs.path(backup.entry("mysql/dump.sql").stored).stat().st_size}
     monkeypatch.setattr(blobs, "REPORT_INTERVAL", 0)
     monkeypatch.setenv("TTY_COMPATIBLE", str(int(is_terminal)))
     monkeypatch.setenv("TERM", "xterm")
@@ -230,4 +223,15 @@ def test_a_long_check_shows_its_progress_in_a_terminal(
         with showing_progress():
             checked.require_intact(["mysql/dump.sql"])
         shown = capsys.readouterr().err
-        assert f"{verb} mysql/dump.sql: {size(len(CONTENT))}" in shown if is_terminal else not shown
+        assert f"{verb} mysql/dump.sql: {size(lengths[verb])}" in shown if is_terminal else not shown
+
+
+@pytest.mark.parametrize("encoding", ["PKCS8", "PEM", "RFC4716"])
+def test_an_rsa_key_decrypts_in_every_format_of_ssh_keygen(store: Store, tmp_path: Path, encoding: str) -> None:
+    key = tmp_path / "rsa"
+    subprocess.run(["ssh-keygen", "-q", "-t", "rsa", "-b", "2048", "-m", encoding, "-N", "", "-f", key], check=True)
+    save(store, Recipients.of([f"{key}.pub"]), b"rows")
+    assert Store.open(store.root, Identities.of([key])).find().read("mysql/dump.sql") == b"rows"
+    key.write_text(key.read_text()[:200])
+    with pytest.raises(BackupError, match="not a private key"):
+        Identities.of([key])

@@ -1,0 +1,64 @@
+"""Streams in the format of gzip (RFC 1952), by ISA-L: zlib is slower than a dump arrives. `gzip -d` reads them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from isal import isal_zlib
+
+from runbook.errors import BackupError
+
+SAMPLE = 1 << 16
+"""How many bytes at the beginning of a content decide whether it is compressed."""
+PIECE = 1 << 20
+"""The most bytes that are decompressed at a time."""
+
+_LEVEL = 1
+_GZIP = 16 + isal_zlib.MAX_WBITS
+_DISK_BLOCK = 4096
+_PACKED = (b"\x1f\x8b", b"\xed\xab\xee\xdb")
+"""The first bytes of gzip and RPM, whose beginning may shrink although the rest does not."""
+
+
+def is_worthwhile(head: bytes) -> bool:
+    """Return whether to compress a content. `head`: at least its first `SAMPLE` bytes, or all of it."""
+    if len(head) <= _DISK_BLOCK or head.startswith(_PACKED):
+        return False
+    if head[257:262] == b"ustar":  # the first file of an archive is no sample of the others
+        return True
+    sample = head[:SAMPLE]
+    return len(isal_zlib.compress(sample, _LEVEL)) < 0.95 * len(sample)
+
+
+def compressed(chunks: Iterable[bytes]) -> Iterator[bytes]:
+    """Yield a content as one member of gzip."""
+    compressor = isal_zlib.compressobj(_LEVEL, wbits=_GZIP)
+    yield from map(compressor.compress, chunks)
+    yield compressor.flush()
+
+
+def decompressed(chunks: Iterable[bytes], size: int) -> Iterator[bytes]:
+    """Yield the content of one member of gzip. Raises BackupError if it is damaged, or has not `size` bytes."""
+    decompressor = isal_zlib.decompressobj(_GZIP)
+    length = 0
+    try:
+        for chunk in filter(None, chunks):
+            if decompressor.eof:
+                raise _damaged("bytes follow its end")
+            pending = chunk
+            while not decompressor.eof and (piece := decompressor.decompress(pending, PIECE)):
+                length += len(piece)
+                if length > size:
+                    raise _damaged(f"it has more than {size:,} bytes")
+                yield piece
+                pending = decompressor.unconsumed_tail
+    except isal_zlib.error as error:
+        raise _damaged(str(error)) from error
+    if decompressor.unused_data:
+        raise _damaged("bytes follow its end")
+    if not decompressor.eof or length < size:
+        raise _damaged("it ends early")
+
+
+def _damaged(reason: str) -> BackupError:
+    return BackupError(f"damaged: cannot be decompressed: {reason}", "use another backup")
