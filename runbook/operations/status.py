@@ -95,9 +95,7 @@ def _ask_mesos(site: Site) -> Iterator[PartStatus]:
 def _ask_marathon(site: Site) -> Iterator[PartStatus]:
     with Marathon.of(site) as marathon:
         views = marathon.views()
-    instances = marathon_status(views)
-    if lost := _lost_framework(site, views):
-        instances = replace(instances, state=Severity.PROBLEM, summary=f"{instances.summary}; {lost}")
+    instances = _with_framework(marathon_status(views), site, views)
     yield instances
     serving = [host for host in site.having("marathon") if instances.members[host.name] != "no answer"]
     if not serving:
@@ -110,16 +108,18 @@ def _ask_marathon(site: Site) -> Iterator[PartStatus]:
             yield _unknown("apps", error.message)
 
 
-def _lost_framework(site: Site, views: Sequence[InstanceView]) -> str:
-    """Return why Marathon, which answers and lists its old tasks all the same, gets nothing from Mesos; or ""."""
+def _with_framework(status: PartStatus, site: Site, views: Sequence[InstanceView]) -> PartStatus:
+    """Add what Mesos reports of the framework. A Marathon that has lost it answers and lists its tasks all the same."""
     answering = [view for view in views if not view.problem]
     if not answering or not site.having("mesos_master"):
-        return ""
+        return status
     try:
         with masters_of(site) as masters:
-            return framework_problem(answering[0].framework_id, masters.state())
+            problem = framework_problem(answering[0].framework_id, masters.state())
     except ServiceError:
-        return ""  # the part `masters` reports it
+        state = Severity.UNKNOWN if status.state is Severity.OK else status.state
+        return replace(status, state=state, summary=f"{status.summary}; its framework in Mesos could not be checked")
+    return replace(status, state=Severity.PROBLEM, summary=f"{status.summary}; {problem}") if problem else status
 
 
 def framework_problem(framework_id: str | None, leader: State) -> str:

@@ -439,7 +439,7 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
         "services.marathon.chapter.MarathonChapter.installed": ask_in(MarathonChapter, "installed"),
         "services.marathon.chapter.MarathonChapter.lost_hosts": ask_in(MarathonChapter, "lost_hosts"),
         "services.marathon.recovery.CrashDrill.kill": ask(drill.kill),
-        "services.marathon.stalls.stalled_hosts": ask(stalls.stalled_hosts),
+        "services.marathon.stalls.journals": ask(stalls.journals),
         "services.marathon.temporary.can_run_clock": ask(lambda hosts: temporary.can_run_clock(hosts, "x:1")),
         "services.marathon.temporary.without_nc": ask(temporary.without_nc),
         "services.mesos.chapter.MesosChapter._versions": ask_in(MesosMasters, "_versions"),

@@ -37,7 +37,7 @@ def cluster(monkeypatch: pytest.MonkeyPatch) -> FakeSlaves:
     monkeypatch.setattr("runbook.remote.checks.poll", lambda ask, **options: ask())
     monkeypatch.setattr(ClusterSnapshot, "ask", lambda site: BEFORE)
     monkeypatch.setattr(chapter, "_health", lambda site: CheckOutcome(True, "healthy"))
-    monkeypatch.setattr(stalls, "stalled_hosts", lambda hosts: [])
+    monkeypatch.setattr(stalls, "journals", lambda hosts: {})
     cluster = FakeSlaves(monkeypatch)
     cluster.deploy("/db", "node3", container={"volumes": [{"hostPath": "/srv/db", "mode": "RW"}]})
     return cluster
@@ -68,9 +68,10 @@ def test_refused_drill_is_skipped_and_its_gate_is_the_one_of_the_plan(journal: J
     assert (last["step"]["host"], last["step"]["status"]) == ("node3", "skipped")
 
 
-def test_no_drill_begins_while_a_standby_cannot_take_over(journal: Journal, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(stalls, "stalled_hosts", lambda hosts: ["node2"])
-    with pytest.raises(CheckFailed, match="Marathon on node2 has stalled"):
+@pytest.mark.parametrize(("state", "text"), [(True, "on node2 has stalled"), (None, "could not read .* on node2")])
+def test_no_drill_begins_unless_the_standbys_can_take_over(journal, monkeypatch, state, text) -> None:
+    monkeypatch.setattr(stalls, "journals", lambda hosts: {"node2": state})
+    with pytest.raises(CheckFailed, match=text):
         drill(yes=True).run()
     assert not [event for event in journal if event["event"] in ("gate", "step")]
 

@@ -162,7 +162,7 @@ def test_the_command_reports_what_does_not_answer_and_leaves_no_record(working_d
     assert text.output.splitlines()[-1] == "test: problem"
     assert "1 app, 1 of 1 task" in text.output
     states = {part["part"]: part["state"] for part in json.loads(data.output)["parts"]}
-    assert states == {"ZooKeeper": "problem", "masters": "problem", "Marathon": "ok", "apps": "ok"}
+    assert states == {"ZooKeeper": "problem", "masters": "problem", "Marathon": "unknown", "apps": "ok"}
     assert not list((working_directory / "outputs").iterdir())
 
 

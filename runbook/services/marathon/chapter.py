@@ -154,7 +154,8 @@ class MarathonChapter(ChapterWithApps):
         is_first = self.mode is Mode.APPLY and not instances.answering
         if is_first and not (whole := checks.state_is_whole(self.site)).holds:
             return whole
-        if instances.leader == host.name and not (successors := stalls.none_stalled(self.members)).holds:
+        running = self.members.only(*(member.name for member in self.members if member.name in instances.answering))
+        if instances.leader == host.name and not (successors := stalls.none_stalled(running)).holds:
             return successors
         return instances.can_spare(host.name)
 

@@ -35,14 +35,23 @@ def is_stalled(output: str) -> bool:
     return list(values(output, "election")) == [_DEFEATED, _JOINED]
 
 
+def journals(hosts: Hosts) -> dict[str, bool | None]:
+    """Return for each host whether its journal shows a stalled instance; None if the host does not answer."""
+    return {host: is_stalled(output.stdout) if output.ok else None for host, output in hosts.run(PROBE).items()}
+
+
 def stalled_hosts(hosts: Hosts) -> list[str]:
     """Return those of these hosts whose journal shows a stalled instance. One that does not answer is left out."""
-    return [host for host, output in hosts.run(PROBE).items() if is_stalled(output.stdout)]
+    return [host for host, stalled in journals(hosts).items() if stalled]
 
 
 def none_stalled(hosts: Hosts) -> CheckOutcome:
-    """Check that the journal of none of these hosts shows a stalled instance."""
-    if stalled := stalled_hosts(hosts):
+    """Check that the journal of none of these hosts shows a stalled instance. All of them must answer."""
+    states = journals(hosts)
+    if stalled := [host for host, state in states.items() if state]:
         text = f"Marathon on {', '.join(stalled)} has stalled, and cannot become the leader"
         return CheckOutcome(False, text, hint="restart it with chapter 4", final=True)
+    if silent := [host for host, state in states.items() if state is None]:
+        text = f"could not read Marathon's journal on {', '.join(silent)}"
+        return CheckOutcome(False, text, hint="check the SSH connection", evaluated=False)
     return CheckOutcome(True, "no journal shows a stalled instance of Marathon")
