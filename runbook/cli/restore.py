@@ -15,11 +15,7 @@ from runbook.cli.backup import (
     signers_option,
     without_option,
 )
-from runbook.cli.common import (
-    DIRECTORY,
-    mode_option,
-    site_argument,
-)
+from runbook.cli.common import DIRECTORY, mode_option, site_argument
 from runbook.cli.gates import gate_options
 from runbook.cli.running import record_options
 
@@ -35,6 +31,8 @@ from runbook.cli.running import record_options
 @without_option
 @click.option("--apps", metavar="APPS", help="Restore the definitions of these apps.")
 @click.option("--images", metavar="NAMES", help="Restore these repositories, or REPOSITORY:TAG.")
+@click.option("--databases", metavar="NAMES", help="Restore these databases of MySQL.")
+@click.option("--tables", metavar="NAMES", help="Restore these tables of MySQL, each as DATABASE.TABLE.")
 @click.option("--hosts", metavar="NAMES", help="Restore the configuration of these hosts.")
 @click.option("--data", metavar="APPS", help="Restore the data directories of these apps.")
 @click.option("--save-to", type=DIRECTORY, help="Where what is overwritten is saved first.  [default: as --from]")

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
 from typing import Any
 
+from runbook import outcomes
+from runbook.outcomes import Outcome
 from runbook.records import journal
 from runbook.records.coverage import Coverage
-from runbook.records.history import History, expected_gates
+from runbook.records.history import ChapterHistory, History, expected_gates
 from runbook.records.journal import Entry
 from runbook.remote.modes import Mode
 from runbook.rollout.reviewed_plan import gate_lines
@@ -32,7 +34,7 @@ class Finished:
     @cached_property
     def results(self) -> list[Entry]:
         """What the sections of an operation returned (`runbook.records.results`)."""
-        if not (self.history.inputs.get("options") or {}).get("operation"):
+        if not self._is_operation:
             return []
         from runbook.records import results
 
@@ -44,11 +46,10 @@ class Finished:
         Tables are at most `width` characters wide. Scripts read the last two lines.
         """
         history = self.history
-        failures = [f"{chapter.number} {chapter.outcome}: {reason}" for chapter, reason in history.failures]
         counts = ", ".join(f"{count} {name.replace('_', ' ')}" for name, count in history.counts.items())
         printed = [row for result in self.results for row in result.get("rows", ())]
         gates = gate_lines(self.directory, history, printed) if history.mode is Mode.PLAN else ()
-        found = [*self._result_lines(width), *self._further_differences(), *failures]
+        found = [*self._result_lines(width), *self._further_differences(), *self._failures()]
         return [*found, *self._limits(), *gates, f"{history.outcome}: {counts}", str(self.directory)]
 
     def data(self) -> dict[str, Any]:
@@ -75,6 +76,22 @@ class Finished:
             "gates": [{key: gate.get(key) for key in gate_keys} for gate in expected_gates(history.sections)],
         }
 
+    @property
+    def _is_operation(self) -> bool:
+        return bool((self.history.inputs.get("options") or {}).get("operation"))
+
+    def _failures(self) -> list[str]:
+        """Return why the run failed. The progress of an operation has left out all messages, so each is here once."""
+        history = self.history
+        if not self._is_operation:
+            return [f"{chapter.number} {chapter.outcome}: {reason}" for chapter, reason in history.failures]
+        return [
+            f"{chapter.number} {chapter.outcome}: {message}"
+            for chapter in history.last_runs
+            if chapter.outcome.is_failure
+            for message in _messages(chapter, history.hosts)
+        ]
+
     def _limits(self) -> list[str]:
         history = self.history
         return [*history.unknown, *self.left_out, *Coverage.of(history).lines(), *history.unfinished]
@@ -92,3 +109,24 @@ class Finished:
         sections = (section for section in self.history.sections if section.number in listed)
         repeated = {f"section {section.number}: drift: {section.drift}" for section in sections}
         return [line for line in self.history.differences if line not in repeated]
+
+
+def _messages(chapter: ChapterHistory, hosts: Sequence[str]) -> Iterator[str]:
+    """Yield the error of each section, after those of its failed steps and checks that the error does not quote."""
+    errors = set()
+    for section in chapter.counted:
+        error = (section.error or "") if section.outcome.is_failure else ""
+        prefix = f"section {section.number}: " if section.number else ""
+        events = (*section.steps, *section.checks)
+        failed = (event for event in events if outcomes.of_event(event, section.mode) is Outcome.FAILED)
+        unquoted = [
+            event for event in failed if not error or (event.get("summary") or event.get("evidence", "")) not in error
+        ]
+        yield from (prefix + line for line in outcomes.describe_all(unquoted, hosts))
+        if error and error not in errors:
+            errors.add(error)
+            yield error if error == chapter.reason else prefix + error
+        if section.outcome is Outcome.DIED and not chapter.reason:
+            yield from section.failures(hosts)
+    if chapter.reason and chapter.reason not in errors:
+        yield chapter.reason

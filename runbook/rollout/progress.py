@@ -32,8 +32,10 @@ from runbook.wording import clock, duration
 
 LONGEST = 1000
 """Maximum number of characters shown of a step's text: the evidence of a check may be long."""
-SHOWN = ("event", "chapter", "section", "host", "done", "total")
+SHOWN = ("event", "chapter", "section", "host", "done", "total", "stage")
 """Fields of a progress event that the display uses, besides `step`. Others may be too large for a datagram."""
+QUIET = 15.0
+"""Seconds without a line after which a log shows the progress within a stage."""
 VARIABLE = "RUNBOOK_PROGRESS"
 """Environment variable that passes the path of a rollout's socket to its Jupyter kernels."""
 
@@ -236,6 +238,18 @@ def brief_line_of(entry: Entry, mode: Mode) -> Text | None:
     return line_of(entry)
 
 
+def operation_line_of(entry: Entry, mode: Mode) -> Text | None:
+    """Like `brief_line_of`, without the messages of failures: the end of the command prints each of them once."""
+    match entry["event"]:
+        case "section_finished":
+            entry = {**entry, "error": None}
+        case "step" if outcomes.of_event(entry, mode) is Outcome.FAILED:
+            entry = {**entry, "summary": ""}
+        case "check" if outcomes.of_event(entry, mode) is Outcome.FAILED:
+            return Text(f"    {Verdict.FAILS.upper()}: {entry['name']}")
+    return brief_line_of(entry, mode)
+
+
 @contextlib.contextmanager
 def shown(
     journal: Path, console: Console, describe: Describe = line_of, beside: Collection[str] = ()
@@ -294,17 +308,27 @@ class PlainProgress:
         self._console = console
         self._describe = describe
         self._order = order or InOrder()
-        self._began = time.monotonic()
+        self._began = self._printed = time.monotonic()
+        self._has_stages = False
 
     def entry(self, entry: Entry) -> None:
         self._order.add(entry, self._print)
 
     def _print(self, entry: Entry) -> None:
         if line := self._describe(entry):
-            self._console.print(Text(f"{clock(time.monotonic() - self._began)} ") + line, soft_wrap=True)
+            self._log(line)
+
+    def _log(self, line: Text) -> None:
+        self._printed = time.monotonic()
+        self._console.print(Text(f"{clock(self._printed - self._began)} ") + line, soft_wrap=True)
 
     def progress(self, event: dict[str, Any]) -> None:
-        """Ignore the event: a log contains only results."""
+        """Log the beginning of each stage, and progress within a long one. Other runs log only their results."""
+        is_stage = bool(event.get("stage"))
+        self._has_stages |= is_stage
+        if is_stage or (self._has_stages and time.monotonic() - self._printed >= QUIET):
+            share = f" ({event['done'] / event['total']:.0%})" if event.get("total") and not is_stage else ""
+            self._log(Text(f"    {event['step']}{share} ...", style="dim"))
 
 
 @dataclass
@@ -362,6 +386,8 @@ class Board:
 
     def progress(self, event: dict[str, Any]) -> None:
         with self._lock:
+            if event.get("stage"):
+                self._hosts.clear()
             self._hosts[event["host"]] = event
 
     def __rich__(self) -> Group:

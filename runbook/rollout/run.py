@@ -224,8 +224,9 @@ class _Rollout:
             for note in notes:
                 self.recording.note(note)
             numbers = {notebook.number for notebook in self.beside}
+            describe = self._describing(is_operation=site is None)
             with (
-                progress.shown(self.directory / journal.NAME, self.console, self._describing(), numbers) as listener,
+                progress.shown(self.directory / journal.NAME, self.console, describe, numbers) as listener,
                 self._supervising(listener) as variables,
             ):
                 self.recording.show = lambda text: None  # the display shows new entries of the journal
@@ -238,8 +239,10 @@ class _Rollout:
         history = self.recording.history
         return Finished(self.directory, history, status or EXIT_STATUSES.get(history.outcome, 0), left_out)
 
-    def _describing(self) -> progress.Describe:
-        return progress.line_of if self.verbose else partial(progress.brief_line_of, mode=self.mode)
+    def _describing(self, *, is_operation: bool) -> progress.Describe:
+        if self.verbose:
+            return progress.line_of
+        return partial(progress.operation_line_of if is_operation else progress.brief_line_of, mode=self.mode)
 
     def _note_apps_left_out(self, site: Site) -> list[str]:
         lines = apps_left_out(site, record.history_of(self.directory)) if own_apps(site) else []

@@ -89,6 +89,7 @@ Gate = Literal[
     "restore-tags",
     "restore-database",
     "restore-data",
+    "restore-unsaved",
     "restore-znodes",
     "restore-mesos",
     "drill-zookeeper-leader",

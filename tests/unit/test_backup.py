@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shutil
 import subprocess
 from collections.abc import Callable
@@ -33,13 +34,18 @@ from runbook.operations.backup.parameters import ParameterFiles
 from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
 from runbook.operations.backup.restoring import Restore
 from runbook.operations.backup.saving import BackUp, ProveBackup
+from runbook.operations.backup.selection import BackupSelection
 from runbook.operations.cluster_check import backups
 from runbook.operations.cluster_check.thresholds import Thresholds
+from runbook.records.section_history import SectionHistory
 from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.gate_request import GateRequest
 from runbook.remote.hosts import Hosts
+from runbook.remote.modes import Mode
 from runbook.site import Site
 from runbook.store import Backup, BackupWriter, Identities, Recipients, Store
+from runbook.store.attempts import unfinished_restores
+from runbook.store.proofs import proofs_of
 
 FORMAT_1 = Path(__file__).parents[1] / "payloads" / "backups" / "format-1"
 NOTEBOOKS = Path(__file__).parents[2] / "notebooks"
@@ -59,37 +65,40 @@ class InMemory(RestorablePart):
 
     def save(self, writer: BackupWriter) -> dict[str, Any]:
         writer.add_json(f"{self.name}/text", self.cluster[self.name])
-        self._hook("save")
-        return {"text": "a text"}
+        return {"text": "a text", "holds": [self.item], **(self._hook("save") or {})}
 
     def plan(self, backup: Backup) -> RestorePlan:
         current = self.cluster[self.name]
         if current == backup.json(f"{self.name}/text"):
             return RestorePlan()
         request = GateRequest("change-app", f"replace {self.name}", pd.DataFrame({"lost": [current]}))
-        return RestorePlan((Difference("memory", self.name, "replace", current, bool(current)),), (request,))
+        difference = Difference("memory", self.name, "replace", current, bool(current), **(self._hook("plan") or {}))
+        return RestorePlan((difference,), (request,))
+
+    def half_restored(self, backup: Backup) -> list[str]:
+        return self._hook("half") or []
 
     def preconditions(self, backup: Backup, plan: RestorePlan) -> list[Precondition]:
         return [Precondition("it is ready", lambda: CheckOutcome(not self._hook("busy"), "asked"), 0)]
 
-    def restore(self, backup: Backup, plan: RestorePlan) -> None:
+    def restore(self, backup: Backup, plan: RestorePlan) -> dict[str, str] | None:
         self.cluster[self.name] = backup.json(f"{self.name}/text")
-        self._hook("restore")
+        return self._hook("restore")
 
     def prove(self, backup: Backup) -> CheckOutcome:
         return CheckOutcome(not self._hook("differs"), "compared")
 
 
 class Database(InMemory):
-    name = "database"
+    name, item = "database", "table shop.orders"
 
 
 class Apps(InMemory):
-    name = "apps"
+    name, item = "apps", "app /web"
 
 
 class Znodes(InMemory):
-    name, on_request = "znodes", True
+    name, item, on_request = "znodes", "znodes", True
 
 
 SAVED = {"znodes": "saved znodes", "database": "saved rows", "apps": "saved apps"}
@@ -149,6 +158,10 @@ def of_kind(emitted: list[events.Event], kind: str, field: str) -> list[Any]:
     return [event[field] for event in emitted if event["event"] == kind]
 
 
+def notes(emitted: list[events.Event]) -> str:
+    return "\n".join(of_kind(emitted, "note", "text"))
+
+
 # backup
 
 
@@ -187,7 +200,7 @@ def test_a_part_that_fails_makes_the_backup_partial_and_the_run_fail(cluster: di
     whole = back_up()
     cluster |= LATER
     InMemory.hooks["apps.save"] = fail
-    with pytest.raises(BackupError, match="is partial:\napps: node1: connection lost"):
+    with pytest.raises(BackupError, match="is partial in apps; whole: database, parameters, znodes"):
         back_up()
     partial = store().backups()[0][-1]
     assert ("database" in partial.manifest.parts, "apps" in partial.manifest.parts) == (True, False)
@@ -292,18 +305,146 @@ def test_gates_come_first_and_are_asked_again_if_more_is_lost(
     assert store().backups()[0][-1].json("apps/text") == "written meanwhile"
 
 
+def test_the_condition_of_a_later_part_is_shown_and_precedes_all_gates_and_changes(cluster, emitted) -> None:
+    back_up()
+    cluster |= LATER
+    InMemory.hooks["apps.busy"] = lambda: True
+    restore("plan")
+    assert of_kind(emitted, "check", "holds") == [True, False]
+    assert "an apply changes nothing until it is ready" in notes(emitted)
+    with pytest.raises(CheckFailed):
+        restore()
+    assert (cluster, of_kind(emitted, "gate", "name")) == (LATER, [])
+
+
 @pytest.mark.parametrize(
-    ("hook", "error"), [({"apps.save": fail}, BackupError), ({"database.busy": lambda: True}, CheckFailed)]
+    "hook",
+    [
+        {"apps.save": fail},
+        {"apps.save": lambda: {"lacks": {"app /web": "no answer"}}},
+        {"apps.plan": lambda: {"unreadable": True}},
+    ],
+    ids=["part not saved", "item not saved", "item unreadable"],
 )
-def test_nothing_is_restored_unless_it_is_saved_and_ready(
-    cluster: dict[str, str], hook: dict[str, Any], error: type[Exception]
-) -> None:
+def test_what_cannot_be_saved_first_is_a_question(cluster, hook) -> None:
     back_up()
     cluster |= LATER
     InMemory.hooks |= hook
-    with pytest.raises(error):
-        restore()
+    Path("site.yml").write_text(f"{Path('site.yml').read_text()}approvals: [change-app]\n")
+    with pytest.raises(GateRefused, match="restore-unsaved"):
+        restore(yes=False)
     assert cluster == LATER
+    restore()
+    assert cluster == SAVED | {"znodes": "later znodes"}
+
+
+def test_a_plan_shows_the_gate_for_what_is_unreadable(cluster, emitted) -> None:
+    back_up()
+    cluster["database"] = "corrupt"
+    InMemory.hooks["database.plan"] = lambda: {"unreadable": True}
+    restore("plan")
+    assert of_kind(emitted, "gate_expected", "name") == ["change-app", "restore-unsaved"]
+
+
+@pytest.mark.parametrize(
+    "hook", [{"database.plan": lambda: {"obstacle": "stale"}}, {"database.restore": lambda: {"trigger t": "stale"}}]
+)
+def test_an_item_fails_alone(cluster, emitted, hook) -> None:
+    back_up()
+    cluster |= LATER
+    InMemory.hooks |= hook
+    with pytest.raises(StepFailed, match="all else is restored"):
+        restore()
+    assert cluster["apps"] == "saved apps"
+    assert sum("cannot be restored: stale" in text for text in of_kind(emitted, "step", "summary")) == 1
+
+
+def test_a_part_that_has_ended_has_a_result_when_a_later_one_fails(cluster, emitted) -> None:
+    back_up()
+    cluster |= LATER
+    InMemory.hooks["apps.restore"] = fail
+    with pytest.raises(HostUnreachable):
+        restore()
+    history = SectionHistory("2", "Restore", Mode.APPLY)
+    for event in emitted:
+        history.add(event)
+    assert history.unknown == []
+
+
+def interrupt(cluster: dict[str, str]) -> None:
+    """Leave the database half restored."""
+    InMemory.hooks["database.restore"] = lambda: cluster.update(database="half") or fail()
+    with pytest.raises(HostUnreachable):
+        restore()
+    InMemory.hooks.clear()
+
+
+def test_a_rerun_names_the_state_before_the_first_run(cluster, emitted) -> None:
+    back_up()
+    cluster |= LATER
+    interrupt(cluster)
+    emitted.clear()
+    restore()
+    _, before, during = store().backups()[0]
+    assert re.findall(r"to undo this, restore the backup ([\w-]+)", notes(emitted)) == [before.id]
+    assert (before.json("database/text"), during.manifest.during_restore) == ("later rows", before.id)
+    assert unfinished_restores(store()) == []
+
+
+def test_a_narrower_restore_does_not_finish_an_interrupted_one(cluster) -> None:
+    whole = back_up()
+    cluster |= LATER
+    interrupt(cluster)
+    restore(tables="shop.orders")
+    assert [attempt.backup for attempt in unfinished_restores(store())] == [whole.id]
+
+
+def test_a_backup_of_a_half_restored_cluster_is_not_taken_unasked(cluster) -> None:
+    whole = back_up()
+    cluster |= LATER
+    interrupt(cluster)
+    back_up()
+    with pytest.raises(ParameterError, match=f"finish that restore with --backup {whole.id}"):
+        restore()
+
+
+@pytest.mark.parametrize("answer", [lambda: ["table shop.orders"], fail], ids=["marked", "silent"])
+def test_no_app_starts_on_half_of_a_database(cluster, answer) -> None:
+    back_up()
+    cluster |= LATER
+    interrupt(cluster)
+    InMemory.hooks["database.half"] = answer
+    with pytest.raises(CheckFailed, match="--only database"):
+        restore(only="apps")
+    assert cluster["apps"] == "later apps"
+
+
+def test_a_dead_host_hides_no_newer_dump(cluster, emitted) -> None:
+    back_up()
+    cluster["database"] = "newer rows"
+    InMemory.hooks["apps.save"] = fail
+    with pytest.raises(BackupError):
+        back_up()
+    restore("plan")
+    assert f"passed over the newer backup {store().backups()[0][-1].id}" in notes(emitted)
+    cluster["database"] = ""
+    restore(only="database")
+    assert cluster["database"] == "newer rows"
+
+
+@pytest.mark.parametrize(
+    ("part", "selected", "other"),
+    [
+        ("database", "table shop.orders", "table shop.orders_old"),
+        ("database", "view crm.names", "table crm2.names"),
+        ("database", "database crm", "database shop"),
+        ("registry", "image shop/web:1", "image shop/web2:1"),
+        ("registry", "image api:2", "image api:3"),
+    ],
+)
+def test_items_are_selected_by_whole_names(part, selected, other) -> None:
+    selection = BackupSelection(images=("shop/web", "api:2"), databases=("crm",), tables=("shop.orders",))
+    assert (selection.selects(part, selected), selection.selects(part, other)) == (True, False)
 
 
 def test_a_restore_without_effect_is_not_recorded_as_a_change(
@@ -315,7 +456,7 @@ def test_a_restore_without_effect_is_not_recorded_as_a_change(
     emitted.clear()
     with pytest.raises(StepFailed, match="apps: still not as in the backup"):
         restore()
-    assert of_kind(emitted, "step", "status") == ["ok", "failed"]
+    assert of_kind(emitted, "step", "status") == ["ok", "failed", "failed"]
 
 
 def test_what_a_failed_restore_has_changed_is_recorded(cluster: dict[str, str], emitted: list[events.Event]) -> None:
@@ -348,6 +489,7 @@ def test_a_damaged_backup_is_refused_before_any_change(cluster: dict[str, str]) 
         ({"only": "parameters"}, "a restore does not write parameters"),
         ({"only": "znodes", "apps": "web"}, "a Marathon that is stopped"),
         ({"apps": "web", "without": "apps"}, "both named and left out"),
+        ({"tables": "orders"}, "orders names no database"),
         ({"hosts": "node9"}, "no host node9"),
     ],
 )
@@ -417,6 +559,34 @@ def test_a_backup_whose_proof_failed_is_restored_only_by_name(cluster: dict[str,
     assert cluster == LATER
     restore(backup=last.id)
     assert cluster["database"] == "saved rows"
+
+
+def test_a_proof_that_cannot_start_is_no_verdict(cluster) -> None:
+    back_up()
+    InMemory.hooks["znodes.differs"] = fail
+    with pytest.raises(ChapterFailed, match=r"not proved: znodes \(not tried\)"):
+        prove()
+    results = {part: proof.result for part, proof in proofs_of(store().find()).items()}
+    assert results == {"znodes": "not tried", "database": "equal", "apps": "equal"}
+    cluster |= LATER
+    restore(only="znodes")
+    assert cluster["znodes"] == "saved znodes"
+
+
+def test_a_failed_proof_concerns_its_own_part(cluster) -> None:
+    back_up()
+    InMemory.hooks["znodes.differs"] = lambda: True
+    with pytest.raises(ChapterFailed):
+        prove()
+    cluster |= LATER
+    restore(only="database")
+    assert cluster["database"] == "saved rows"
+
+
+def test_a_proof_holds_although_it_cannot_be_noted(cluster, emitted) -> None:
+    (back_up().directory / "proof.note.json").mkdir()
+    prove()
+    assert "not beside the backup" in notes(emitted)
 
 
 def test_damage_replaces_an_earlier_proof(cluster: dict[str, str]) -> None:

@@ -337,3 +337,15 @@ def test_completion_of_commands_imports_no_large_library() -> None:
     printed = subprocess.run(command, env=os.environ | typed, capture_output=True, text=True, check=True).stdout.split()
     assert printed[0] == "plain,rollout"
     assert {"pandas", "papermill", "paramiko", "IPython"}.isdisjoint(printed)
+
+
+@pytest.mark.parametrize("mode", ["apply", "verify"])
+@pytest.mark.parametrize("error", ["a shelf broke", "node1: the handle is missing"])
+def test_each_error_of_an_operation_is_printed_once(survey: None, mode: str, error: str) -> None:
+    text = SURVEY.replace('Status.WOULD_CHANGE, "is missing"', 'Status.FAILED, "the handle is missing"')
+    text = text.replace(
+        'DriftFound(findings.items[0].summary, "wipe it", result=findings)', f'DriftFound("{error}", "mend it")'
+    )
+    Path("own/survey.py").write_text(text.replace("DriftFound", "StepFailed"))
+    output = run(f"operate survey {SITE} --mode {mode}", 1).output
+    assert [output.count(message) for message in ("the handle is missing", error, "mend it")] == [1, 1, 1], output

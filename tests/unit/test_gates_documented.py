@@ -10,6 +10,7 @@ from runbook.operations.backup.data import RESTORE_DATA
 from runbook.operations.backup.database import RESTORE_DATABASE
 from runbook.operations.backup.mesos import RESTORE_MESOS
 from runbook.operations.backup.registry import RESTORE_TAGS
+from runbook.operations.backup.undo import RESTORE_UNSAVED
 from runbook.operations.backup.znodes import RESTORE_ZNODES
 from runbook.operations.drain.chapter import DRAIN, INTERRUPT
 from runbook.operations.drills.scenario import DRILLS
@@ -43,7 +44,7 @@ def test_every_gate_is_documented() -> None:
         *(QUORUM, ACTIVATE, RESET, KILL, CHANGE, DELETE_APP, RESTART, RECREATE, DELETE_TAG, COLLECT),
         *(ABDICATE, DRAIN, INTERRUPT, MEMBERS, MOVE, RETIRE, OVERWRITE, ABANDON, RESTART_STATEFUL, MOVE_DATA),
         UPGRADE,
-        *(RESTORE_CONFIGURATION, RESTORE_TAGS, RESTORE_DATABASE, RESTORE_DATA),
+        *(RESTORE_CONFIGURATION, RESTORE_TAGS, RESTORE_DATABASE, RESTORE_DATA, RESTORE_UNSAVED),
         *(RESTORE_ZNODES, RESTORE_MESOS),
         *(off(program, "")[-1].gate for program in ROLES),
         *(f"drill-{drill}" for drill in DRILLS),

@@ -185,3 +185,16 @@ def test_terminal_gets_a_board_and_a_pipe_gets_lines(path: Path, terminal: bool)
         file.append(STARTED)
     assert ("\x1b[" in output.getvalue()) is terminal
     assert "ZooKeeper" in output.getvalue()
+
+
+def test_a_log_shows_stages_and_the_progress_of_a_long_one(monkeypatch: pytest.MonkeyPatch) -> None:
+    output = io.StringIO()
+    log = PlainProgress(Console(file=output, width=200))
+    log.progress({"host": "", "step": "save database", "stage": True})
+    log.progress({"host": "node1", "step": "read", "done": 1, "total": 4})
+    monkeypatch.setattr("runbook.rollout.progress.QUIET", 0)
+    log.progress({"host": "node1", "step": "read", "done": 2, "total": 4})
+    assert [line.split(maxsplit=1)[1] for line in output.getvalue().splitlines()] == [
+        "save database ...",
+        "read (50%) ...",
+    ]

@@ -1,6 +1,8 @@
 """Back up a cluster, and restore it. docs/backup-format.md describes what is written.
 
 - `saving`, `restoring`: the methods of the notebooks `backup`, `prove_backup` and `restore`.
+- `restore_run`: the order in which a restore checks, asks, saves and changes.
+- `undo`: what a restore saves first, and how it is remembered until its end.
 - `arguments`: what their parameters share, and how they find a backup.
 - `part`: what every part of a backup can do. `parts`: the list of them, in the order of restoring.
 - `selection`: what a run is limited to.

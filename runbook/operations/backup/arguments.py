@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Annotated, NoReturn
 
@@ -11,12 +13,14 @@ from pydantic import PlainValidator
 
 from runbook.errors import BackupError, ParameterError, Problem, SigningError
 from runbook.operations.backup.parts import PARTS
+from runbook.operations.backup.selection import BackupSelection
 from runbook.services.marathon.apps import app_id
 from runbook.signing.allowed_signers import AllowedSigners
 from runbook.site import Site
 from runbook.site.arguments import NOTEBOOK, Metavar, Names, OperationArguments, names_in
 from runbook.site.values import refusal
 from runbook.store import Backup, Identities, Store
+from runbook.store.choosing import WantedItems
 
 
 def _parts(value: object) -> tuple[str, ...]:
@@ -52,7 +56,7 @@ class BackupSource(OperationArguments):
     directory: Annotated[str, Metavar("DIR")]
     """The directory of the backups."""
     backup: str = "last"
-    """The beginning of a backup's name, or `last`: the newest complete one that has the parts."""
+    """The beginning of a backup's name, or `last`: the newest one in which the wanted parts are whole."""
     identities: Names = ()
     """Files with private keys, one of which decrypts the backup."""
     signers: Annotated[str, Metavar("FILE")] = ""
@@ -60,14 +64,19 @@ class BackupSource(OperationArguments):
     of_site: str = ""
     """The name of the site that was backed up, if it is not that of this one."""
 
-    def find(self, site: Site, parts: Collection[str] = ()) -> Backup:
-        """Return the backup. Raises ParameterError if it is missing or foreign, or if key or signature do not fit."""
+    def store(self) -> Store:
+        """Return the store with its keys. Raises ParameterError."""
         with about("identities"):
             identities = Identities.of(self.identities)
         with about("directory"):
-            store = Store.open(Path(self.directory).expanduser(), identities)
+            return Store.open(Path(self.directory).expanduser(), identities)
+
+    def find(self, site: Site, parts: Collection[str] = (), selection: BackupSelection | None = None) -> Backup:
+        """Return the backup. Raises ParameterError if it is missing or foreign, or if key or signature do not fit."""
+        store = self.store()
         with about("backup"):
-            backup = store.find(self.backup, self.of_site or site.name, parts)
+            wanted = _wanted(store, self.of_site or site.name, selection or BackupSelection())
+            backup = store.find(self.backup, self.of_site or site.name, parts, wanted)
         if (origin := backup.manifest.site) != (self.of_site or site.name):
             hint = f"if it is meant for {site.name}, name its site: --of-site {origin}"
             refuse("backup", f"{backup.id} is a backup of the site {origin}", hint)
@@ -77,3 +86,18 @@ class BackupSource(OperationArguments):
         with about("identities"):
             backup.require([])
         return backup
+
+    def passed_over(self, backup: Backup, parts: Collection[str]) -> list[str]:
+        """Return a line for each newer backup with one of `parts` that was not taken as `last`."""
+        return self.store().passed_over(backup, parts) if self.backup == "last" else []
+
+
+def _wanted(store: Store, site: str, selection: BackupSelection) -> WantedItems:
+    """Return which items count for `last`. A data directory is selected through the apps that write to it."""
+    if selection.data:
+        saved = (backup.entry(name).facts for backup in store.readable(site) for name in backup.names("data/"))
+        directories = {
+            f"{facts['host']}:{facts['path']}" for facts in saved if set(facts["apps"]) & set(selection.data)
+        }
+        selection = replace(selection, data=(*selection.data, *directories))
+    return {part: partial(selection.selects, part) for part in selection.within}

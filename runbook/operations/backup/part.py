@@ -51,6 +51,11 @@ class RestorePlan:
     requests: tuple[GateRequest, ...] = ()
     notes: tuple[str, ...] = ()
 
+    @property
+    def feasible(self) -> list[Difference]:
+        """The differences that have no obstacle."""
+        return [item for item in self.differences if not item.obstacle]
+
 
 class Part(ABC):
     """Something that is saved. The names of its entries begin with `name` and a slash.

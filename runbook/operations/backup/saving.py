@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Mapping
-from datetime import UTC, datetime
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -14,6 +13,7 @@ from pydantic import StrictBool
 from runbook.chapter import section
 from runbook.errors import BackupError, LockHeld, LockUnavailable, RecordError, RunbookError, StepFailed
 from runbook.events import emit
+from runbook.operations.backup.addresses import ENTRY as ADDRESSES
 from runbook.operations.backup.addresses import save_addresses
 from runbook.operations.backup.arguments import AppIds, BackupSource, PartNames, about, refuse
 from runbook.operations.backup.part import Part
@@ -29,9 +29,10 @@ from runbook.site import Site
 from runbook.site.arguments import Metavar, Names, OperationArguments
 from runbook.steps.api import SILENT
 from runbook.store import Backup, BackupWriter, Recipients, Store
-from runbook.store.proofs import RestoreProof
+from runbook.store.choosing import last
+from runbook.store.proofs import ProofResult, keep_proofs
 from runbook.views.tables import Table
-from runbook.wording import plural, size
+from runbook.wording import first, plural, size
 
 FATAL = (RecordError, LockHeld, LockUnavailable)
 """Errors of the run itself, after which no further part is tried."""
@@ -50,34 +51,46 @@ def applicable(site: Site, selection: BackupSelection) -> list[type[Part]]:
         return [kind for kind in PARTS if kind(hosts, selection).applies()]
 
 
-def record_failure(host: str, step: str, error: RunbookError) -> None:
-    """Record that a part failed."""
-    StepResult(host, step, Status.UNREACHABLE if isinstance(error, SILENT) else Status.FAILED, str(error)).record()
+def record_failure(host: str, step: str, error: RunbookError, status: Status | None = None) -> None:
+    """Record that a part failed; with `status`, as something else than a failure."""
+    failed = Status.UNREACHABLE if isinstance(error, SILENT) else Status.FAILED
+    StepResult(host, step, status or failed, str(error)).record()
 
 
-def save_parts(writer: BackupWriter, site: Site, savers: Mapping[str, Saver], record: str) -> Backup:
-    """Save parts by their names, record a result for each, and finish the backup. It is partial if one of them fails.
+def announce(step: str, done: int = 0, total: int = 0) -> None:
+    """Show the stage that begins, in place of all progress of the one before."""
+    emit(event="progress", host="", step=step, done=done, total=total, stage=True)
 
-    Raises BackupError if it cannot be finished; nothing is then recorded as saved.
+
+def save_parts(
+    writer: BackupWriter, site: Site, savers: Mapping[str, Saver], record: str, *, unsaved: Status | None = None
+) -> Backup:
+    """Save parts by their names, record a result for each, and finish the backup. It is partial if one is not whole.
+
+    `unsaved`: the status of what cannot be saved, if that is not a failure of the run.
+    Raises BackupError if the backup cannot be finished; nothing is then recorded as saved.
     """
     save_addresses(writer, site)
-    results: list[StepResult] = []
-    for name, save in savers.items():
+    seconds: dict[str, float] = {}
+    for done, (name, save) in enumerate(savers.items()):
         began = time.monotonic()
-        emit(event="progress", host="", step=f"save {name}", done=len(results), total=len(savers))
+        announce(f"save {name}", done, len(savers))
         try:
-            writer.parts[name] = summary = save(writer)
+            writer.parts[name] = save(writer)
         except FATAL:
             raise
         except RunbookError as error:
             writer.failures[name] = mask(error.message)
-            record_failure("backup", f"save {name}", error)
-        else:
-            seconds = time.monotonic() - began
-            results.append(StepResult("backup", f"save {name}", Status.CHANGED, summary["text"], seconds=seconds))
+            record_failure("backup", f"save {name}", error, unsaved)
+        seconds[name] = time.monotonic() - began
     backup = writer.finish(record, note)
-    for result in results:
-        result.record()
+    for name, summary in writer.parts.items():
+        StepResult("backup", f"save {name}", Status.CHANGED, summary["text"], seconds=seconds[name]).record()
+        health = backup.manifest.health(name)
+        for item, reason in health.lacks.items():
+            StepResult("backup", f"save {name}: {item}", unsaved or Status.FAILED, reason).record()
+        if health.unfinished:
+            note(f"{name} is saved as an interrupted restore has left it, and cannot serve as the last backup")
     return backup
 
 
@@ -131,7 +144,7 @@ class BackUp(Operation):
     def save(self) -> Table | CheckResult:
         """Save the parts and return their results. In mode `verify`, check the last such backup instead.
 
-        Raises BackupError. If a part fails, the others are saved, and the backup is marked as partial.
+        Raises BackupError. If a part or an item fails, the others are saved, and the backup is marked as partial.
         """
         if self.mode is Mode.VERIFY:
             return self.check("the last backup has all parts and is intact", self._is_intact, deadline=0)
@@ -148,9 +161,10 @@ class BackUp(Operation):
         for text in manifest.uncovered:
             note(f"not covered: {text}")
         if not manifest.complete:
-            lines = "\n".join(f"{name}: {text}" for name, text in manifest.failures.items())
-            hint = "fix the causes and back up again: what is stored is not transferred again"
-            raise BackupError(f"backup {backup.id} is partial:\n{lines}", hint)
+            whole = [name for name in manifest.parts if name not in manifest.shortcomings]
+            message = f"backup {backup.id} is partial in {', '.join(manifest.shortcomings)}"
+            hint = "what was saved can be restored; fix the causes and back up again"
+            raise BackupError(f"{message}; whole: {', '.join(whole) or 'no part'}", hint)
         self.store("backup", lambda: backup.id)
         note(f"backup {backup.id} is complete: {size(manifest.size)}, of which {size(writer.new_bytes)} are new")
         return self.changes()
@@ -166,6 +180,9 @@ class BackUp(Operation):
 
     def _is_intact(self) -> CheckOutcome:
         backup = Store.open(self._root).find("last", self.site.name, self._chosen)
+        if partial := [name for name in self._chosen if name in backup.manifest.shortcomings]:
+            text = f"{backup.id} is partial in {', '.join(partial)}"
+            return CheckOutcome(False, text, hint="make a new backup", final=True)
         if backup.manifest.recipients != self._recipients.keys:
             return CheckOutcome(False, f"{backup.id} is not encrypted as asked", hint="make a new backup", final=True)
         if lacking := sorted(set(self.arguments.data) - backup.manifest.data_apps):
@@ -189,56 +206,68 @@ class ProveBackup(Operation):
 
     def configure(self, *values: object, **given: object) -> None:
         super().configure(*values, **given)
-        self._backup = self.arguments.find(self.site)
+        self._kinds = [kind for kind in PARTS if kind.prove is not Part.prove]
+        # The parts without a proof do not count for `last`: a dead host must not keep a new dump from being proved.
+        backups = self.arguments.store().readable(self.arguments.of_site or self.site.name)
+        newest = {kind.name: backup for kind in self._kinds if (backup := last(backups, [kind.name], {}))}
+        by_date = sorted(newest, key=lambda name: newest[name].manifest.started)
+        self._backup = self.arguments.find(self.site, by_date[-1:])
 
     @section("1", "Load into scratch servers, and compare")
     def prove(self) -> Table:
-        """Check every file, then prove each part that has a proof, and keep the result beside the backup.
+        """Check every file, then prove each part that has a proof, and keep the results beside the backup.
 
-        A plan only checks the files. Raises BackupError, and StepFailed if a proof fails.
+        A plan only checks the files. Raises BackupError, and StepFailed if a part differs or could not be tried.
         """
         backup = self._backup
-        self._require_intact()
+        kinds = [kind for kind in self._kinds if kind.name in backup.manifest.parts]
+        for text in self.arguments.passed_over(backup, [kind.name for kind in self._kinds]):
+            note(text)
         if self.mode is Mode.PLAN:
+            backup.require()
             note(f"backup {backup.id} is intact; a plan starts no scratch server")
             return self.changes()
-        results = {}
-        for kind in PARTS:
-            if kind.name in backup.manifest.parts and (outcome := self._proof(kind)):
-                results[kind.name] = _recorded(f"{kind.name} of {backup.id} can be restored", outcome)
-        if not results:
+        outcomes = self._damaged_parts()
+        outcomes |= {kind.name: self._proof(kind) for kind in kinds if kind.name not in outcomes}
+        if not outcomes:
             raise BackupError(f"backup {backup.id} has no part that a scratch server can load", "name another one")
-        failed = [name for name, result in results.items() if not result.holds]
-        RestoreProof(datetime.now(UTC), self.directory.name, tuple(results), not failed).keep(backup)
-        if failed:
-            raise StepFailed(f"not proved: {', '.join(failed)}", "fix the causes above, and prove it again")
-        note(f"proved: {', '.join(results)} of {backup.id}")
-        rows = [(name, result.outcome.text) for name, result in results.items()]
+        results = {name: self._recorded(name, outcome) for name, outcome in outcomes.items()}
+        try:
+            keep_proofs(backup, self.directory.name, results)
+        except RecordError as error:
+            note(f"the results are in the record, but not beside the backup: {error.message}")
+        if proved := [name for name, result in results.items() if result is ProofResult.EQUAL]:
+            note(f"proved: {', '.join(proved)} of {backup.id}")
+        if others := [f"{name} ({result})" for name, result in results.items() if name not in proved]:
+            raise StepFailed(f"not proved: {', '.join(others)}", "fix the causes above, and prove it again")
+        rows = [(name, outcome.text) for name, outcome in outcomes.items()]
         return Table(pd.DataFrame(rows, columns=["part", "proof"]), backup.id)
 
-    def _require_intact(self) -> None:
-        """Raise BackupError if a file is damaged. Except in a plan, that replaces the result of an earlier proof."""
-        backup = self._backup
-        try:
-            backup.require()
-        except BackupError:
-            if self.mode is not Mode.PLAN:
-                proof = RestoreProof(datetime.now(UTC), self.directory.name, tuple(backup.manifest.parts), False)
-                try:
-                    proof.keep(backup)
-                except RecordError as error:  # the damage is the error to report
-                    note(f"the failed proof is not noted beside the backup: {error.message}")
-            raise
+    def _damaged_parts(self) -> dict[str, CheckOutcome]:
+        """Read every file, and return an outcome for each part that needs a damaged one."""
+        faults = self._backup.faults()
+        outcomes = {}
+        for part in self._backup.manifest.parts:
+            if own := [f"{name}: {text}" for name, text in faults.items() if name.startswith((f"{part}/", ADDRESSES))]:
+                outcomes[part] = CheckOutcome(False, f"it is damaged: {first(own, 3)}", hint="use another backup")
+        return outcomes
 
-    def _proof(self, kind: type[Part]) -> CheckOutcome | None:
+    def _proof(self, kind: type[Part]) -> CheckOutcome:
+        announce(f"prove {kind.name}")
         try:
-            return kind(self.hosts(), BackupSelection()).prove(self._backup)
+            outcome = kind(self.hosts(), BackupSelection()).prove(self._backup)
         except FATAL:
             raise
         except RunbookError as error:
-            return CheckOutcome.of_error(error)
+            outcome = CheckOutcome.not_evaluated(str(error))
+        return outcome or CheckOutcome.not_evaluated("it has nothing that a scratch server can load")
 
-
-def _recorded(claim: str, outcome: CheckOutcome) -> CheckResult:
-    """Record a check without raising an error, so that one proof that fails does not end the others."""
-    return check(claim, lambda: outcome, mode=Mode.VERIFY, deadline=0)
+    def _recorded(self, part: str, outcome: CheckOutcome) -> ProofResult:
+        """Record a proof without raising an error, so that one that fails does not end the others."""
+        check(f"{part} of {self._backup.id} can be restored", lambda: outcome, mode=Mode.VERIFY, deadline=0)
+        if shortcoming := self._backup.manifest.health(part).shortcoming:
+            note(f"the proof of {part} covers only what was saved: {shortcoming}")
+        if not outcome.evaluated:
+            note(f"the proof of {part} was not tried: {outcome.text}")
+            return ProofResult.NOT_TRIED
+        return ProofResult.EQUAL if outcome.holds else ProofResult.DIFFERS

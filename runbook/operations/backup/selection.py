@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass
 
 
@@ -31,13 +32,31 @@ class BackupSelection:
     tables: tuple[str, ...] = ()
 
     @property
-    def named(self) -> frozenset[str]:
-        """The parts selected by name, or through an option such as `--apps` or `--tables`."""
-        within = {
+    def within(self) -> dict[str, tuple[str, ...]]:
+        """For each part that is limited to some of its items, the names that were given."""
+        names = {
             "apps": self.apps,
             "registry": self.images,
             "configuration": self.hosts,
             "data": self.data,
             "database": self.databases + self.tables,
         }
-        return frozenset(self.parts).union(part for part, names in within.items() if names)
+        return {part: given for part, given in names.items() if given}
+
+    @property
+    def named(self) -> frozenset[str]:
+        """The parts selected by name, or through an option such as `--apps` or `--tables`."""
+        return frozenset(self.parts).union(self.within)
+
+    def selects(self, part: str, item: str) -> bool:
+        """Return whether an item of a part, such as `table shop.orders`, is selected."""
+        if part not in self.within:
+            return True
+        kind, _, name = item.partition(" ")
+        if part == "database":
+            if kind == "database":
+                return name in self.databases
+            return name in self.tables or any(name.startswith(f"{database}.") for database in self.databases)
+        if part == "registry" and re.split("[:@]", name)[0] in self.images:
+            return True
+        return name in self.within[part]

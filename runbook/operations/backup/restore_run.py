@@ -1,0 +1,201 @@
+"""The order of a restore: conditions, gates and copies for all parts first, and only then the changes."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from functools import partial
+
+from runbook.errors import RunbookError, StepFailed
+from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
+from runbook.operations.backup.saving import FATAL, announce, note, record_failure
+from runbook.operations.backup.undo import Plans, Undo
+from runbook.operations.operation import Operation
+from runbook.remote.changing import begin_change
+from runbook.remote.checks import CheckOutcome, Precondition, require
+from runbook.remote.gate_request import GateRequest
+from runbook.remote.gates import ROUNDS, unsteady
+from runbook.remote.modes import Mode, Status
+from runbook.remote.results import StepResult
+from runbook.store import Backup
+from runbook.wording import first, plural
+
+
+@dataclass
+class RestoreRun:
+    """One run of the restore of `parts`. `stateful`: the parts that must not be half restored when apps start."""
+
+    operation: Operation
+    backup: Backup
+    parts: Sequence[RestorablePart]
+    undo: Undo
+    stateful: Sequence[RestorablePart]
+    _approved: set[str] = field(default_factory=set)
+
+    def show(self) -> None:
+        """Record the differences, and in a plan its conditions and gates. An error does not hide the other parts."""
+        self.undo.name_earlier_state()
+        for part in self.parts:
+            try:
+                if self.operation.mode is Mode.PLAN:
+                    self._show_plan(part)
+                else:
+                    announce(f"compare {part.name}")
+                    _record(part, part.compare(self.backup), Status.WOULD_CHANGE)
+            except FATAL:
+                raise
+            except RunbookError as error:
+                record_failure("restore", part.name, error)
+
+    def _show_plan(self, part: RestorablePart) -> None:
+        plan = self._plan(part)
+        self._ask({part: plan})
+        for text in plan.notes:
+            note(text)
+        _record(part, plan.differences, Status.WOULD_CHANGE)
+        for condition in self._conditions(part, plan, self.parts):
+            outcome = self.operation.check(condition.claim, condition.probe).outcome
+            if outcome.holds:
+                note(f"condition holds: {condition.claim}")
+            else:
+                note(f"an apply changes nothing until {condition.claim}: {outcome.hint or outcome.text}")
+
+    def apply(self) -> None:
+        """Restore the parts. Raises what `Restore.restore` does."""
+        self.undo.name_earlier_state()
+        plans = self._cleared(self.parts)
+        for plan in plans.values():
+            for text in plan.notes:
+                note(text)
+        if any(plan.feasible for plan in plans.values()):
+            note(f"after a failure, continue with --backup {self.backup.id}")
+        failed = []
+        for part in self.parts:
+            # With several parts, the others have taken time since this one was planned.
+            plan = plans[part] if len(plans) == 1 else self._cleared([part])[part]
+            failed += self._restore(part, plan)
+        self.undo.end()
+        if failed:
+            hint = "all else is restored; fix the causes above, and restore again"
+            raise StepFailed(f"{first(failed, 10)}: still not as in the backup", hint)
+
+    # before any change
+
+    def _cleared(self, parts: Sequence[RestorablePart]) -> Plans:
+        """Return plans that are current, whose conditions hold, and which are approved and saved.
+
+        Whatever takes time, be it a wait, an answer or a copy, is followed by new plans.
+        """
+        for _ in range(2 * ROUNDS):
+            plans = {part: self._plan(part) for part in parts}
+            if not require(item for part in parts for item in self._conditions(part, plans[part], parts)):
+                continue
+            if self._ask(plans):
+                continue
+            if not self.undo.save(plans, self.operation.directory.name):
+                return plans
+        raise unsteady(", ".join(part.name for part in parts))
+
+    def _plan(self, part: RestorablePart) -> RestorePlan:
+        announce(f"compare {part.name}")
+        try:
+            return part.plan(self.backup)
+        except RunbookError as error:
+            if len(self.parts) > 1 and not isinstance(error, FATAL) and "--without" not in (error.hint or ""):
+                error.hint = f"{error.hint or 'fix the cause'}; or restore the rest: --without {part.name}"
+            raise
+
+    def _conditions(
+        self, part: RestorablePart, plan: RestorePlan, ahead: Sequence[RestorablePart]
+    ) -> list[Precondition]:
+        """Return what must hold for a plan. `ahead`: the parts that this run has yet to restore."""
+        if not plan.feasible:
+            return []
+        conditions = list(part.preconditions(self.backup, plan))
+        if part.name == "apps":
+            to_restore = {other.name for other in ahead}
+            conditions += [
+                Precondition(f"{other.name} is not known to be half restored", partial(self._is_whole, other), 0)
+                for other in self.stateful
+                if other.name not in to_restore
+            ]
+        return conditions
+
+    def _is_whole(self, part: RestorablePart) -> CheckOutcome:
+        """Ask the cluster. If it does not answer, the store decides: a dead host must not keep all apps away."""
+        hint = f"finish its restore first: --only {part.name}"
+        try:
+            items = part.half_restored(self.backup)
+        except FATAL:
+            raise
+        except RunbookError as error:
+            if self.undo.is_interrupted(part.name):
+                return CheckOutcome(False, f"its restore was interrupted, and {error.message}", hint=hint)
+            return CheckOutcome(True, f"no interrupted restore is noted; it could not be asked: {error.message}")
+        return CheckOutcome(not items, f"half restored: {first(list(items), 5) or 'nothing'}", hint=hint)
+
+    def _ask(self, plans: Plans) -> bool:
+        """Ask at the gates that this run has not passed, or in a plan record them. Return whether there were any."""
+        unapproved = [request for request in self._requests(plans) if not request.consequences <= self._approved]
+        for request in unapproved:
+            self.operation.ask(request.name, request.question, request.evidence)
+            self._approved |= request.consequences
+        return bool(unapproved)
+
+    def _requests(self, plans: Plans) -> list[GateRequest]:
+        """Return the requests with the name of the backup, so that an approval is valid for this one alone."""
+        requests = (item for part, plan in plans.items() for item in (*plan.requests, *self.undo.requests(part, plan)))
+        return [replace(item, question=f"from backup {self.backup.id}: {item.question}") for item in requests]
+
+    # the changes
+
+    def _restore(self, part: RestorablePart, plan: RestorePlan) -> list[str]:
+        """Restore a part, and return the items that failed. One is `changed` only if a new comparison confirms it."""
+        if not plan.feasible:
+            _record(part, plan.differences, Status.FAILED)
+            return [item.subject for item in plan.differences]
+        begin_change("restore", part.name)
+        self.undo.begin(part.name)
+        announce(f"restore {part.name}")
+        try:
+            reasons = part.restore(self.backup, plan) or {}
+        except FATAL:
+            raise
+        except RunbookError as error:
+            record_failure("restore", part.name, error)
+            try:
+                self._record_changes(part, plan, {})
+            except RunbookError as further:
+                note(f"{part.name} may be partly restored, and cannot be compared: {further.message}")
+            raise
+        left = self._record_changes(part, plan, reasons)
+        if left:
+            _record(part, left, Status.FAILED)
+            StepResult("restore", part.name, Status.FAILED, f"{plural(len(left), 'item')} not restored").record()
+        else:
+            _record(part, (), Status.OK)
+        return [item.subject for item in left]
+
+    def _record_changes(self, part: RestorablePart, plan: RestorePlan, reasons: Mapping[str, str]) -> list[Difference]:
+        """Record the differences of a plan that are gone. Return the others, with `reasons` as their obstacles."""
+        announce(f"compare {part.name}")
+        left = [replace(item, obstacle=reasons.get(item.subject, item.obstacle)) for item in part.compare(self.backup)]
+        places = {(item.host, item.subject) for item in left}
+        if done := [item for item in plan.feasible if (item.host, item.subject) not in places]:
+            _record(part, done, Status.CHANGED)
+        unseen = sorted(reasons.keys() - {item.subject for item in left})
+        return left + [Difference(part.name, subject, "failed", obstacle=reasons[subject]) for subject in unseen]
+
+
+def _record(part: RestorablePart, differences: Sequence[Difference], status: Status) -> None:
+    """Record each difference with a status, or that the part has none. What was only awaited is not `changed`."""
+    for item in differences:
+        own = Status.OK if item.waits and status is Status.CHANGED else status
+        summary = item.summary
+        if item.obstacle:
+            summary = f"{summary}; cannot be restored: {item.obstacle}"
+        elif own is Status.CHANGED and part.summarizes_state:
+            summary = f"restored; before: {summary}"
+        StepResult(item.host, item.subject, own, summary, item.diff).record()
+    if not differences:
+        StepResult("restore", part.name, Status.OK, "as in the backup").record()

@@ -1,0 +1,59 @@
+"""Restores that have begun to change a cluster and have not ended. Each is a file in `restores/` of a store."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import msgspec
+
+from runbook.errors import BackupError, RecordError
+from runbook.records import files
+from runbook.store.blobs import writing
+
+if TYPE_CHECKING:
+    from runbook.store.store import Store
+
+
+class RestoreAttempt(msgspec.Struct, frozen=True):
+    """A run that restores `backup` to `site`.
+
+    parts: those that it has begun, each with the names to which it was limited, if any.
+    saved: the backups that it made of what it overwrites, the oldest first.
+    """
+
+    site: Annotated[str, msgspec.Meta(pattern=r"\A[^/\x00]+\Z")]
+    backup: str
+    started: Annotated[datetime, msgspec.Meta(tz=True)]
+    parts: dict[str, tuple[str, ...]]
+    saved: tuple[str, ...] = ()
+
+    def path(self, store: Store) -> Path:
+        """Return its file."""
+        return store.root / "restores" / f"{self.started:%Y%m%dT%H%M%S.%fZ}-{self.site}.json"
+
+    def keep(self, store: Store) -> None:
+        """Write its file, or remove it if no part is left. Raises BackupError and RecordError."""
+        path = self.path(store)
+        with writing(store.root):
+            if self.parts:
+                path.parent.mkdir(exist_ok=True)
+                files.sync_directory(store.root)
+                files.replace(path, msgspec.json.encode(self) + b"\n")
+            else:
+                path.unlink(missing_ok=True)
+
+
+def unfinished_restores(store: Store) -> list[RestoreAttempt]:
+    """Return the attempts of all sites, the oldest first. Raises BackupError if the file of one cannot be read."""
+    attempts = []
+    for path in sorted(store.root.glob("restores/[0-9]*Z-*.json")):
+        try:
+            attempt = msgspec.json.decode(files.read(path), type=RestoreAttempt)
+        except (OSError, RecordError, msgspec.MsgspecError) as error:
+            hint = "delete this note of an interrupted restore; `runbook backup list` shows what that restore saved"
+            raise BackupError(f"{path}: cannot be read", hint) from error
+        if attempt.path(store) == path:  # not a copy that a file manager has made
+            attempts.append(attempt)
+    return attempts
