@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Mapping, Sequence
 from datetime import datetime
 from pathlib import Path
@@ -26,10 +27,11 @@ from runbook.wording import plural, size
 
 if TYPE_CHECKING:
     from runbook.store import Backup, Store
+    from runbook.store.retention import Retention
 
 store_argument = click.argument("directory", metavar="DIR", type=DIRECTORY)
 backup_option = click.option(
-    "--backup", metavar="NAME", help="The beginning of a backup's name.  [default: the last complete one]"
+    "--backup", metavar="NAME", help="The beginning of a backup's name.  [default: the newest with the parts whole]"
 )
 identity_option = click.option(
     "--identity", "identities", type=FILE, multiple=True, help="A private key of age or SSH that decrypts the backup."
@@ -130,9 +132,41 @@ def _open(directory: Path, identities: Sequence[Path] = ()) -> Store:
 
 
 def _state(item: Backup) -> str:
-    if failures := item.manifest.failures:
-        return f"partial: without {', '.join(failures)}"
-    return f"before the restore of {item.manifest.before_restore}" if item.manifest.before_restore else "complete"
+    manifest = item.manifest
+    states = ["dated in the future"] if manifest.is_future else []
+    if manifest.during_restore:
+        earlier = f"the earlier state is in {manifest.during_restore}"
+        states.append(f"taken during an unfinished restore ({earlier})")
+    elif manifest.before_restore:
+        states.append(f"before the restore of {manifest.before_restore}")
+    if manifest.failures:
+        states.append(f"partial: without {', '.join(manifest.failures)}")
+    if incomplete := [part for part in manifest.shortcomings if part not in manifest.failures]:
+        states.append(f"partial: {', '.join(incomplete)} not whole")
+    return "; ".join(states) or "complete"
+
+
+def _proofs(item: Backup) -> str:
+    """Return the results of the proofs, each with its parts: `proved 2016-05-01: database, znodes`."""
+    from runbook.store.proofs import proofs_of
+
+    parts: dict[str, list[str]] = {}
+    for part, proof in sorted(proofs_of(item).items()):
+        parts.setdefault(str(proof), []).append(part)
+    return "; ".join(f"{result}: {', '.join(own)}" for result, own in parts.items())
+
+
+def _whole_parts(item: Backup) -> list[str]:
+    return [part for part in item.manifest.parts if item.manifest.health(part).is_whole]
+
+
+def _print_parts(item: Backup) -> None:
+    if whole := _whole_parts(item):
+        echo(f"  whole: {', '.join(whole)}")
+    for part, shortcoming in item.manifest.shortcomings.items():
+        echo(f"  {part}: {shortcoming}")
+    if proofs := _proofs(item):
+        echo(f"  {proofs}")
 
 
 @backup.command("list")
@@ -141,7 +175,6 @@ def backup_list(directory: Path) -> None:
     """List the backups in DIR, the oldest first. Needs no key."""
     import pandas as pd
 
-    from runbook.store.proofs import RestoreProof
     from runbook.views.tables import Table
 
     readable, damaged = _open(directory).backups()
@@ -149,14 +182,14 @@ def backup_list(directory: Path) -> None:
         (
             item.id,
             _state(item),
-            ", ".join(item.manifest.parts),
+            ", ".join(_whole_parts(item)),
             size(item.manifest.size),
             "yes" if item.manifest.recipients else "no",
-            str(RestoreProof.of(item) or ""),
+            _proofs(item),
         )
         for item in readable
     ]
-    frame = pd.DataFrame(rows, columns=["backup", "state", "parts", "size", "encrypted", "restore"])
+    frame = pd.DataFrame(rows, columns=["backup", "state", "whole parts", "size", "encrypted", "restore"])
     print_table(Table(frame, plural(len(rows), "backup")))
     for error in damaged.values():
         echo(error.message, err=True)
@@ -208,22 +241,12 @@ def backup_verify(ctx: click.Context, /, site: Path | None, **options: Any) -> N
             errors[item.id] = error
         else:
             echo(f"{item.id}: intact, {_state(item)}, {signature}")
+            _print_parts(item)
     for name, problem in errors.items():
         echo(f"{name}: {problem.message}")
     if not (errors or any(item.manifest.complete for item in backups)):
-        raise BackupError("no complete backup was found", "make one")
+        raise BackupError("no complete backup was found", "make one; what a partial one holds can be restored")
     ctx.exit(1 if errors else 0)
-
-
-def _why_kept(item: Backup, backups: Sequence[Backup]) -> str:
-    """Return why a backup is protected. `backups`: all, the oldest first."""
-    after = backups[backups.index(item) + 1 :]
-    later = [other for other in after if other.manifest.is_regular and other.manifest.site == item.manifest.site]
-    if not later:
-        return f"it is the last complete backup of {item.manifest.site}"
-    if refuted := [other for other in later if other.manifest.covers(item.manifest)]:
-        return f"the proof of {refuted[-1].id}, which would replace it, failed"
-    return "no later complete backup has all its parts, data of apps, images and software, or a part has become empty"
 
 
 @backup.command("prune")
@@ -232,34 +255,65 @@ def _why_kept(item: Backup, backups: Sequence[Backup]) -> str:
     "--keep", metavar="AGE", type=cut_off, required=True, help="Keep backups newer than this: 90d, 6mo, or a date."
 )
 @click.option("--damaged", is_flag=True, help="Also remove backups whose manifest cannot be read.")
-@click.option("--yes", is_flag=True, help="Do not ask.")
-def backup_prune(directory: Path, keep: datetime, damaged: bool, yes: bool) -> None:
+@click.option(
+    "--last-copies", is_flag=True, help="Also remove backups with the last copy of a table, app or other item."
+)
+@click.option("--yes", is_flag=True, help="Do not ask. Last copies are then kept, unless --last-copies is given.")
+def backup_prune(directory: Path, keep: datetime, damaged: bool, last_copies: bool, yes: bool) -> None:
     """Remove old backups from DIR, after listing them and asking.
 
-    The last complete backup of each site is kept, and so is an older one with parts or data of apps that the later
-    ones lack. A backup whose proof failed replaces none.
+    The newest whole copy of each part of a site is always kept. A copy that is empty, has failed its proof or is dated
+    in the future does not replace it. The last copy of a table, app, image or other item is named, and is removed only
+    after a question of its own, or with --last-copies.
     """
     store = _open(directory)
-    (readable, unreadable), protected = store.backups(), store.protected()
+    readable, unreadable = store.backups()
     if unreadable and not damaged:
         raise BackupError(next(iter(unreadable.values())).message, "add --damaged to remove it too")
-    expired = [item.id for item in readable if item.manifest.started < keep]
-    names = [*(name for name in expired if name not in protected), *unreadable]
+    retention = store.retention(readable)
+    expired = [item for item in readable if item.manifest.started < keep or item.manifest.is_future]
+    removable = [item.id for item in expired if item.id not in retention.protected]
+    losing = {name: retention.last_copies[name] for name in removable if name in retention.last_copies}
+    held_back = [] if last_copies else list(losing)
+    names = [*(name for name in removable if name not in held_back), *unreadable]
     count = f"{len(names)} of {plural(len(store.ids()), 'backup')}"
     echo(f"cut-off: begun before {keep.isoformat(' ', 'seconds')}; {count} to remove", err=True)
     for name in names:
         echo(name)
-    for item in readable:
-        if item.id in names and (restored := item.manifest.before_restore):
-            echo(f"{item.id} may be the only copy of what the restore of {restored} overwrote", err=True)
-        elif item.id in expired and item.id in protected:
-            echo(f"{item.id} is kept: {_why_kept(item, readable)}", err=True)
+    for item in expired:
+        _print_retention(item, retention)
+    if names and not (yes or click.confirm(f"Remove {plural(len(names), 'backup')}?", err=True)):
+        return
+    if held_back and not yes and _agrees_to_lose(held_back):
+        names += held_back
+    elif held_back:
+        echo(f"kept {plural(len(held_back), 'backup')} with last copies; to remove those, add --last-copies", err=True)
     if not names:
         echo("nothing to remove")
-    elif yes or click.confirm(f"Remove {plural(len(names), 'backup')}?", err=True):
-        with showing_progress():
-            freed = store.remove(names)
-        echo(f"{size(freed)} freed")
+        return
+    with showing_progress():
+        freed = store.remove(names, losing)
+    echo(f"{size(freed)} freed")
+
+
+def _print_retention(item: Backup, retention: Retention) -> None:
+    """Print why an old backup stays, or all that is lost with it."""
+    if item.id in retention.protected:
+        echo(f"{item.id} is kept: {retention.protected[item.id]}", err=True)
+        return
+    if restored := item.manifest.before_restore:
+        echo(f"{item.id} may be the only copy of what the restore of {restored} overwrote", err=True)
+    if item.id in retention.last_copies:
+        echo(f"{item.id} has the last copy of:", err=True)
+        for text in retention.last_copies[item.id]:
+            echo(f"  {text}", err=True)
+
+
+def _agrees_to_lose(names: Sequence[str]) -> bool:
+    """Ask for a word other than `y`, which a script may send to every question."""
+    question = f"Type `lose` to remove {plural(len(names), 'backup')} with the last copies above, or Enter to keep them"
+    click.echo(f"{question}: ", nl=False, err=True)
+    return sys.stdin.readline().strip() == "lose"
 
 
 @backup.command("extract")
@@ -275,10 +329,19 @@ def backup_extract(
     """Write the files of one part of a backup in DIR to a new directory, decrypted."""
     from runbook.signing.allowed_signers import AllowedSigners
     from runbook.store.extraction import extract
+    from runbook.store.proofs import refuted
 
-    chosen = _open(directory, identities).find(backup or "last", parts=[part])
+    store, reference = _open(directory, identities), backup or "last"
+    chosen = store.find(reference, parts=[part])
+    if reference == "last":
+        for line in store.passed_over(chosen, [part]):
+            echo(line, err=True)
     if signers:
         chosen.signer(AllowedSigners.load(signers))
     with showing_progress():
         count = extract(chosen, part, target)
     echo(f"{plural(count, 'file')} of {chosen.id} written to {target}")
+    if shortcoming := chosen.manifest.health(part).shortcoming:
+        echo(f"{part} is not whole: {shortcoming}", err=True)
+    if part in refuted(chosen):
+        echo(f"the proof of {part} in {chosen.id} failed", err=True)

@@ -1,11 +1,21 @@
 """A directory of backups: files by digest, and a manifest for each backup. docs/backup-format.md describes it.
 
-encryption  age, to SSH keys or age keys
-blobs       the files, written once and verified whenever they are read
-manifest    what one backup contains
-store       the directory: begin, list, read, verify and prune backups
-proofs      the result of loading a backup into scratch servers
-extraction  write the files of a backup to a directory
+layout       the names in the directory
+encryption   age, to SSH keys or age keys
+compression  gzip
+blobs        the files, written once and verified whenever they are read
+manifest     what one backup contains
+health       what one part of it holds and lacks
+format1      the same, derived from a manifest of format 1
+backup       read and check one backup
+writer       write one backup
+store        the directory: open and lock it; begin, find and remove backups
+choosing     which backup is `last`
+retention    which backups must stay
+removal      remove backups and their files
+proofs       the results of loading a backup into scratch servers
+attempts     restores that have not finished
+extraction   write the files of a backup to a directory
 """
 
 from runbook.store.backup import Backup

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import json
 import os
-import shutil
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
@@ -17,12 +16,14 @@ from filelock import FileLock, Timeout
 from runbook.errors import BackupError
 from runbook.paths import read_regular
 from runbook.records import files
-from runbook.store import choosing
+from runbook.store import choosing, removal
+from runbook.store.attempts import unfinished_restores
 from runbook.store.backup import Backup
 from runbook.store.blobs import Blobs, writing
 from runbook.store.encryption import Identities, Recipients
 from runbook.store.layout import BACKUP_NAME, LARGEST, MANIFEST, MARKER, STATEMENT, TIME, is_stray
-from runbook.store.manifest import CLOCK_SKEW, FORMAT, BackupManifest, check_format
+from runbook.store.manifest import CLOCK_SKEW, FORMAT, check_format
+from runbook.store.retention import Retention
 from runbook.store.writer import BackupWriter
 
 __all__ = ["MANIFEST", "MARKER", "STATEMENT", "Backup", "BackupWriter", "Store"]
@@ -168,60 +169,25 @@ class Store:
         """Return a line with the reason for each backup of the same site that has a later date and one of `parts`."""
         return choosing.passed_over(self.readable(backup.manifest.site), backup, parts)
 
+    def retention(self, backups: Sequence[Backup]) -> Retention:
+        """Return what the removal of each of its readable `backups` would cost. Raises BackupError."""
+        return Retention.of(backups, unfinished_restores(self))
+
     def protected(self) -> set[str]:
-        """Return the names of the backups that are never removed: the regular ones that no later one replaces.
+        """Return the names of the backups that `remove` refuses, unless it is given the items that may be lost."""
+        retention = self.retention(self.backups()[0])
+        return {*retention.protected, *retention.last_copies}.intersection(self.ids())
 
-        A backup replaces those that its manifest `covers`, unless its last proof failed.
-        """
-        regular = [backup for backup in self.backups()[0] if backup.manifest.is_regular]
-        refuted = {backup.id for backup in regular if backup.is_refuted}
-        return {
-            item.id
-            for position, item in enumerate(regular, 1)
-            if not any(later.id not in refuted and later.manifest.covers(item.manifest) for later in regular[position:])
-        }
-
-    def remove(self, names: Sequence[str]) -> int:
+    def remove(self, names: Sequence[str], losing: Mapping[str, Collection[str]] | None = None) -> int:
         """Remove backups, and the files that no other backup has. Return the number of bytes that were freed.
 
-        Raises BackupError, before anything is removed, if one of them is protected or may be the last of its site, if a
-        protected one is damaged, or if the manifest of a backup that stays cannot be read.
+        `losing`: those `Retention.last_copies` to whose loss the operator has agreed.
+
+        Raises BackupError, before anything is removed, if one of them must stay or has a further last copy, if a
+        backup that replaces others is damaged, or if the manifest of a backup that stays cannot be read.
         """
         with self.locked():
-            readable, damaged = self.backups()
-            protected = self.protected()
-            if unknown := set(names) - set(self.ids()):
-                raise BackupError(f"{self.root}: no backup {min(unknown)}", "list the backups")
-            if last := protected.intersection(names):
-                raise BackupError(f"{min(last)} is the last complete backup of its kind", "make another one first")
-            if unreadable := damaged.keys() - set(names):
-                raise BackupError(damaged[min(unreadable)].message, "remove it too: its files cannot be determined")
-            kept = [backup for backup in readable if backup.id not in names]
-            for name in damaged:  # the error may be temporary, and its files may be intact
-                if not _is_followed(name, (backup.manifest for backup in kept if backup.id in protected)):
-                    hint = f"make another one first, or delete {self.root / 'backups' / name} yourself"
-                    raise BackupError(f"{name} cannot be read, and may be the last complete backup of its site", hint)
-            for backup in kept:
-                if backup.id in protected and backup.faults():
-                    raise BackupError(f"{backup.id}, the last complete backup, is damaged", "make another one first")
-            with writing(self.root):
-                self.blobs.temporary.mkdir(exist_ok=True)
-                for name in names:  # first out of sight, so that no backup is listed with files missing
-                    (self.root / "backups" / name).rename(self.blobs.temporary / name)
-                files.sync_directory(self.root / "backups")
-                shutil.rmtree(self.blobs.temporary)
-                unused = self.blobs.unused(entry.stored for item in kept for entry in item.manifest.entries.values())
-                freed = sum(path.stat().st_size for path in unused)
-                for path in unused:
-                    path.unlink()
-                self.blobs.tidy_index()
-            return freed
-
-
-def _is_followed(name: str, others: Iterable[BackupManifest]) -> bool:
-    """Return whether one of `others` is a later backup of the site in a name. True if it is no name of a backup."""
-    match = BACKUP_NAME.fullmatch(name)
-    return not match or any(other.site == match["site"] and other.id[:16] > match["time"] for other in others)
+            return removal.remove(self, names, losing or {})
 
 
 def _mark(root: Path) -> None:

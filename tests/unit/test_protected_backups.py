@@ -1,133 +1,199 @@
-"""A backup stands for another only if it has the same data, and is not known to be bad."""
+"""What `backup prune` keeps, names and asks."""
 
+from __future__ import annotations
+
+import random
 import weakref
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
 
+import click
 import pytest
-from fake_marathon import parameters
+from stored_backups import CORRUPT, DEAD, DROPPED, ORDERS, USERS, WHOLE, command, made
 
 from runbook.errors import BackupError
 from runbook.operations.backup.saving import BackUp
 from runbook.operations.backup.software.harvest import Harvest
-from runbook.operations.backup.software.inventory import HostSoftware
-from runbook.services.mysql.dumps import ServerTable, ServerTables
-from runbook.site import Site
 from runbook.store import Backup, Recipients, Store
-from runbook.store.proofs import RestoreProof
-from runbook.wording import plural
+from runbook.store.attempts import RestoreAttempt
+from runbook.store.proofs import ProofResult, keep_proofs
 
 
-def saved(store: Store, *apps: str) -> Backup:
-    with store.writer("site", Recipients()) as writer:
-        writer.started = datetime(2016, 5, 1 + len(store.ids()), tzinfo=UTC)
-        writer.add_json("data/content", apps)
-        writer.parts["data"] = {"apps": list(apps)}
-        return writer.finish()
+@pytest.fixture
+def store(tmp_path: Path) -> Store:
+    return Store.create(tmp_path / "backups")
 
 
-def test_the_data_of_one_app_does_not_replace_that_of_another(tmp_path: Path) -> None:
-    store = Store.create(tmp_path / "backups")
-    wiki, _ = saved(store, "/wiki"), saved(store, "/shop")
-    with pytest.raises(BackupError, match="last complete backup"):
-        store.remove([wiki.id])
-    both = saved(store, "/shop", "/wiki")
-    assert store.protected() == {both.id}
+def prune(store: Store, *options: str, typed: str = "") -> str:
+    result = command("prune", store, "--keep", "12h", *options, typed=typed)
+    assert result.exit_code == 0, result.output
+    return result.output
 
 
-@pytest.mark.parametrize("holds", [True, False])
-def test_a_backup_whose_proof_failed_replaces_none(tmp_path: Path, holds: bool) -> None:
-    store = Store.create(tmp_path / "backups")
-    older, newer = saved(store, "/wiki"), saved(store, "/wiki")
-    RestoreProof(datetime.now(UTC), "record", ("data",), holds).keep(newer)
-    assert store.protected() == ({newer.id} if holds else {older.id, newer.id})
+def test_while_a_host_is_dead_the_newest_whole_copy_of_each_part_stays(store: Store) -> None:
+    _, whole = (made(store, days, database=WHOLE, software={}) for days in (50, 40))
+    _, newest = (made(store, days, database=WHOLE, software=DEAD) for days in (20, 10))
+    output = prune(store, "--yes", "--last-copies")
+    assert store.ids() == [whole.id, newest.id]
+    assert f"{whole.id} is kept: it has the newest whole copy of software" in output
+    assert f"{newest.id} is kept: it has the newest whole copy of database" in output
+
+
+@pytest.mark.parametrize(
+    "later",
+    [
+        {"database": CORRUPT},
+        {"database": WHOLE | {"unfinished": True}},
+        {"database": WHOLE | {"empty": [ORDERS, USERS]}},
+        {"database": {"holds": ["account app", "database shop"]}},
+        {"database": WHOLE, "days": -400},
+        {"database": WHOLE, "before": "another"},
+        {"database": WHOLE, "site": "other"},
+    ],
+    ids=["lacking", "unfinished", "truncated", "new server", "future", "undo", "other site"],
+)
+def test_copies_that_replace_none(store: Store, later: dict[str, Any]) -> None:
+    _, good = (made(store, days, database=WHOLE) for days in (10, 9))
+    made(store, **{"days": 1} | later)
+    output = prune(store, "--yes", "--last-copies")
+    assert store.ids()[0] == good.id
+    assert ("dated in the future" in output) == ("days" in later)
+
+
+@pytest.mark.parametrize("result", ProofResult)
+def test_only_the_part_that_differed_in_its_proof_replaces_none(store: Store, result: ProofResult) -> None:
+    made(store, 3, znodes={})
+    older, newer = made(store, 2, database=WHOLE), made(store, 1, database=WHOLE, znodes={})
+    keep_proofs(newer, "record", {"database": result})
+    assert store.protected() == ({older.id, newer.id} if result is ProofResult.DIFFERS else {newer.id})
+
+
+def test_the_last_backup_that_restores_all_parts_together_stays(store: Store) -> None:
+    both, *_ = made(store, 3, database=WHOLE, apps={}), made(store, 2, database=WHOLE), made(store, 1, apps={})
+    prune(store, "--yes", "--last-copies")
+    assert store.find(parts=["apps", "database"]).id == both.id
+
+
+@pytest.mark.parametrize("now", [DROPPED, WHOLE | {"empty": [ORDERS]}], ids=["dropped", "truncated"])
+@pytest.mark.parametrize(
+    ("options", "typed", "removed"),
+    [
+        ("--yes", "", 1),
+        ("--yes --last-copies", "", 2),
+        ("", "n\nlose\n", 0),
+        ("", "y\n", 1),
+        ("", "y\ny\n", 1),
+        ("", "y\nlose\n", 2),
+        ("--last-copies", "n\n", 0),
+    ],
+)
+def test_a_last_copy_is_named_and_needs_consent(
+    store: Store, now: dict[str, Any], options: str, typed: str, removed: int
+) -> None:
+    names = [made(store, days, database=summary).id for days, summary in ((3, WHOLE), (2, WHOLE), (1, now))]
+    output = prune(store, *options.split(), typed=typed)
+    assert f"{names[1]} has the last copy of:\n  database: {ORDERS}" in output
+    assert store.ids() == names[removed:]
+
+
+def test_a_copy_that_becomes_the_last_during_the_question_stays(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
+    old, newer = made(store, 3, database=WHOLE), made(store, 0.2, database=WHOLE)
+    made(store, 0.1, database=DROPPED)
+
+    def confirm(*_: object, **__: object) -> bool:
+        keep_proofs(newer, "record", {"database": ProofResult.DIFFERS})
+        return True
+
+    monkeypatch.setattr(click, "confirm", confirm)
+    result = command("prune", store, "--keep", "12h", "--last-copies")
+    assert f"{old.id} has the last copy of database: {ORDERS}" in result.output
+    assert (result.exit_code, len(store.ids())) == (1, 3)
+
+
+def test_a_damaged_last_copy_replaces_none(store: Store) -> None:
+    old, newer, _ = made(store, 3, database=WHOLE), made(store, 2, database=WHOLE), made(store, 1, database=DROPPED)
+    store.blobs.path(newer.entry("database/content").stored).unlink()
+    with pytest.raises(BackupError, match="is damaged: database/content"):
+        store.remove([old.id])
+
+
+def test_the_backups_of_an_unfinished_restore_stay(store: Store) -> None:
+    source = made(store, 3, database=WHOLE)
+    undo, last = made(store, 2, database=WHOLE, before=source.id), made(store, 1, database=WHOLE)
+    attempt = RestoreAttempt("test", source.id, datetime.now(UTC), {"database": ()}, (undo.id,))
+    attempt.keep(store)
+    assert "nothing to remove" in prune(store, "--yes", "--last-copies")
+    attempt.path(store).unlink()
+    assert f"may be the only copy of what the restore of {source.id} overwrote" in prune(store, "--yes")
+    assert store.ids() == [last.id]
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_pruning_changes_nothing_about_what_a_restore_finds(store: Store, seed: int) -> None:
+    def found(parts: list[str], item: str) -> str | None:
+        try:
+            return store.find(parts=parts, wanted={parts[0]: item.__eq__} if item else None).id
+        except BackupError:
+            return None
+
+    draw = random.Random(seed)
+    summaries = WHOLE, DROPPED, CORRUPT, DEAD, {"holds": [ORDERS]}, WHOLE | {"unfinished": True}
+    for days in range(8, 0, -1):
+        made(store, days, **{part: draw.choice(summaries) for part in draw.sample("ab", draw.randint(1, 2))})
+    questions = [([part], item) for part in "ab" for item in ("", ORDERS, USERS)]
+    before = [found(*question) for question in questions]
+    prune(store, "--yes")
+    assert [found(*question) for question in questions] == before
+
+
+def test_stray_files_confuse_nothing_and_stay(tmp_path: Path) -> None:
+    (tmp_path / ".DS_Store").touch()
+    store = Store.create(tmp_path)
+    old, _ = made(store, 3, database=WHOLE), made(store, 0.2, database=WHOLE)
+    own = [path for path in tmp_path.rglob("*") if old.directory not in (path, path.parent)]
+    strays = [path.with_name(f"._{path.name}") for path in own]
+    strays += [path / name for path in own if path.is_dir() for name in (".DS_Store", "@eaDir/thumbnail")]
+    for path in strays:
+        path.parent.mkdir(exist_ok=True)
+        path.write_bytes(b"\xff")
+    last = made(store, 0.1, database=WHOLE)
+    assert "1 of 3 backups" in prune(store, "--yes", "--damaged")
+    assert (store.find().id, command("verify", store).exit_code) == (last.id, 0)
+    assert [path for path in strays if not path.exists()] == []
+
+
+def test_a_renamed_backup_keeps_its_files(store: Store) -> None:
+    old, last = made(store, 2, database=WHOLE), made(store, 1, database=WHOLE)
+    old.directory.rename(old.directory.with_name("keep-this"))
+    assert command("prune", store, "--keep", "12h", "--yes", "--damaged").exit_code == 1
+    assert (store.find().id, old.faults()) == (last.id, {})
+
+
+def test_an_unreadable_backup_is_removed_only_after_a_later_one(store: Store) -> None:
+    _, last, _ = (made(store, days, database=WHOLE) for days in (3, 2, -400))
+    (last.directory / "manifest.dsse.json").unlink()
+    with pytest.raises(BackupError, match="may be the last complete backup"):
+        store.remove([last.id])
+    assert last.faults() == {}
+    made(store, 1, database=WHOLE)
+    store.remove([last.id])
+    assert (len(store.ids()), store.backups()[1]) == (3, {})
 
 
 @pytest.mark.parametrize(("app", "holds"), [("/wiki", True), ("/shop", False)])
 def test_verify_requires_the_data_of_the_named_apps(tmp_path: Path, app: str, holds: bool) -> None:
     store = Store.create(tmp_path / "backups")
-    saved(store, "/wiki")
+    made(store, 1, site="site", data={"apps": ["/wiki"]})
     operation = Mock(_root=store.root, _chosen=["data"], _recipients=Recipients(), arguments=Mock(data=(app,)))
     operation.site.name = "site"
     assert BackUp._is_intact(operation).holds is holds
 
 
-def test_a_backup_of_a_damaged_registry_does_not_replace_that_of_the_whole_one(tmp_path: Path) -> None:
-    store, lost, names = Store.create(tmp_path / "backups"), ["image web:1: the registry lacks a blob of it"], []
-    for day, uncovered in enumerate([[], lost, lost], 1):
-        with store.writer("site", Recipients()) as writer:
-            writer.started = datetime(2016, 5, day, tzinfo=UTC)
-            writer.add_json("registry/images.json", {})
-            writer.parts["registry"] = {}
-            writer.uncovered += uncovered
-            names.append(writer.finish().id)
-    assert store.protected() == {names[0], names[2]}
-
-
-@pytest.mark.parametrize("entry", ["database/dump.sql", "registry/manifests/sha256/0", "znodes/znodes.jsonl"])
-def test_a_backup_of_an_empty_server_does_not_replace_that_of_its_data(tmp_path: Path, entry: str) -> None:
-    store, names = Store.create(tmp_path / "backups"), []
-    for day, content in enumerate([b"old", b"new", b"", b""], 1):
-        with store.writer("site", Recipients()) as writer:
-            writer.started = datetime(2016, 5, day, tzinfo=UTC)
-            writer.add(entry, [content])
-            writer.parts[entry.partition("/")[0]] = {}
-            names.append(writer.finish().id)
-    assert store.protected() == {names[1], names[3]}
-
-
-def daily(store: Store, part: str, text: str = "", uncovered: tuple[str, ...] = ()) -> str:
-    with store.writer("site", Recipients()) as writer:
-        writer.started = datetime(2016, 5, 1 + len(store.ids()), tzinfo=UTC)
-        writer.add_json(f"{part}/content", text, identity="same")
-        writer.parts[part] = {"text": text}
-        writer.uncovered += uncovered
-        return writer.finish().id
-
-
-@pytest.mark.parametrize("part", ["database", "apps"])
-def test_a_server_that_has_started_anew_does_not_replace_its_data(tmp_path: Path, part: str) -> None:
-    """The image of MySQL creates the database, so the dump is not empty."""
-
-    def text(count: int) -> str:
-        tables = tuple(ServerTable("shop", f"t{number}", "InnoDB") for number in range(count))
-        return plural(count, "app") if part == "apps" else str(ServerTables(("shop",), tables))
-
-    store = Store.create(tmp_path / "backups")
-    names = [daily(store, part, text(count)) for count in (20, 10, 0, 0)]
-    assert store.protected() == {names[1], names[3]}
-
-
-def test_a_host_that_has_lost_its_software_does_not_replace_the_only_copy(tmp_path: Path) -> None:
-    site = Site.parse(parameters(5), Path("test.yml"))
-    lacks = HostSoftware.read(site, site.hosts[0], "").lacks
-    assert {text.split()[0] for text in lacks} == {"package", "ZooKeeper's"}
-    for number, text in enumerate([*lacks, "Java, which belongs to no package (it is not in PATH)"]):
-        store = Store.create(tmp_path / str(number))
-        days = (), (f"node1: {text}",), (f"node1, node2: {text}",)
-        names = [daily(store, "software", uncovered=uncovered) for uncovered in days]
-        assert store.protected() == {names[0], names[2]}, text
-
-
-def test_an_unreadable_backup_is_removed_only_after_a_later_one(tmp_path: Path) -> None:
-    store = Store.create(tmp_path / "backups")
-    saved(store, "/wiki")
-    last = saved(store, "/wiki", "/shop")
-    (last.directory / "manifest.dsse.json").unlink()
-    (store.root / "backups" / "stray").touch()
-    with pytest.raises(BackupError, match="may be the last complete backup"):
-        store.remove([last.id, "stray"])
-    assert last.faults() == {}
-    saved(store, "/wiki")
-    store.remove([last.id, "stray"])
-    assert (len(store.ids()), store.backups()[1]) == (2, {})
-
-
 def test_a_backup_does_not_hold_all_earlier_ones_in_memory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     store, original, read, alive = Store.create(tmp_path / "backups"), Store.backup, [], []
-    names = [daily(store, "software", f"day {day}") for day in range(5)]
+    names = [made(store, 5 - day, software={}).id for day in range(5)]
     (store.root / "backups" / names[-1] / "manifest.json").unlink()
 
     def backup(*arguments: Any) -> Backup:

@@ -169,7 +169,7 @@ def test_removing_keeps_shared_files_and_the_last_complete_backup_of_each_part(s
     plain = Recipients()
     old, whole, other = save(store, plain, b"old dump"), save(store, plain), save(store, plain, part="registry")
     for backup in (whole, other):
-        with pytest.raises(BackupError, match="last complete"):
+        with pytest.raises(BackupError, match="newest whole copy"):
             store.remove([old.id, backup.id])
     assert store.remove([old.id]) == len(b"old dump")
     assert (set(store.ids()), whole.faults()) == ({whole.id, other.id}, {})

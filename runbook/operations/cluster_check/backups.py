@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from datetime import datetime, timedelta
 from pathlib import Path
 
@@ -10,12 +10,18 @@ import humanize
 
 from runbook.errors import BackupError
 from runbook.findings import Finding, Severity
+from runbook.operations.backup.data import DataPart
+from runbook.operations.backup.part import Part
+from runbook.operations.backup.parts import PARTS
+from runbook.operations.backup.selection import BackupSelection
 from runbook.operations.backup.software.coverage import rebuildable
 from runbook.operations.backup.software.part import SoftwarePart
 from runbook.operations.cluster_check.thresholds import Thresholds
 from runbook.remote.hosts import Hosts
-from runbook.store import Store
-from runbook.store.proofs import RestoreProof
+from runbook.store import Backup, Store, choosing
+from runbook.store.attempts import unfinished_restores
+from runbook.store.manifest import CLOCK_SKEW
+from runbook.store.proofs import ProofResult, proofs_of, refuted
 from runbook.wording import first, plural
 
 MAKE = "run: runbook backup SITE --to DIR"
@@ -23,33 +29,84 @@ PROVE = "run: runbook backup verify DIR --restore SITE"
 
 
 def findings(hosts: Hosts, limits: Thresholds, now: datetime) -> Iterator[Finding]:
-    """Yield the age of the last backup and of the last proved restore, and whether each host could be rebuilt."""
+    """Yield the age of the last backup and proof of each part, and whether each host could be rebuilt."""
     if not limits.backups:
         hint = "name their directory with -p backups=DIR"
         yield Finding("", "backups were not examined", "no directory is named", hint, Severity.UNKNOWN)
         return
     try:
         store = Store.open(Path(limits.backups).expanduser())
-        last = store.find("last", hosts.site.name)
     except BackupError as error:
         yield Finding("", "no usable backup", error.message, MAKE)
         return
-    own = [backup for backup in store.backups()[0] if backup.manifest.site == hosts.site.name]
-    evidence = f"{last.id}, with {', '.join(last.manifest.parts)}"
-    yield _aged("the last backup", now - last.manifest.started, limits.backup_hours, evidence, MAKE)
-    proofs = [(proof, backup) for backup in own if (proof := RestoreProof.of(backup))]
-    if not proofs:
-        yield Finding(
-            "", "no restore was proved", f"the directory has {plural(len(own), 'backup')}", PROVE, Severity.WARNING
-        )
-    else:
-        proof, backup = max(proofs, key=lambda pair: pair[0].time)
-        evidence = f"{', '.join(proof.parts)} of {backup.id}, in the record {proof.record}"
-        if proof.holds:
-            yield _aged("the last proved restore", now - proof.time, 24 * limits.proof_days, evidence, PROVE)
-        else:
-            yield Finding("", "the last proof of a restore failed", evidence, "read that record")
+    readable, damaged = store.backups()
+    own = [backup for backup in readable if backup.manifest.site == hosts.site.name]
+    for name, problem in damaged.items():
+        if f"-{hosts.site.name}-" in name:
+            yield Finding("", "a backup cannot be read", problem.message, "run: runbook backup verify DIR")
+    if future := [backup.id for backup in own if backup.manifest.is_future]:
+        hint = "correct the clock of this machine, or of the one that made it; such a backup is not counted"
+        yield Finding("", "a backup is dated in the future", first(future, 3), hint, Severity.WARNING)
+    yield from _unfinished(store, hosts.site.name)
+    routine = [backup for backup in own if backup.manifest.is_routine]
+    if not routine:
+        yield Finding("", "no usable backup", f"{store.root}: no backup of {hosts.site.name}", MAKE)
+        return
+    for kind in PARTS:
+        having = [backup for backup in routine if kind.name in backup.manifest.attempted]
+        # Data directories are saved only on request, so the parameters do not show whether the site has any.
+        if kind(hosts, BackupSelection()).applies() or (kind is DataPart and having):
+            yield from _of_part(kind, having, limits, now)
     yield from _rebuilding(store, hosts)
+
+
+def _unfinished(store: Store, site: str) -> Iterator[Finding]:
+    try:
+        attempts = unfinished_restores(store)
+    except BackupError as error:
+        yield Finding("", "a restore has not finished", error.message, error.hint or "", Severity.UNKNOWN)
+        return
+    for attempt in attempts:
+        if attempt.site == site:
+            evidence = f"{', '.join(attempt.parts)}, begun {attempt.started:%Y-%m-%d %H:%M} UTC"
+            hint = f"unless it still runs, run it again with --backup {attempt.backup}"
+            yield Finding("", "a restore has not finished", evidence, hint, Severity.WARNING)
+
+
+def _of_part(kind: type[Part], backups: Sequence[Backup], limits: Thresholds, now: datetime) -> Iterator[Finding]:
+    """Yield the findings about a part. `backups`: the routine ones that were to save it, the oldest first."""
+    part = kind.name
+    if not backups:
+        yield Finding(part, "was never backed up", "no backup has this part", MAKE, Severity.WARNING)
+        return
+    last = choosing.last(backups, [part], {})
+    shortcoming = backups[-1].manifest.health(part).shortcoming
+    evidence, hint = f"{backups[-1].id}: {shortcoming}", f"fix the cause, then {MAKE}"
+    if last is None:
+        yield Finding(part, "no usable backup", evidence, hint)
+        return
+    yield _aged(part, "the last backup", now - last.manifest.started, limits.backup_hours, last.id, MAKE)
+    if shortcoming:
+        yield Finding(part, "the newest backup is not whole", evidence, hint, Severity.WARNING)
+    if part in refuted(last):  # a later proof of an older backup must not hide this
+        yield _proved(part, [last], limits, now)
+    elif kind.prove is not Part.prove:
+        yield _proved(part, backups, limits, now)
+
+
+def _proved(part: str, backups: Sequence[Backup], limits: Thresholds, now: datetime) -> Finding:
+    """Return the latest verdict about a part in these backups. A success that is dated in the future does not count."""
+    proofs = [(proof, backup) for backup in backups if (proof := proofs_of(backup).get(part))]
+    proofs.sort(key=lambda pair: pair[0].time, reverse=True)
+    for proof, backup in proofs:
+        evidence = f"{backup.id}, in the record {proof.record}"
+        if proof.result is ProofResult.DIFFERS:
+            return Finding(part, "the last proof of a restore failed", evidence, "read that record")
+        if proof.result is ProofResult.EQUAL and proof.time <= now + CLOCK_SKEW:
+            return _aged(part, "the last proved restore", now - proof.time, 24 * limits.proof_days, evidence, PROVE)
+    attempts = (f"{proof}, in the record {proof.record}" for proof, _ in proofs)
+    evidence = next(attempts, f"{plural(len(backups), 'backup')} with this part")
+    return Finding(part, "no restore was proved", evidence, PROVE, Severity.WARNING)
 
 
 def _rebuilding(store: Store, hosts: Hosts) -> Iterator[Finding]:
@@ -69,8 +126,8 @@ def _rebuilding(store: Store, hosts: Hosts) -> Iterator[Finding]:
         yield Finding("", "hosts that could be rebuilt", f"{first(whole, 20)}, from {backup.id}", "", Severity.OK)
 
 
-def _aged(what: str, age: timedelta, hours: float, evidence: str, hint: str) -> Finding:
+def _aged(part: str, what: str, age: timedelta, hours: float, evidence: str, hint: str) -> Finding:
     evidence = f"{humanize.naturaltime(age)}: {evidence}"
     if age.total_seconds() >= hours * 3600:
-        return Finding("", f"{what} is too old", evidence, hint, Severity.WARNING)
-    return Finding("", f"{what} is recent", evidence, "", Severity.OK)
+        return Finding(part, f"{what} is too old", evidence, hint, Severity.WARNING)
+    return Finding(part, f"{what} is recent", evidence, "", Severity.OK)

@@ -1,0 +1,81 @@
+"""Remove backups from a store that is locked. Everything is checked before the first one goes."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from typing import TYPE_CHECKING
+
+from runbook.errors import BackupError
+from runbook.records import files
+from runbook.store.backup import Backup
+from runbook.store.blobs import writing
+from runbook.store.layout import BACKUP_NAME, TIME
+from runbook.store.retention import Retention
+from runbook.wording import first
+
+if TYPE_CHECKING:
+    from runbook.store.store import Store
+
+
+def remove(store: Store, names: Collection[str], losing: Mapping[str, Collection[str]]) -> int:
+    """Do what `Store.remove` describes, which holds the lock."""
+    readable, damaged = store.backups()
+    if unknown := set(names) - set(store.ids()):
+        raise BackupError(f"{store.root}: no backup {min(unknown)}", "list the backups")
+    if unreadable := damaged.keys() - set(names):
+        raise BackupError(damaged[min(unreadable)].message, "remove it too: its files cannot be determined")
+    retention = store.retention(readable)
+    for name in names:
+        _require_removable(name, retention, losing.get(name, ()))
+    kept = [backup for backup in readable if backup.id not in names]
+    for name in damaged:  # the error may be temporary, and its files may be intact
+        if not _is_followed(name, kept):
+            hint = f"make another one first, or delete {store.root / 'backups' / name} yourself"
+            raise BackupError(f"{name} cannot be read, and may be the last complete backup of its site", hint)
+    needed = [backup for backup in kept if backup.id in retention.protected or backup.id in retention.last_copies]
+    _require_intact([backup for backup in needed if backup.manifest.is_routine])
+    return _delete(store, names, kept)
+
+
+def _require_removable(name: str, retention: Retention, losing: Collection[str]) -> None:
+    hint = "nothing was removed; run `runbook backup prune` again"
+    if name in retention.protected:
+        raise BackupError(f"{name} must stay: {retention.protected[name]}", hint)
+    if items := sorted(set(retention.last_copies.get(name, ())).difference(losing)):
+        raise BackupError(f"{name} has the last copy of {first(items, 5)}", hint)
+
+
+def _is_followed(name: str, others: Sequence[Backup]) -> bool:
+    """Return whether one of `others` is a later complete backup of the site in a name. False if it names no site."""
+    match = BACKUP_NAME.fullmatch(name)
+    if match is None:
+        return False
+    of_site = (other.manifest for other in others if other.manifest.site == match["site"])
+    return any(f"{manifest.started:{TIME}}" > match["time"] and manifest.is_regular for manifest in of_site)
+
+
+def _require_intact(backups: Sequence[Backup]) -> None:
+    """Raise BackupError if one of the backups that replace others is damaged. A shared file is read once."""
+    intact: set[str] = set()
+    for backup in backups:
+        unread = {entry.stored: name for name, entry in backup.manifest.entries.items() if entry.stored not in intact}
+        if faults := backup.faults(unread.values()):
+            message = f"{backup.id}, which no later backup replaces, is damaged: {first(sorted(faults), 3)}"
+            raise BackupError(message, f"make another one first; if that does not help, delete {backup.directory}")
+        intact.update(unread)
+
+
+def _delete(store: Store, names: Collection[str], kept: Sequence[Backup]) -> int:
+    blobs = store.blobs
+    with writing(store.root):
+        blobs.clear_temporary()
+        for name in names:  # first out of sight, so that no backup is listed with files missing
+            (store.root / "backups" / name).rename(blobs.temporary / name)
+        files.sync_directory(store.root / "backups")
+        blobs.clear_temporary()
+        unused = blobs.unused(entry.stored for backup in kept for entry in backup.manifest.entries.values())
+        freed = sum(path.stat().st_size for path in unused)
+        for path in unused:
+            path.unlink()
+        blobs.tidy_index()
+    return freed

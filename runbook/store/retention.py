@@ -1,0 +1,148 @@
+"""Decide, for each part by itself, which backups must stay, and which have the last copy of an item."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+
+from runbook.store import choosing
+from runbook.store.attempts import RestoreAttempt
+from runbook.store.backup import Backup
+from runbook.store.health import PartHealth
+from runbook.store.proofs import refuted
+
+
+@dataclass(frozen=True)
+class Retention:
+    """What the removal of each backup would cost, by its name. A backup that is in neither mapping is replaced.
+
+    protected: the reason for each backup that is never removed.
+    last_copies: the items that a backup holds and no later one does. It is removed only with consent to their loss.
+    """
+
+    protected: dict[str, str]
+    last_copies: dict[str, list[str]]
+
+    @classmethod
+    def of(cls, backups: Sequence[Backup], attempts: Iterable[RestoreAttempt]) -> Retention:
+        """Return the retention of all backups of a store, which are given the oldest first."""
+        protected = {}
+        last_copies: dict[str, list[str]] = {}
+        for site in {backup.manifest.site for backup in backups}:
+            history = _SiteHistory([backup for backup in backups if backup.manifest.site == site])
+            protected.update(history.protected())
+            for part in history.parts:
+                for name, items in history.last_copies(part):
+                    last_copies.setdefault(name, []).extend(items)
+        for backup in backups:
+            if backup.manifest.is_future:
+                protected[backup.id] = "it is dated in the future, so its age is unknown; it replaces no other backup"
+        for attempt in attempts:
+            protected[attempt.backup] = "its restore has not finished"
+            for name in attempt.saved:
+                protected[name] = f"it undoes the restore of {attempt.backup}, which has not finished"
+        return cls(protected, last_copies)
+
+
+class _SiteHistory:
+    """The backups of one site, the oldest first."""
+
+    def __init__(self, backups: Sequence[Backup]) -> None:
+        self._backups = backups
+        self._refuted = {backup.id: refuted(backup) for backup in backups}
+        self.parts = sorted({part for backup in backups for part in backup.manifest.parts})
+
+    def protected(self) -> dict[str, str]:
+        """Return the reason for each backup that has the newest good copy of a part, or of several parts together."""
+        reasons = dict.fromkeys(self._widest(), "no later backup has all its parts, and a restore reads one backup")
+        parts: dict[str, dict[str, list[str]]] = defaultdict(lambda: defaultdict(list))
+        for part in self.parts:
+            for name, kind in self._newest_copies(part).items():
+                parts[name][kind].append(part)
+        for name, kinds in parts.items():
+            reasons[name] = "it has " + "; ".join(kind.format(", ".join(own)) for kind, own in kinds.items())
+        return reasons
+
+    def last_copies(self, part: str) -> Iterator[tuple[str, list[str]]]:
+        """Yield each backup that has items of a part which no later routine backup has, with these items.
+
+        A copy whose proof failed replaces only others whose proof failed.
+        """
+        in_any, in_trusted = _HeldItems(), _HeldItems()
+        for backup, health in self._copies(part):
+            is_refuted = part in self._refuted[backup.id]
+            later = in_any if is_refuted else in_trusted
+            if items := later.missing(part, health):
+                yield backup.id, items
+            if backup.manifest.is_routine:
+                in_any.add(health)
+                if not is_refuted:
+                    in_trusted.add(health)
+
+    def _copies(self, part: str) -> Iterator[tuple[Backup, PartHealth]]:
+        """Yield the usable copies of a part, the newest first."""
+        for backup in reversed(self._backups):
+            if (health := backup.manifest.health(part)).is_usable:
+                yield backup, health
+
+    def _newest_copies(self, part: str) -> dict[str, str]:
+        """Return the backups that are the newest of a kind, each with a description that has `{}` for the part."""
+        found: set[str] = set()
+        newest = {}
+        for backup, health in self._copies(part):
+            if not backup.manifest.is_routine:
+                continue
+            is_trusted = part not in self._refuted[backup.id]
+            is_filled = is_trusted and health.has_content
+            kinds = {
+                "the newest whole copy of {}": health.is_whole,
+                "the newest copy of {}": True,
+                "the newest whole copy of {} whose proof has not failed": is_trusted and health.is_whole,
+                "the newest copy of {} whose proof has not failed": is_trusted,
+                "the newest whole copy of {} that is not empty": is_filled and health.is_whole,
+                "the newest copy of {} that is not empty": is_filled,
+            }
+            if new := [kind for kind, applies in kinds.items() if applies and kind not in found]:
+                newest[backup.id] = new[0]
+                found.update(new)
+        if last := choosing.last(self._backups, [part], {}):
+            newest.setdefault(last.id, "the copy of {} that a restore takes")
+        return newest
+
+    def _widest(self) -> Iterator[str]:
+        """Yield the routine backups whose usable parts, or whole parts, no later one has together."""
+        usable_later: list[set[str]] = [set()]
+        whole_later: list[set[str]] = [set()]
+        for manifest in (backup.manifest for backup in reversed(self._backups) if backup.manifest.is_routine):
+            healths = {part: manifest.health(part) for part in manifest.parts.keys() - self._refuted[manifest.id]}
+            usable = {part for part, health in healths.items() if health.is_usable}
+            whole = {part for part, health in healths.items() if health.is_whole}
+            for parts, later in ((usable, usable_later), (whole, whole_later)):
+                if not any(parts <= others for others in later):
+                    later.append(parts)
+                    yield manifest.id
+
+
+class _HeldItems:
+    """The items that any of several copies of a part holds."""
+
+    def __init__(self) -> None:
+        self._holds: set[str] = set()
+        self._filled: set[str] = set()
+        self._unlisted: set[str] = set()
+
+    def add(self, health: PartHealth) -> None:
+        self._holds |= health.holds
+        self._filled |= health.filled
+        self._unlisted.add(health.unlisted)
+
+    def missing(self, part: str, health: PartHealth) -> list[str]:
+        """Return the items of a further copy that none of these holds, or that all of these hold empty."""
+        gone = health.holds - self._holds
+        emptied = health.filled - self._filled - gone
+        items = [f"{part}: {item}" for item in sorted(gone)]
+        items += [f"{part}: {item} (empty in later backups)" for item in sorted(emptied)]
+        if health.unlisted and health.unlisted not in self._unlisted:
+            items.append(f"{part}: possibly items that a manifest of format 1 does not name")
+        return items

@@ -1,0 +1,152 @@
+"""The health and the proof of each part: which backup is `last`, and what the commands and the daily check show."""
+
+from __future__ import annotations
+
+import re
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from typing import Any
+
+import pytest
+from fake_marathon import parameters
+from stored_backups import CORRUPT, DEAD, DROPPED, ORDERS, USERS, WHOLE, command, made
+
+from runbook.errors import BackupError
+from runbook.operations.backup.database import DatabasePart
+from runbook.operations.cluster_check import backups
+from runbook.operations.cluster_check.thresholds import Thresholds
+from runbook.remote.hosts import Hosts
+from runbook.site import Site
+from runbook.store import Recipients, Store
+from runbook.store.attempts import RestoreAttempt
+from runbook.store.proofs import ProofResult, keep_proofs, proofs_of, refuted
+
+
+@pytest.fixture
+def store(tmp_path: Path) -> Store:
+    return Store.create(tmp_path / "backups")
+
+
+def test_last_is_decided_by_the_wanted_parts(store: Store, tmp_path: Path) -> None:
+    whole = made(store, 40, database=WHOLE, software={})
+    partial, future = made(store, 10, database=WHOLE, software=DEAD), made(store, -400, database=WHOLE)
+    made(store, 5, apps={})
+    made(store, 30, site="other", database=WHOLE)
+    assert store.find(parts=["database"]).id == partial.id
+    assert store.find(parts=["database", "software"]).id == whole.id
+    assert store.passed_over(whole, ["database", "software"]) == [
+        f"passed over the newer backup {partial.id}: software: {DEAD}; whole in it: database",
+        f"passed over the newer backup {future.id}: it is dated in the future",
+    ]
+    assert future.id in command("extract", store, "--part", "database", "--to", tmp_path / "out").stderr
+    assert (tmp_path / "out" / "content").read_text() == "10\n"
+
+
+@pytest.mark.parametrize("now", [DROPPED, CORRUPT])
+def test_a_selected_item_is_found_in_the_newest_backup_that_holds_it(store: Store, now: dict[str, Any]) -> None:
+    older, newer = made(store, 9, database=WHOLE), made(store, 1, database=now)
+    assert store.find(wanted={"database": ORDERS.__eq__}).id == older.id
+    assert store.find(wanted={"database": USERS.__eq__}).id == newer.id
+    assert store.find(parts=["database"]).id == (newer.id if now is DROPPED else older.id)
+    assert ORDERS in store.passed_over(older, ["database"])[0]
+    with pytest.raises(BackupError, match="no backup holds what is selected"):
+        store.find(wanted={"database": "table shop.typo".__eq__})
+
+
+def test_an_item_that_no_earlier_backup_holds_does_not_pin_last(store: Store) -> None:
+    made(store, 3, database=DROPPED)
+    newest = made(store, 1, database=CORRUPT)
+    assert (store.find().id, newest.manifest.complete) == (newest.id, False)
+
+
+def test_a_damaged_backup_of_another_site_or_of_the_future_does_not_hide_last(store: Store) -> None:
+    last = made(store, 3, apps={})
+    for damaged in (made(store, 1, site="other", apps={}), made(store, -9, apps={})):
+        (damaged.directory / "manifest.json").unlink()
+    assert store.find("last", "test").id == last.id
+
+
+def test_the_previous_copy_is_a_routine_one_of_the_same_site(store: Store) -> None:
+    made(store, 5, database=WHOLE)
+    previous = made(store, 4, database=CORRUPT, software=DEAD)
+    made(store, 3, database=WHOLE, before="another")
+    made(store, 2, database=WHOLE, site="a-test")
+    made(store, -9, database=WHOLE)
+    with store.writer("test", Recipients()) as writer:
+        assert writer.previous("database") == previous.manifest.health("database")
+        assert writer.previous("software") is None
+
+
+def test_a_proof_that_was_not_tried_erases_no_verdict(store: Store) -> None:
+    backup = made(store, 1, database=WHOLE, znodes={})
+    of_format_1 = {"time": "2016-05-01T00:00:00Z", "record": "old", "parts": ["database", "znodes"], "holds": False}
+    backup.annotate("proof", of_format_1)
+    assert refuted(backup) == {"database", "znodes"}
+    keep_proofs(backup, "second", {"database": ProofResult.EQUAL})
+    keep_proofs(backup, "third", dict.fromkeys(["database", "znodes", "apps"], ProofResult.NOT_TRIED))
+    assert {part: (proof.result, proof.record) for part, proof in proofs_of(backup).items()} == {
+        "database": ("equal", "second"),
+        "znodes": ("differs", "old"),
+        "apps": ("not tried", "third"),
+    }
+
+
+@pytest.mark.parametrize("name", ["list", "verify"])
+def test_the_commands_show_health_and_proof_of_each_part(store: Store, name: str) -> None:
+    backup = made(store, 2, database=CORRUPT, znodes={})
+    keep_proofs(backup, "record", {"database": ProofResult.DIFFERS, "znodes": ProofResult.NOT_TRIED})
+    made(store, 1, apps={}, before=backup.id, during="FIRST")
+    output = command(name, store).output
+    assert "partial: database not whole" in output
+    assert re.search(r"proof failed \S+: database; proof not tried \S+: znodes", output)
+    assert "taken during an unfinished restore (the earlier state is in FIRST)" in output
+
+
+def test_extract_joins_entries_but_writes_nothing_outside(store: Store, tmp_path: Path) -> None:
+    made(store, 2, database={"joined": {"../../outside": ["database/content"]}})
+    options = "--part", "database", "--to", tmp_path / "out"
+    assert (command("extract", store, *options).exit_code, list(tmp_path.iterdir())) == (1, [store.root])
+    made(store, 1, database={"joined": {"dump.sql": ["database/content"] * 2}})
+    assert command("extract", store, *options).exit_code == 0
+    assert (tmp_path / "out" / "dump.sql").read_text() == "1\n1\n"
+
+
+@pytest.fixture
+def with_mysql(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(DatabasePart, "applies", lambda self: True)
+
+
+def checked(store: Store, subject: str, days_later: int = 0) -> list[str]:
+    """Return the causes of the daily check's findings about a subject."""
+    now = datetime.now(UTC) + timedelta(days=days_later)
+    with Hosts.of(Site.parse(parameters(5), Path("test.yml"))) as hosts:
+        findings = backups.findings(hosts, Thresholds.of({"backups": str(store.root)}), now)
+        return [finding.cause for finding in findings if finding.subject == subject]
+
+
+@pytest.mark.usefixtures("with_mysql")
+def test_the_daily_check_gives_the_age_of_each_part(store: Store) -> None:
+    assert checked(store, "") == ["no usable backup"]
+    old = made(store, 90, database=WHOLE)
+    made(store, 0.1, apps={}, database=CORRUPT, configuration=DEAD)
+    made(store, -400, database=WHOLE)
+    RestoreAttempt("test", old.id, datetime.now(UTC), {"database": ()}).keep(store)
+    assert checked(store, "apps") == ["the last backup is recent"]
+    assert checked(store, "database")[:2] == ["the last backup is too old", "the newest backup is not whole"]
+    assert checked(store, "configuration") == ["no usable backup"]
+    assert checked(store, "parameters") == ["was never backed up"]
+    assert checked(store, "")[:2] == ["a backup is dated in the future", "a restore has not finished"]
+
+
+@pytest.mark.usefixtures("with_mysql")
+def test_the_daily_check_gives_the_proof_of_each_part(store: Store) -> None:
+    older, last = made(store, 2, database=WHOLE), made(store, 1, database=WHOLE)
+    keep_proofs(last, "record", {"database": ProofResult.NOT_TRIED})
+    assert checked(store, "database")[-1] == "no restore was proved"
+    keep_proofs(older, "record", {"database": ProofResult.EQUAL})
+    assert checked(store, "database")[-1] == "the last proved restore is recent"
+    assert checked(store, "database", 32)[-1] == "the last proved restore is too old"
+    assert checked(store, "database", -1)[-1] == "no restore was proved"
+    keep_proofs(last, "record", {"database": ProofResult.DIFFERS})
+    keep_proofs(older, "record", {"database": ProofResult.EQUAL})
+    assert checked(store, "database")[-1] == "the last proof of a restore failed"
