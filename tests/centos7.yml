@@ -123,7 +123,8 @@ programs:
   dmesg: {short: "CcDdEeFf:HhkLl:n:PrSs:TtuVwx", long: "", source: "util-linux v2.23, sys-utils/dmesg.c"}
   gzip: {short: "cdfhlLnNqrS:tvV123456789", long: "", source: "gzip 1.5, gzip(1) (no -k: 1.6)"}
   getent: {short: "s:i", long: "", source: "glibc 2.17, getent(1)"}
-  tar: {short: "cxzphPf:C:T:", long: "strip-components= no-same-owner numeric-owner hard-dereference null transform=", source: "tar 1.26, tar(1)"}
+  tar: {short: "cxzphPf:C:T:", long: "strip-components= no-same-owner numeric-owner hard-dereference exclude= format= pax-option= sparse sparse-version= xattrs xattrs-include= null transform=", source: "tar 1.26, tar(1); Red Hat's tar.spec (tar-1.26-xattrs.patch)"}
+  setfacl: {short: "b", long: "", source: "acl 2.2.51, setfacl(1)"}
   getconf: {short: "", long: "", source: "glibc 2.17, getconf(1)"}
   getent: {short: "", long: "", source: "glibc 2.17, getent(1)"}
   hostname: {short: "sfdiIA", long: "short fqdn domain ip-address all-ip-addresses all-fqdns", source: "CentOS 7's hostname 3.13, hostname(1)"}

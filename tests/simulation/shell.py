@@ -20,6 +20,7 @@ from runbook.services.common.daemon import AllowUnitStart, BlockUnitStart
 from runbook.services.common.daemon_drift import StrayDaemons
 from runbook.services.common.flag_directory import FlagDirectory
 from runbook.services.common.flags import ForeignFlags
+from runbook.services.marathon.restore_guard import IS_BLOCKED, BlockStartForRestore
 from runbook.services.mesos.flags import ListFlag
 from runbook.services.mesos.packaging import SlavePackaging
 from runbook.services.mesos.reset import EndLeftoverTasks, EndSlaveTasks, ResetSlaveMetadata, StopSlave
@@ -49,7 +50,7 @@ from .network import EPOCH, NotModelled
 
 SETTLED = (
     *(AllowUnitStart, BlockUnitStart, ContainerDirectory, FlagDirectory, ForeignFlags, Image, PackagedUnit),
-    *(ClosedToOthers, RetiredSecrets, SlavePackaging, StrayDaemons, SafePaths),
+    *(BlockStartForRestore, ClosedToOthers, RetiredSecrets, SlavePackaging, StrayDaemons, SafePaths),
 )
 """Steps about things that the model lacks. They never find a difference."""
 
@@ -242,7 +243,7 @@ def answer(cluster: Cluster, host: Host, script: str) -> str:
         return "data\n" if path[1] in host.data else ""
     if script == "systemctl show -p ActiveState marathon":
         return f"ActiveState={'active' if cluster.stored is None else 'inactive'}\n"
-    if script == ":":
+    if script in (":", IS_BLOCKED):
         return ""
     raise NotModelled(f"the script\n{script}")
 

@@ -35,7 +35,7 @@ from runbook.hashing import sha256
 from runbook.operations.adopt import mistakes as adopt_mistakes
 from runbook.operations.adopt import survey as adopt_survey
 from runbook.operations.backup import configuration as backup_configuration
-from runbook.operations.backup import data as backup_data
+from runbook.operations.backup import data_directory as backup_data
 from runbook.operations.backup import scratch_zookeeper, znodes
 from runbook.operations.backup.software import archives as software_archives
 from runbook.operations.backup.software import inventory as software_inventory
@@ -75,7 +75,7 @@ from runbook.services.docker import steps as docker_steps
 from runbook.services.docker import tables as docker_tables
 from runbook.services.docker import workload as docker_workload
 from runbook.services.docker.saved_images import undeclared_images
-from runbook.services.marathon import stalls, temporary
+from runbook.services.marathon import restore_guard, stalls, temporary
 from runbook.services.marathon import steps as marathon_steps
 from runbook.services.marathon.chapter import MarathonChapter
 from runbook.services.marathon.recovery import CrashDrill
@@ -207,6 +207,8 @@ def steps_of(site: Site) -> Iterator[Step]:
     yield ResetSlaveMetadata("/var/lib/mesos", "1-S0", (Incompatibility("port", "1", "2"),), ("t",))
     yield EndSlaveTasks(("/var/lib/mesos",), "1-S0")
     yield EndLeftoverTasks(("/var/lib/mesos", "/tmp/mesos"))
+    yield restore_guard.BlockStartForRestore()
+    yield restore_guard.AllowStartAfterRestore()
     yield marathon_steps.install(site)
     yield from marathon_steps.drift(site)
     for host in site.hosts:
@@ -395,6 +397,7 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
         "operations.adopt.mistakes.left_behind": ask(lambda hosts: list(adopt_mistakes.left_behind(site, hosts))),
         "operations.adopt.survey._daemons": lambda: adopt_survey.daemon_steps(site)["marathon"].probe(),
         "operations.adopt.survey.survey": lambda: f"(\n{adopt_survey.HOST}\n)\n{adopt_survey.CONTAINERS}",
+        "operations.backup.znodes.MarathonZnodes._blocks": lambda: restore_guard.IS_BLOCKED,
         "operations.backup.znodes.MarathonZnodes._is_stopped": lambda: znodes.UNIT_STATE,
         "operations.cluster_check.chapter.ClusterCheck._judged": lambda: (
             check_zookeeper.QUESTION + check_hosts.question(site)
@@ -526,7 +529,7 @@ def _of_software() -> Iterator[tuple[str, str]]:
 def _streamed_data(site: Site) -> Mapping[str, str]:
     """Return the scripts that save and restore the database, configuration and data directories."""
     server = ContainedServer(cast(Any, None), ID, 3306, mysql_client.Account("root", Secret("secret")))
-    directory = backup_data.AppDirectory("node1", "/opt/a b", "/wiki")
+    directory = backup_data.AppDirectory("node1", "/opt/a b")
     return {
         "query of MySQL": server.query_script("SELECT 1;"),
         "dump": server.dump_script(ServerTables(("x",), ()), lock=False),
@@ -536,8 +539,11 @@ def _streamed_data(site: Site) -> Mapping[str, str]:
         "archive of the configuration": backup_configuration.archive_script(site),
         "state of a data directory": directory.examine_script(),
         "users of a data directory": backup_data.MOUNTS,
-        "archive of a data directory": directory.archive_script(),
+        "archive of a data directory": BEATING + directory.archive_script(),
         "unpacking of a data directory": with_input(directory.unpack_script()),
+        "size of a data directory": directory.usage_script(),
+        "mark of a data directory": directory.mark_script(),
+        "end of the mark of a data directory": directory.unmark_script(),
         "swap of a data directory": directory.swap_script(datetime(2026, 1, 1, tzinfo=UTC)),
     }
 

@@ -11,11 +11,12 @@ from pathlib import Path
 
 import pytest
 from backup_parts import restored, saved, summaries
-from fleet import Fleet
+from fleet import Fleet, running
 
 from runbook.errors import BackupError
 from runbook.operations.backup import configuration
 from runbook.operations.backup.addresses import ENTRY
+from runbook.operations.backup.archives import checked
 from runbook.operations.backup.configuration import ConfigurationPart
 from runbook.operations.backup.selection import BackupSelection
 from runbook.remote.hosts import Hosts
@@ -86,6 +87,7 @@ def test_contents_and_modes_come_back(part: ConfigurationPart, etc: Path, tmp_pa
     assert "otter" not in diffs
     assert "heron" not in diffs
     assert len(plan.requests[0].rows) == 7
+    assert all(difference.waits for difference in plan.differences), "the steps have counted these changes"
     assert {name: (etc / name).read_text() for name in FILES} == FILES
     assert plan.notes == (f"node1: files that are not in the backup are kept: {etc}/mesos-master/later",)
 
@@ -118,8 +120,10 @@ def test_nothing_is_written_through_a_link(part: ConfigurationPart, etc: Path, t
     backup = saved(part, tmp_path / "store")
     (etc / name).rename(tmp_path / "elsewhere")
     (etc / name).symlink_to(tmp_path / "elsewhere")
-    with pytest.raises(BackupError, match=f"{name} is a link to"):
-        part.plan(backup)
+    (etc / "hdp/zoo.cfg").unlink()
+    plan = part.plan(backup)
+    assert f"{name} is a link to" in plan.differences[-1].obstacle
+    assert [step.path for step in plan.steps["node1"]] == [f"{etc}/conf/zoo.cfg"]
 
 
 def archive_of(*members: tuple[str, bytes]) -> bytes:
@@ -157,7 +161,64 @@ def test_unknown_paths_and_links_are_left_alone(part: ConfigurationPart, etc: Pa
     assert sum("is left alone" in note for note in plan.notes) == 2
 
 
-def test_host_that_cannot_be_read_fails_the_part(part: ConfigurationPart, fleet: Fleet, tmp_path: Path) -> None:
-    fleet["node1"].program("tar", "echo 'tar: Input/output error' >&2; exit 2")
-    with pytest.raises(BackupError, match=r"node1: .* Input/output error"):
-        saved(part, tmp_path / "store")
+@pytest.mark.parametrize(
+    ("tar", "reason"), [("echo 'Input/output error' >&2; exit 2", "Input/output error"), ("echo x", "not a whole tar")]
+)
+def test_host_that_cannot_be_read_is_lacking(
+    part: ConfigurationPart, fleet: Fleet, tmp_path: Path, tar: str, reason: str
+) -> None:
+    fleet["node1"].program("tar", tar)
+    backup = saved(part, tmp_path / "store")
+    assert reason in backup.manifest.parts["configuration"]["lacks"]["host node1"]
+    assert not backup.names("configuration/")
+
+
+def test_dead_host_fails_alone(part: ConfigurationPart, etc: Path, tmp_path: Path) -> None:
+    (tmp_path / "pair").mkdir()
+    with running(tmp_path / "pair", 2) as pair, pair.hosts() as hosts:
+        site = hosts.site.model_copy(update={"zookeeper": part.site.zookeeper})
+        both = ConfigurationPart(replace(hosts, site=site), BackupSelection())
+        whole = saved(both, tmp_path / "store")
+        (etc / "mesos-master/quorum").unlink()
+        plan = both.plan(whole)
+        pair["node1"].stop()
+        assert list(both.restore(whole, plan)) == ["host node1"]
+        assert (etc / "mesos-master/quorum").exists()
+        (left,) = both.compare(whole)
+        assert left.subject == "host node1"
+        assert left.obstacle.endswith("then restore with --hosts node1")
+
+        partial = saved(both, tmp_path / "store")
+        summary = partial.manifest.parts["configuration"]
+        assert (summary["holds"], list(summary["lacks"])) == (["host node2"], ["host node1"])
+        assert "has no configuration of node1 (" in both.plan(partial).notes[0]
+
+
+def test_block_of_a_start_is_neither_saved_nor_restored(
+    part: ConfigurationPart, etc: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    assert "--exclude=etc/systemd/system/marathon.service.d/runbook-restoring.conf" in configuration.archive_script(
+        part.site
+    )
+    block = etc / "docker/held.conf"
+    block.touch()
+    earlier = saved(part, tmp_path / "store")
+    monkeypatch.setattr(configuration, "_START_BLOCKS", (str(block),))
+    assert b"held.conf" not in saved(part, tmp_path / "store").read(ARCHIVE)
+    block.unlink()
+    assert part.compare(earlier) == ()
+
+
+def test_archive_that_is_cut_or_damaged_does_not_pass() -> None:
+    file = io.BytesIO()
+    with tarfile.open(fileobj=file, mode="w") as archive:
+        for name in "ab":
+            member = tarfile.TarInfo(name)
+            member.size = 300
+            archive.addfile(member, io.BytesIO(b"x" * 300))
+    whole = file.getvalue()
+    assert b"".join(checked([whole[:700], b"", whole[700:]], "it")) == whole
+    cut = [whole[:length] for length in range(0, 2560, 128)]
+    for damaged in (*cut, whole + b"an error", whole[:1024] + b"c" + whole[1025:]):
+        with pytest.raises(BackupError, match="it: not a whole tar archive"):
+            list(checked([damaged], "it"))

@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+import os
+import shutil
+import struct
+import subprocess
 from collections.abc import Iterator
 from contextlib import nullcontext
 from pathlib import Path
@@ -13,12 +17,16 @@ from backup_parts import restored, saved, summaries
 from fleet import Fleet
 from sshserver import SshServer
 
-from runbook.errors import BackupError, CheckFailed, NotReady
+from runbook.errors import BackupError, CheckFailed, HostUnreachable, NotReady, StepFailed
+from runbook.operations.backup import data as data_part
 from runbook.operations.backup.data import DataPart
 from runbook.operations.backup.selection import BackupSelection
 from runbook.services.marathon.client import Marathon
 from runbook.services.mysql import scratch
-from runbook.store import Backup
+from runbook.store import Backup, Recipients, Store
+
+HOSTS = 2
+TAR = shutil.which("tar")
 
 
 @pytest.fixture
@@ -33,13 +41,20 @@ def directory(tree: Path) -> Path:
 
 
 @pytest.fixture
-def app(directory: Path, monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
-    """The only app of Marathon. It is tied to the host, and stopped."""
+def apps(monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
+    """The apps of Marathon, by id."""
+    apps: dict[str, Any] = {}
+    monkeypatch.setattr(Marathon, "of", lambda site: nullcontext(SimpleNamespace(find=apps.get)))
+    return apps
+
+
+@pytest.fixture
+def app(directory: Path, apps: dict[str, Any]) -> dict[str, Any]:
+    """An app that is tied to the first host, and stopped."""
     volumes = [{"containerPath": "/data", "hostPath": str(directory), "mode": "RW"}]
     app = {"id": "/wiki", "instances": 0, "tasks": [], "container": {"volumes": volumes}}
     app["constraints"] = [["hostname", "CLUSTER", "127.0.0.1"]]
-    marathon = SimpleNamespace(app=lambda name: app, find=lambda name: app)
-    monkeypatch.setattr(Marathon, "of", lambda site: nullcontext(marathon))
+    apps["/wiki"] = app
     return app
 
 
@@ -47,6 +62,7 @@ def app(directory: Path, monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
 def part(fleet: Fleet, server: SshServer, app: dict[str, Any]) -> Iterator[DataPart]:
     for name in ("docker", "sync"):
         server.program(name, "")
+        fleet["node2"].program(name, "")
     with fleet.hosts() as hosts:
         yield DataPart(hosts, BackupSelection(data=("/wiki",)))
 
@@ -61,7 +77,7 @@ def backup(part: DataPart, directory: Path, tmp_path: Path) -> Backup:
 
 
 def test_directory_is_moved_aside_and_restored(part: DataPart, backup: Backup, directory: Path) -> None:
-    assert summaries(restored(part, backup)) == {f"data {directory}": "move aside and restore"}
+    assert summaries(restored(part, backup)) == {f"data node1:{directory}": "move aside and restore"}
     (aside,) = set(directory.parent.iterdir()) - {directory}
     assert aside.name.startswith("data.before-restore-")
     assert (aside / "later").read_text() == "later"
@@ -72,7 +88,7 @@ def test_directory_is_moved_aside_and_restored(part: DataPart, backup: Backup, d
 
 def test_missing_directory_is_created(part: DataPart, backup: Backup, directory: Path, tmp_path: Path) -> None:
     directory.parent.rename(tmp_path / "gone")
-    assert summaries(restored(part, backup)) == {f"data {directory}": "create"}
+    assert summaries(restored(part, backup)) == {f"data node1:{directory}": "create"}
 
 
 @pytest.mark.parametrize("active", [{"instances": 1}, {"tasks": [{"id": "wiki.1"}]}])
@@ -137,7 +153,230 @@ def test_link_that_a_restored_directory_brings_is_not_followed(
     with pytest.raises(BackupError, match="a link now leads from there"):
         restored(part, backup)
     assert sorted(path.name for path in outside.rglob("*")) == ["inner", "later"]
-    assert summaries(restored(part, backup)) == {f"data {outside}/inner": "move aside and restore"}
+    assert summaries(restored(part, backup)) == {
+        f"data node1:{directory}": "finish the interrupted restore",
+        f"data node1:{outside}/inner": "move aside and restore",
+    }
+
+
+@pytest.fixture
+def second(part: DataPart, apps: dict[str, Any], tree: Path) -> Path:
+    """The directory of another selected app, on the second host."""
+    path = tree / "shop"
+    path.mkdir()
+    (path / "orders").write_text("saved")
+    place = {"container": {"volumes": [{"hostPath": str(path)}]}, "constraints": [["hostname", "CLUSTER", "127.0.0.2"]]}
+    apps["/shop"] = apps["/wiki"] | {"id": "/shop"} | place
+    part.selection = BackupSelection(data=("/wiki", "/shop"))
+    return path
+
+
+def set_attribute(path: Path, name: str, value: bytes) -> None:
+    try:
+        os.setxattr(path, name, value)
+    except OSError as error:
+        pytest.skip(f"this file system has no {name}: {error}")
+
+
+def acl_for(uid: int) -> bytes:
+    """Return an ACL that lets a further user read, in the form of Linux's posix_acl_xattr.h."""
+    entries = [(0x01, 7, -1), (0x02, 4, uid), (0x04, 5, -1), (0x10, 5, -1), (0x20, 0, -1)]
+    return struct.pack("<I", 2) + b"".join(struct.pack("<HHi", *entry) for entry in entries)
+
+
+def test_sparse_file_stays_sparse_and_is_stored_once(part: DataPart, directory: Path, tmp_path: Path) -> None:
+    """Hashing the holes of this terabyte would outlast the limit of a test."""
+    image = directory / ("磁盘" * 30)
+    with image.open("wb") as file:
+        file.seek(2**39 - 3)
+        file.write(b"middle")
+        file.truncate(2**40)
+    backup = saved(part, tmp_path / "store")
+    (entry,) = backup.names("data/")
+    assert backup.entry(entry).size < 8 << 20
+    os.utime(image, ns=(1, image.stat().st_mtime_ns))
+    assert saved(part, tmp_path / "store").entry(entry).sha256 == backup.entry(entry).sha256
+    with image.open("r+b") as file:
+        file.write(bytes(100_000))
+    assert part.compare(backup) == ()
+    with image.open("r+b") as file:
+        file.write(b"x")
+    assert restored(part, backup).differences
+    assert image.stat().st_size == 2**40
+    assert image.stat().st_blocks * 512 < 8 << 20
+    with image.open("rb") as file:
+        assert os.pread(file.fileno(), 8, 2**39 - 4) == b"\0middle\0"
+
+
+def test_attributes_acls_times_and_odd_names_come_back(part: DataPart, directory: Path, tmp_path: Path) -> None:
+    def state() -> dict[Path, object]:
+        paths = [directory, *directory.rglob("*")]
+        names = {path: set(os.listxattr(path)) - {"security.selinux"} for path in paths}
+        return {path: (path.stat().st_mtime_ns, {key: os.getxattr(path, key) for key in names[path]}) for path in paths}
+
+    odd = directory / os.fsdecode("订单".encode("gbk"))
+    odd.touch()
+    set_attribute(odd, "user.origin", b"\xff\0\n=")
+    set_attribute(odd, "system.posix_acl_access", acl_for(54321))
+    set_attribute(directory / "sub", "system.posix_acl_default", acl_for(1))
+    set_attribute(directory, "system.posix_acl_default", acl_for(2))
+    if shutil.which("setfacl"):
+        set_attribute(directory.parent, "system.posix_acl_default", acl_for(3))
+    backup, before = saved(part, tmp_path / "store"), state()
+    os.removexattr(odd, "user.origin")
+    restored(part, backup)
+    assert state() == before
+
+
+def test_attributes_that_a_disk_drops_are_named(
+    part: DataPart, directory: Path, server: SshServer, tmp_path: Path
+) -> None:
+    set_attribute(directory / "twin", "user.origin", b"x")
+    backup = saved(part, tmp_path / "store")
+    shutil.rmtree(directory)
+    server.program("tar", f'exec {TAR} --xattrs-exclude=user.origin "$@"')
+    assert "not all ACLs" in part.restore(backup, part.plan(backup))[f"data node1:{directory}"]
+    assert (directory / "twin").exists()
+
+
+def test_archive_of_format_1_is_restored(part: DataPart, directory: Path, tmp_path: Path) -> None:
+    set_attribute(directory / "twin", "user.origin", b"x")
+    os.truncate(directory / "twin", 3_000_001)
+    archive = subprocess.check_output(["tar", "-cf", "-", "--hard-dereference", "--numeric-owner", "."], cwd=directory)
+    with Store.create(tmp_path / "store").writer("loopback", Recipients()) as writer:
+        writer.add(f"data/node1{directory}.tar", [archive], host="node1", path=str(directory), apps=["/wiki"])
+        backup = writer.finish()
+    assert part.compare(backup) == ()
+    os.truncate(directory / "twin", 3_000_002)
+    assert restored(part, backup).differences
+
+
+def test_files_that_tar_padded_or_lost_are_named(
+    part: DataPart, directory: Path, server: SshServer, tmp_path: Path
+) -> None:
+    """While tar is within the first of two large files, both are emptied and removed."""
+    server.program("rotate", 'cd "$DATA" && : > twin && rm twin sub/file*')
+    server.program(
+        "tar",
+        f'DATA="{directory}" exec {TAR} --checkpoint=20 "--checkpoint-action=exec=[ \\$TAR_CHECKPOINT != 20 ] || rotate" --sort=name "$@"',
+    )
+    backup = saved(part, tmp_path / "store")
+    (text,) = backup.manifest.uncovered
+    assert r"./sub/file\nname: File shrank" in text
+    assert "./twin: File removed" in text
+    assert "File shrank" in part.plan(backup).notes[0]
+
+
+@pytest.mark.parametrize("tar", [None, "exit 2", f'{TAR} "$@" | head -c 1536'], ids=["dead", "error", "cut"])
+def test_host_directory_and_app_fail_alone(
+    part: DataPart, directory: Path, second: Path, fleet: Fleet, tmp_path: Path, tar: str | None
+) -> None:
+    if tar:
+        fleet["node2"].program("tar", tar)
+    else:
+        fleet["node2"].stop()
+    part.selection = BackupSelection(data=("/gone", "/shop", "/wiki"))
+    backup = saved(part, tmp_path / "store")
+    summary = backup.manifest.parts["data"]
+    assert (summary["holds"], summary["apps"]) == ([f"data node1:{directory}"], ["/wiki"])
+    assert sorted(summary["lacks"]) == ["app /gone", f"data node2:{second}"]
+    assert [backup.entry(name).facts["apps"] for name in backup.names("data/")] == [["/wiki"]]
+
+
+def test_app_that_lacks_one_directory_is_not_whole(
+    part: DataPart, app: dict[str, Any], tree: Path, server: SshServer, tmp_path: Path
+) -> None:
+    (tree / "void").mkdir()
+    app["container"]["volumes"].append({"hostPath": f"{tree}/void"})
+    server.program("tar", f'case "$*" in (*/void*) exec {TAR} "$@";; esac; exit 2')
+    backup = saved(part, tmp_path / "store")
+    summary = backup.manifest.parts["data"]
+    assert (summary["apps"], summary["empty"]) == ([], [f"data node1:{tree}/void"])
+    assert part.plan(backup).notes == ("the backup has only some of the directories of /wiki",)
+
+
+def test_target_that_cannot_be_read_is_moved_aside(
+    part: DataPart, backup: Backup, directory: Path, server: SshServer
+) -> None:
+    server.program("tar", f'case "$*" in (*"/data .") [ ! -e "{directory}/later" ] || exit 2;; esac; exec {TAR} "$@"')
+    assert list(summaries(restored(part, backup)).values()) == ["cannot be read: move aside and restore"]
+
+
+def test_dead_host_is_refused_by_the_plan(part: DataPart, second: Path, backup: Backup, fleet: Fleet) -> None:
+    fleet["node2"].stop()
+    with pytest.raises(HostUnreachable, match="restore the rest: --data /wiki, then --without data"):
+        part.plan(backup)
+    part.selection = BackupSelection(data=("/wiki",))
+    restored(part, backup)
+
+
+def test_nothing_is_switched_until_all_is_unpacked_and_checked(
+    part: DataPart, directory: Path, second: Path, backup: Backup, fleet: Fleet
+) -> None:
+    (second / "orders").write_text("later")
+    fleet["node2"].program("tar", f'{TAR} "$@"; [ "$1" = -cf ] || printf wrong > "{second}.runbook-restoring/orders"')
+    with pytest.raises(StepFailed, match="differs from the backup after unpacking"):
+        restored(part, backup)
+    assert (directory / "later").exists()
+    assert not part.half_restored(backup)
+
+
+@pytest.mark.parametrize("scripts", range(1, 8))
+def test_rerun_continues_after_each_script(
+    part: DataPart, directory: Path, second: Path, backup: Backup, monkeypatch: pytest.MonkeyPatch, scripts: int
+) -> None:
+    """Both directories are unpacked, marked, switched, and unmarked."""
+    (second / "orders").write_text("later")
+    write, labels = data_part.write_stream, []
+
+    def killed(*arguments: Any, **options: Any) -> None:
+        write(*arguments, **options)
+        labels.append(arguments[3])
+        if len(labels) == scripts:
+            raise InterruptedError
+
+    monkeypatch.setattr(data_part, "write_stream", killed)
+    with pytest.raises(InterruptedError):
+        part.restore(backup, part.plan(backup))
+    assert bool(part.half_restored(backup)) is (scripts > 2)
+    restored(part, backup)
+    assert ((second / "orders").read_text(), (directory / "later").exists()) == ("saved", False)
+    assert sorted(path.name[:11] for path in second.parent.iterdir()) == ["data", "data.before", "shop", "shop.before"]
+
+
+def test_half_a_switch_is_no_backup(part: DataPart, second: Path, backup: Backup, fleet: Fleet, tmp_path: Path) -> None:
+    (second / "orders").write_text("later")
+    fleet["node2"].program("mv", f'[ "$1" = -nT ] && exec {shutil.which("mv")} "$@"')
+    with pytest.raises(StepFailed):
+        restored(part, backup)
+    half = saved(part, tmp_path / "store")
+    summary = half.manifest.parts["data"]
+    assert (summary["unfinished"], summary["apps"], list(summary["lacks"])) == (True, [], [f"data node2:{second}"])
+    with pytest.raises(BackupError, match="from the middle of a restore"):
+        DataPart(part.hosts, BackupSelection()).plan(half)
+    (fleet["node2"].home / "bin/mv").unlink()
+    assert list(summaries(restored(part, backup)).values()) == ["finish the interrupted restore", "create"]
+
+
+def test_directory_within_another_returns_with_it(
+    part: DataPart, app: dict[str, Any], directory: Path, tmp_path: Path
+) -> None:
+    app["container"]["volumes"].append({"hostPath": f"{directory}/sub"})
+    backup = saved(part, tmp_path / "store")
+    (directory / "sub/later").touch()
+    assert list(summaries(restored(part, backup))) == [f"data node1:{directory}"]
+    assert not (directory / "sub/later").exists()
+
+
+def test_directories_of_one_disk_need_room_together(
+    part: DataPart, app: dict[str, Any], directory: Path, server: SshServer, tmp_path: Path
+) -> None:
+    app["container"]["volumes"].append({"hostPath": str(shutil.copytree(directory, f"{directory}2", symlinks=True))})
+    backup = saved(part, tmp_path / "store")
+    shutil.rmtree(directory.parent)
+    server.program("df", "echo disk 9 9 4000")
+    with pytest.raises(CheckFailed, match=r"5\.\d MB needed"):
+        restored(part, backup)
 
 
 def test_backup_states_its_limits(part: DataPart, app: dict[str, Any], tmp_path: Path) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import shutil
 import socket
 import struct
 import threading
@@ -17,6 +18,7 @@ from typing import Any
 import pytest
 import zookeeper_daemon
 from fake_marathon import parameters
+from fleet import Fleet
 from kazoo.client import KazooClient
 from kazoo.exceptions import ConnectionLoss, ZookeeperError
 from kazoo.protocol.serialization import Exists
@@ -24,7 +26,7 @@ from kazoo.security import OPEN_ACL_UNSAFE, READ_ACL_UNSAFE, make_acl, make_dige
 from test_backup import FORMAT_1
 from test_backup_apps import saved
 
-from runbook.errors import BackupError, ServiceError, StepFailed
+from runbook.errors import BackupError, CheckFailed, ServiceError, StepFailed
 from runbook.operations.backup import znode_pipeline, znodes
 from runbook.operations.backup.part import RestorePlan
 from runbook.operations.backup.selection import BackupSelection
@@ -32,17 +34,17 @@ from runbook.operations.backup.znode_pipeline import ZnodePipeline
 from runbook.operations.backup.znode_tree import BATCH, SavedZnode, TreeChanged, ZnodeTree, parsed
 from runbook.operations.backup.znodes import MarathonZnodes
 from runbook.remote import routed_kazoo
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Mode
+from runbook.remote.checks import CheckOutcome, require
+from runbook.remote.hosts import Hosts, Output
 from runbook.remote.presence import Presence
+from runbook.remote.step import Change
 from runbook.secrets import Secret
 from runbook.services.common.zookeeper_session import session
+from runbook.services.marathon import restore_guard, steps
 from runbook.services.marathon.chapter import MarathonChapter
-from runbook.services.marathon.checks import Instances
-from runbook.services.marathon.client import InstanceView
+from runbook.services.zookeeper import process
 from runbook.site import Site
-from runbook.store import Store
+from runbook.store import Backup, Recipients, Store
 
 FRAMEWORK, OTHER = f"{uuid.UUID(int=1)}-0000", f"{uuid.UUID(int=2)}-0001"
 LISTED, LATER = f"web.{uuid.UUID(int=3)}", f"web.{uuid.UUID(int=4)}"
@@ -70,7 +72,24 @@ def zookeeper(port: int) -> Iterator[KazooClient]:
 
 
 @pytest.fixture
-def part(port: int) -> MarathonZnodes:
+def unit(monkeypatch: pytest.MonkeyPatch) -> SimpleNamespace:
+    """Marathon's unit on its only host."""
+    unit = SimpleNamespace(state="inactive", is_blocked=False)
+
+    def run(hosts: Hosts, script: str) -> dict[str, Output]:
+        return {"node1": Output(f"ActiveState={unit.state}\n" + "restoring=yes\n" * unit.is_blocked, status=0)}
+
+    def apply(hosts: Hosts, steps: list[object], name: str) -> None:
+        assert len(hosts) == 1
+        unit.is_blocked = steps == [restore_guard.BlockStartForRestore()]
+
+    monkeypatch.setattr(Hosts, "run", run)
+    monkeypatch.setattr(Hosts, "apply", apply)
+    return unit
+
+
+@pytest.fixture
+def part(port: int, unit: SimpleNamespace) -> MarathonZnodes:
     site = Site.parse(parameters(5).replace("client_port: 1", f"client_port: {port}"), Path("test.yml"))
     return MarathonZnodes(Hosts.of(site), BackupSelection())
 
@@ -173,16 +192,16 @@ def test_the_framework_id_must_fit(
 
 
 @pytest.mark.parametrize(
-    ("unit", "elects", "holds"), [("inactive", False, True), ("activating", False, False), ("failed", True, False)]
+    ("state", "elects", "holds"), [("inactive", False, True), ("activating", False, False), ("failed", True, False)]
 )
 def test_every_instance_must_be_stopped(
-    zookeeper: KazooClient, part: MarathonZnodes, monkeypatch: pytest.MonkeyPatch, unit: str, elects: bool, holds: bool
+    zookeeper: KazooClient, part: MarathonZnodes, unit: SimpleNamespace, state: str, elects: bool, holds: bool
 ) -> None:
-    monkeypatch.setattr(Hosts, "run_checked", lambda *_: {"node1": f"ActiveState={unit}\n"})
+    unit.state = state
     if elects:
         zookeeper.create("/marathon/leader/member_", b"elsewhere:8080", ephemeral=True, sequence=True)
     backup = Store.open(FORMAT_1).find()
-    (precondition,) = part.preconditions(backup, RestorePlan())
+    precondition, _ = part.preconditions(backup, RestorePlan(tuple(part.compare(backup))))
     assert precondition.probe().holds is holds
 
 
@@ -290,28 +309,39 @@ def test_an_error_that_kazoo_does_not_know_is_one_of_zookeeper() -> None:
 
 
 def test_chapter_4_starts_no_instance_on_half_a_state(
-    zookeeper: KazooClient, part: MarathonZnodes, mesos: dict[str, Any], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    zookeeper: KazooClient,
+    unit: SimpleNamespace,
+    part: MarathonZnodes,
+    mesos: dict[str, Any],
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     def cut(tree: ZnodeTree, given: Iterator[SavedZnode]) -> None:
         write(tree, islice(given, 3))
         raise ConnectionLoss
 
-    stopped = Instances({"node1": InstanceView("node1", "node1:8080", problem="refused")}, ())
-    chapter: Any = SimpleNamespace(site=part.site, mode=Mode.APPLY, _instances=lambda: stopped)
+    shown: list[CheckOutcome] = []
+    chapter: Any = SimpleNamespace(site=part.site, check=lambda claim, probe, deadline: shown.append(probe()))
+    service = steps.service(part.site, part.site.hosts[0])
+    _, is_whole = service.preconditions("node1", Change("start", actions=("start",)))
     backup, write = saved(part, tmp_path / "whole"), ZnodeTree.write
     zookeeper.create("/marathon/state/later")
     with monkeypatch.context() as patch:
         patch.setattr(ZnodeTree, "write", cut)
         with pytest.raises(ServiceError, match="ConnectionLoss"):
             part.restore(backup, part.plan(backup))
-    outcome = MarathonChapter._may_start(chapter, part.site.hosts[0])
+    assert (unit.is_blocked, part.half_restored(backup)) == (True, ("znodes",))
+    outcome = is_whole.probe()
+    MarathonChapter._show_unfinished_restore(chapter)
+    assert shown == [outcome]
     assert (outcome.holds, outcome.final) == (False, True)
     half = saved(part, tmp_path / "half")
     assert half.manifest.uncovered == ("Marathon's state: a restore of its znodes has not finished",)
-    assert (half.manifest.covers(backup.manifest), backup.manifest.covers(half.manifest)) == (False, True)
+    assert half.manifest.parts["znodes"]["unfinished"]
     part.restore(backup, part.plan(backup))
     assert part.compare(backup) == ()
-    assert MarathonChapter._may_start(chapter, part.site.hosts[0]).holds
+    assert is_whole.probe().holds
+    assert not unit.is_blocked
     with pytest.raises(BackupError, match="has half of Marathon's state"):
         part.plan(half)
 
@@ -339,3 +369,94 @@ def test_a_state_that_changes_after_it_was_saved_is_another_difference(
         zookeeper.set(f"/marathon/state/task:{LISTED}", data)
         diffs |= {difference.diff for difference in part.compare(backup)}
     assert len(diffs) == 2
+
+
+def test_a_rerun_lifts_the_block_from_a_whole_state(
+    zookeeper: KazooClient, part: MarathonZnodes, unit: SimpleNamespace, tmp_path: Path
+) -> None:
+    backup, before = saved(part, tmp_path), zookeeper.exists("/marathon/state")
+    unit.is_blocked = True
+    plan = part.plan(backup)
+    assert (len(plan.feasible), plan.requests, part.preconditions(backup, plan)) == (1, (), ())
+    part.restore(backup, plan)
+    assert (unit.is_blocked, zookeeper.exists("/marathon/state")) == (False, before)
+
+
+def test_an_instance_that_starts_before_the_block_ends_the_restore(
+    zookeeper: KazooClient, part: MarathonZnodes, unit: SimpleNamespace, mesos: dict[str, Any], tmp_path: Path
+) -> None:
+    backup = saved(part, tmp_path)
+    zookeeper.create("/marathon/state/later")
+    unit.state = "active"
+    with pytest.raises(CheckFailed, match="not stopped on node1"):
+        part.restore(backup, part.plan(backup))
+    assert zookeeper.exists("/marathon/state/later")
+    assert not unit.is_blocked
+
+
+def test_chapter_4_plans_no_start_of_a_blocked_unit(part: MarathonZnodes) -> None:
+    service = steps.service(part.site, part.site.hosts[0])
+    state = "LoadState=loaded\nActiveState=inactive\nSubState=dead\nUnitFileState=enabled\n"
+    assert service.plan(state)
+    with pytest.raises(StepFailed, match="blocks its start"):
+        service.plan(f"{state}restoring=yes\n")
+
+
+def test_a_state_without_apps_and_tasks_is_empty(zookeeper: KazooClient, part: MarathonZnodes, tmp_path: Path) -> None:
+    assert "empty" not in saved(part, tmp_path).manifest.parts["znodes"]
+    zookeeper.delete(f"/marathon/state/task:{LISTED}")
+    summary = saved(part, tmp_path).manifest.parts["znodes"]
+    assert summary["holds"] == summary["empty"] == ["znodes"]
+
+
+def test_unreadable_znodes_are_replaced_unless_they_cannot_be_deleted(
+    zookeeper: KazooClient, part: MarathonZnodes, mesos: dict[str, Any], tmp_path: Path
+) -> None:
+    backup = saved(part, tmp_path)
+    zookeeper.create("/marathon/state/foreign", acl=[make_acl("digest", "other:aGFzaA==", all=True)])
+    plan = part.plan(backup)
+    assert [(item.subject, item.unreadable) for item in plan.feasible] == [("znodes", True)]
+    zookeeper.set_acls("/marathon/state", [make_acl("world", "anyone", read=True, admin=True)])
+    try:
+        with pytest.raises(CheckFailed, match="the ACL of /marathon/state denies"):
+            require(part.preconditions(backup, plan))
+    finally:
+        zookeeper.set_acls("/marathon/state", OPEN_ACL_UNSAFE)
+    require(part.preconditions(backup, plan))
+    part.restore(backup, plan)
+    assert part.compare(backup) == ()
+
+
+@pytest.mark.parametrize(("length", "is_refused"), [(1_040_000, False), (1_050_000, True)])
+def test_a_znode_above_the_limit_is_found_by_reading(zookeeper: KazooClient, length: int, is_refused: bool) -> None:
+    large = SavedZnode("/large", bytes(length), ((31, "world", "anyone"),))
+    assert bool(ZnodeTree(zookeeper, "/marathon").refused_size([large])) is is_refused
+
+
+@pytest.mark.skipif(not shutil.which("ss"), reason="iproute2 is not installed")
+def test_a_proof_has_three_results_and_the_limit_of_the_member(
+    fleet: Fleet, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def backup_with(path: str) -> Backup:
+        acl = ((31, "world", "anyone"),)
+        with Store.create(tmp_path / "store").writer("loopback", Recipients()) as writer:
+            writer.add(znodes.ENTRY, [SavedZnode("", b"", acl).line(), SavedZnode(path, bytes(2 << 20), acl).line()])
+            return writer.finish()
+
+    # The member is the process with the test's zoo.cfg. The bracket keeps grep from finding itself.
+    member = f"member_processes() {{ grep -ls '{tmp_path}/zoo[.]cfg' /proc/[0-9]*/cmdline | cut -d/ -f3; }}\n"
+    monkeypatch.setattr(process, "functions", lambda site: f'{member}as_user() {{ shift; "$@"; }}\nTMPDIR={tmp_path}\n')
+    host = {
+        "name": "node1",
+        "address": "127.0.0.1",
+        "roles": ["zookeeper"],
+        "myid": 1,
+        "ssh": {"port": fleet["node1"].port},
+    }
+    with fleet.hosts(hosts=[host]) as hosts:
+        part = MarathonZnodes(hosts, BackupSelection())
+        with pytest.raises(StepFailed, match="its member of ZooKeeper does not run"):
+            part.prove(backup_with("/large"))
+        with zookeeper_daemon.running(tmp_path, "-XX:TieredStopAtLevel=1", "-Djute.maxbuffer=4000000"):
+            assert part.prove(backup_with("/large")).holds
+            assert not part.prove(backup_with("/without/parent")).holds

@@ -4,25 +4,30 @@ from __future__ import annotations
 
 import io
 import tarfile
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import PurePosixPath
-from typing import cast
+from typing import Self, cast
 
-from runbook.errors import BackupError
+from runbook.errors import BackupError, BecomeFailed, HostUnreachable, StepFailed
 
-Member = tuple[PurePosixPath, tarfile.TarInfo, io.BufferedReader | None]
+ARCHIVE_ERRORS = (BackupError, BecomeFailed, HostUnreachable, StepFailed)
+"""The errors with which the archive of one host or directory fails, while others may succeed."""
+_PIECE = 1 << 16
+
+Member = tuple[PurePosixPath, tarfile.TarInfo, Iterator[bytes] | None]
 
 
 def members(chunks: Iterable[bytes], name: str) -> Iterator[Member]:
     """Yield each member of the archive `name` with its relative path and, for a regular file, its content.
 
-    The content must be read before the next member. Raises what `chunks` do, and BackupError if the archive is
-    malformed, or if a member could be written outside of the archive's directory.
+    The content must be read before the next member. That of a sparse file is its `extents`, without the holes.
+    Raises what `chunks` do, and BackupError if the archive is malformed or cut, or if a member could be written outside
+    of the archive's directory.
     """
     source = ChunkReader(iter(chunks))
     links: set[PurePosixPath] = set()
     try:
-        with tarfile.open(fileobj=source, mode="r|", bufsize=1 << 16) as archive:
+        with tarfile.open(fileobj=source, mode="r|", bufsize=_PIECE, tarinfo=_StrictHeader) as archive:
             while member := archive.next():
                 archive.members.clear()  # type: ignore[attr-defined]  # it would remember every member
                 path = PurePosixPath(member.name)
@@ -31,11 +36,62 @@ def members(chunks: Iterable[bytes], name: str) -> Iterator[Member]:
                     raise BackupError(f"{name}: {member.name!r} may lead out of its directory", "use another backup")
                 if member.issym():
                     links.add(path)
-                yield path, member, cast("io.BufferedReader", archive.extractfile(member)) if member.isreg() else None
+                yield path, member, _pieces(archive, member, name) if member.isreg() else None
+            while rest := cast("io.RawIOBase", archive.fileobj).read(_PIECE):  # a source reports its failure at its end
+                if rest.strip(b"\0"):
+                    raise tarfile.ReadError("data follows its end")
     except tarfile.TarError as error:
         raise BackupError(f"{name}: not a whole tar archive: {error}", "use another backup") from error
-    for _ in source.chunks:  # a source reports its failure at its end
-        continue
+
+
+def checked(
+    chunks: Iterable[bytes], name: str, observe: Callable[[tarfile.TarInfo], None] = lambda member: None
+) -> Iterator[bytes]:
+    """Yield an archive unchanged while it is parsed, and call `observe` with each member. Raises like `members`."""
+    pending: list[bytes] = []
+
+    def tapped() -> Iterator[bytes]:
+        for chunk in chunks:
+            pending.append(chunk)
+            yield chunk
+
+    for _, member, content in members(tapped(), name):
+        observe(member)
+        while True:
+            yield from pending
+            pending.clear()
+            if not (content and next(content, b"")):
+                break
+    yield from pending
+
+
+def extents(member: tarfile.TarInfo) -> list[tuple[int, int]]:
+    """Return the offset and length of each piece of a file that is no hole."""
+    return [(0, member.size)] if member.sparse is None else cast("list[tuple[int, int]]", member.sparse)
+
+
+def _pieces(archive: tarfile.TarFile, member: tarfile.TarInfo, name: str) -> Iterator[bytes]:
+    """Yield the bytes after a header. `extractfile` would fill the holes, and raise errors of its own in the caller."""
+    left = sum(length for _, length in extents(member))
+    while left:
+        piece = cast("io.RawIOBase", archive.fileobj).read(min(left, _PIECE))
+        if not piece:
+            raise BackupError(f"{name}: not a whole tar archive: it ends within a file", "use another backup")
+        left -= len(piece)
+        yield piece
+
+
+class _StrictHeader(tarfile.TarInfo):
+    """tarfile takes a header that is missing, cut or damaged for the end of the archive."""
+
+    @classmethod
+    def fromtarfile(cls, archive: tarfile.TarFile) -> Self:
+        try:
+            return super().fromtarfile(archive)
+        except tarfile.EOFHeaderError:  # type: ignore[attr-defined]  # the block of zeros that ends an archive
+            raise
+        except (tarfile.HeaderError, ValueError) as error:
+            raise tarfile.ReadError(str(error)) from error
 
 
 class ChunkReader(io.RawIOBase):

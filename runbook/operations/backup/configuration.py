@@ -7,7 +7,7 @@ is not encrypted.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import PurePosixPath
 from typing import Any
@@ -15,17 +15,20 @@ from typing import Any
 import pandas as pd
 
 from runbook.concurrency import run_concurrently
-from runbook.errors import BackupError, RunbookError
-from runbook.operations.backup.archives import members
+from runbook.errors import ApplyFailed, BackupError, HostUnreachable
+from runbook.operations.backup.archives import ARCHIVE_ERRORS, checked, members
 from runbook.operations.backup.identity import HostIdentity
 from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
 from runbook.remote.diff import before_after, compare_values, unified_diff
 from runbook.remote.gate_request import GateRequest
+from runbook.remote.results import BAD
 from runbook.remote.shell import quote
 from runbook.remote.streams import read_stream
 from runbook.secrets import SECRET_WORDS
+from runbook.services.common.daemon import AllowUnitStart
 from runbook.services.docker import steps as docker
 from runbook.services.marathon import steps as marathon
+from runbook.services.marathon.restore_guard import DROP_IN
 from runbook.services.mysql.steps import DIRECTORY as PASSWORDS
 from runbook.services.registry.steps import FILES as REGISTRY_FILES
 from runbook.services.syslog.steps import rotation_path
@@ -42,11 +45,13 @@ _LARGEST = 4 << 20
 _SECRET = re.compile("|".join((*SECRET_WORDS, "key", "jaas")), re.IGNORECASE)
 _MESOS = ("mesos", "mesos-master", "mesos-slave", "mesos-agent")
 _UNITS = ("zookeeper", "mesos-master", "mesos-slave", "marathon", "docker")
+_START_BLOCKS = (DROP_IN, *(AllowUnitStart(unit).path for unit in _MESOS[1:]))
+"""Drop-ins that belong to a run in progress. Restored later, they would keep a daemon from starting."""
 _ARCHIVE = """\
 cd / || exit 1
 set --
 for p in {paths}; do if [ -e "$p" ] || [ -L "$p" ]; then set -- "$@" "$p"; fi; done
-tar -cf - --hard-dereference -T /dev/null "$@"
+tar -cf - --hard-dereference {excluded} -T /dev/null "$@"
 """
 
 
@@ -64,7 +69,8 @@ def known_paths(site: Site) -> tuple[str, ...]:
 def archive_script(site: Site) -> str:
     """Return the sh text that prints the archive. It follows one link: Hadoop's distribution makes conf_dir one."""
     paths = (f"{path}/." if path == site.zookeeper.conf_dir else path for path in known_paths(site))
-    return _ARCHIVE.format(paths=" ".join(quote(path.lstrip("/")) for path in paths))
+    excluded = " ".join(f"--exclude={quote(path.lstrip('/'))}" for path in _START_BLOCKS)
+    return _ARCHIVE.format(excluded=excluded, paths=" ".join(quote(path.lstrip("/")) for path in paths))
 
 
 @dataclass(frozen=True)
@@ -92,8 +98,10 @@ class ConfigurationPart(RestorablePart):
     name = "configuration"
 
     def preview(self) -> str:
-        counts = run_concurrently(lambda host: len(self._current(host)), self._selected())
-        return f"{plural(sum(counts), 'path')} on {plural(len(counts), 'host')}"
+        hosts = self._selected()
+        counts: list[int] = []
+        lacks = _failures(lambda host: counts.append(len(self._current(host))), hosts)
+        return f"{plural(sum(counts), 'path')} on {_described(len(counts), lacks)}"
 
     def save(self, writer: BackupWriter) -> dict[str, Any]:
         return self._save(writer, self._selected())
@@ -103,16 +111,13 @@ class ConfigurationPart(RestorablePart):
         return self._save(writer, list(self.hosts.only(*plan.steps)))
 
     def _save(self, writer: BackupWriter, hosts: Sequence[HostParameters]) -> dict[str, Any]:
-        def save_host(host: HostParameters) -> RunbookError | None:
-            try:
-                writer.add(_entry(host), self._archive(host))
-            except RunbookError as error:  # the other hosts are still saved
-                return error
-            return None
+        def save_host(host: HostParameters) -> None:
+            writer.add(_entry(host), checked(self._archive(host), f"the configuration of {host.name}"))
 
-        if errors := [error for error in run_concurrently(save_host, hosts) if error]:
-            raise BackupError("; ".join(error.message for error in errors), errors[0].hint)
-        return {"text": plural(len(hosts), "host"), "hosts": [host.name for host in hosts]}
+        lacks = _failures(save_host, hosts)
+        names = [host.name for host in hosts if _item(host.name) not in lacks]
+        summary = {"text": _described(len(names), lacks), "hosts": names, "holds": sorted(map(_item, names))}
+        return {**summary, "lacks": lacks} if lacks else summary
 
     def needs(self, backup: Backup) -> list[str]:
         return [_entry(host) for host in self._restored(backup)]
@@ -126,26 +131,38 @@ class ConfigurationPart(RestorablePart):
             for note in plan.notes:
                 noted.setdefault(note, []).append(host.name)
         notes = [f"{', '.join(names)}: {note}" for note, names in noted.items()]
-        notes += [f"{host.name}: the backup has no configuration" for host in self._selected() if host not in hosts]
+        notes += [f"{_lacking(backup, host)}; it is left as it is" for host in self._selected() if host not in hosts]
         question = "write the saved configuration; each daemon reads it at its next start"
-        rows = [(difference.host, difference.subject, difference.summary) for difference in differences]
+        rows = [(item.host, item.subject, item.summary) for item in differences if not item.obstacle]
         request = GateRequest(RESTORE_CONFIGURATION, question, pd.DataFrame(rows, columns=["host", "path", "change"]))
         steps = {name: own for plan in plans for name, own in plan.steps.items() if own}
         return ConfigurationPlan(differences, (request,) if rows else (), tuple(notes), steps)
 
-    def restore(self, backup: Backup, plan: RestorePlan) -> None:
+    def restore(self, backup: Backup, plan: RestorePlan) -> Mapping[str, str]:
         assert isinstance(plan, ConfigurationPlan)
-        self.hosts.only(*plan.steps).apply(lambda host: plan.steps[host.name], name="configuration")
+        try:
+            self.hosts.only(*plan.steps).apply(lambda host: plan.steps[host.name], name="configuration")
+        except ApplyFailed as error:
+            # The first result of a host has the cause.
+            return {_item(result.host): result.summary for result in reversed(error.result.having(*BAD))}
+        return {}
 
     def _plan_of(self, backup: Backup, host: HostParameters) -> ConfigurationPlan:
-        saved, current = _files(backup.chunks(_entry(host)), _entry(host)), self._current(host)
+        saved = _files(backup.chunks(_entry(host)), _entry(host))
+        try:
+            current = self._current(host)
+        except ARCHIVE_ERRORS as error:
+            is_dead = isinstance(error, HostUnreachable)
+            action = "bring the host back or replace it" if is_dead else "repair that, or move the file away"
+            reason = f"{error.message}; {action}, then restore with --hosts {host.name}"
+            return ConfigurationPlan((Difference(host.name, _item(host.name), "cannot be read", obstacle=reason),))
         myid = saved.get(PurePosixPath(_myid(self.site)))
         identity = HostIdentity.of(backup, self.site, host, myid.content if myid else None)
         known = known_paths(self.site)
         differences, steps, notes = [], [], []
         for path, wanted in sorted(saved.items()):
             present = current.get(path)
-            if wanted == present:
+            if wanted == present or str(path) in _START_BLOCKS:
                 continue
             if not any(path.is_relative_to(root) for root in known):
                 objection: str | None = "not a path of this site's configuration"
@@ -157,8 +174,9 @@ class ConfigurationPart(RestorablePart):
                 notes.append(f"{path} keeps its members and addresses")
             if objection:
                 notes.append(f"{path} is left alone: {objection}")
+            elif obstacle := _obstacle(path, wanted, current):
+                differences.append(Difference(host.name, str(path), "differs", obstacle=obstacle))
             elif wanted != present:
-                _require_plain_way(host, path, wanted, current)
                 steps.append(_step(path, wanted, present))
                 differences.append(_difference(host, path, wanted, present))
         if kept := [str(path) for path in sorted(current.keys() - saved) if current[path].kind != "directory"]:
@@ -174,7 +192,7 @@ class ConfigurationPart(RestorablePart):
         """Return the selected hosts that the backup has. Raises BackupError if it lacks one that was named."""
         lacking = [host for host in self._selected() if _entry(host) not in backup.manifest.entries]
         if lacking and self.selection.hosts:
-            raise BackupError(f"backup {backup.id} has no configuration of {lacking[0].name}", "use another backup")
+            raise BackupError(_lacking(backup, lacking[0]), "use another backup")
         return [host for host in self._selected() if host not in lacking]
 
     def _archive(self, host: HostParameters) -> Iterator[bytes]:
@@ -188,6 +206,32 @@ def _entry(host: HostParameters) -> str:
     return f"configuration/{host.name}.tar"
 
 
+def _item(host: str) -> str:
+    return f"host {host}"
+
+
+def _failures(read: Callable[[HostParameters], None], hosts: Sequence[HostParameters]) -> dict[str, str]:
+    """Call `read` for all hosts at once, and return the reason for each that failed, by its item."""
+
+    def attempt(host: HostParameters) -> tuple[str, str] | None:
+        try:
+            read(host)
+        except ARCHIVE_ERRORS as error:
+            return _item(host.name), error.message
+        return None
+
+    return dict(filter(None, run_concurrently(attempt, hosts)))
+
+
+def _described(count: int, lacks: Mapping[str, str]) -> str:
+    return plural(count, "host") + (f"; without {first(list(lacks), 5)}" if lacks else "")
+
+
+def _lacking(backup: Backup, host: HostParameters) -> str:
+    reason = backup.manifest.parts.get(ConfigurationPart.name, {}).get("lacks", {}).get(_item(host.name))
+    return f"backup {backup.id} has no configuration of {host.name}" + (f" ({reason})" if reason else "")
+
+
 def _myid(site: Site) -> str:
     return f"{site.zookeeper.data_dir}/myid"
 
@@ -199,7 +243,7 @@ def _files(chunks: Iterable[bytes], name: str) -> Files:
         mode = member.mode & (0o7777 if member.isdir() else 0o777)
         attributes = {"mode": f"{mode:04o}", "owner": owner, "group": group}
         if content and member.size <= _LARGEST:
-            file = ArchivedFile("file", attributes, content.read())
+            file = ArchivedFile("file", attributes, b"".join(content))
         elif member.isdir():
             file = ArchivedFile("directory", attributes)
         elif member.issym():
@@ -210,12 +254,12 @@ def _files(chunks: Iterable[bytes], name: str) -> Files:
     return files
 
 
-def _require_plain_way(host: HostParameters, path: PurePosixPath, wanted: ArchivedFile, current: Files) -> None:
-    """Raise BackupError if the host has something else at a path, or a link on the way to it."""
+def _obstacle(path: PurePosixPath, wanted: ArchivedFile, current: Files) -> str | None:
+    """Return what is in the way if the host has something else at a path, or a link on the way to it."""
     for place, kind in ((path, wanted.kind), *((parent, "directory") for parent in path.parents)):
         if place in current and current[place].kind != kind:
-            message = f"{host.name}: {place} is a {current[place].kind}, and was a {kind}"
-            raise BackupError(message, "move it away; nothing is written through a link")
+            return f"{place} is a {current[place].kind}, and was a {kind}; move it away, and restore again"
+    return None
 
 
 def _is_secret(path: PurePosixPath, *files: ArchivedFile | None) -> bool:
@@ -241,4 +285,6 @@ def _difference(
         is_secret = _is_secret(path, wanted, present)
         content = "(secret content)\n" if is_secret else unified_diff(str(path), before, wanted.content)
     summary = "create" if present is None else "replace content" if content else f"set {', '.join(attributes)}"
-    return Difference(host.name, str(path), summary, content + before_after(attributes), present is not None)
+    diff = content + before_after(attributes)
+    # The step that writes the file records the change. With `waits`, this row only confirms it, and is not counted.
+    return Difference(host.name, str(path), summary, diff, overwrites=present is not None, waits=True)

@@ -1,306 +1,301 @@
 """The part `data`: the directories of the hosts to which chosen apps write.
 
 Files are copied one after another, so the copy of a running app may match no moment. Owners are kept as numbers, as
-containers see them. Hard links become copies; ACLs and extended attributes are not saved. Source: tar(1) of GNU.
+containers see them. Holes, ACLs and extended attributes are kept; hard links become copies.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import partial
-from pathlib import PurePosixPath
 from typing import Any
 
 import pandas as pd
 
-from runbook.errors import BackupError
-from runbook.hashing import stream_sha256
-from runbook.operations.backup.archives import members
+from runbook.errors import BackupError, HostUnreachable, StepFailed
+from runbook.operations.backup.data_directory import MOUNTS, AppDirectory, objection_to
+from runbook.operations.backup.data_saving import DataSurvey
+from runbook.operations.backup.data_summary import TreeSummary
 from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
+from runbook.operations.backup.selection import BackupSelection
 from runbook.remote.checks import CheckOutcome, Precondition, require
 from runbook.remote.diff import ABSENT, before_after
 from runbook.remote.gate_request import GateRequest
-from runbook.remote.probes import INSPECT_EACH, values
-from runbook.remote.shell import Facts, facts, quote
-from runbook.remote.step import check_path, state_path
-from runbook.remote.streams import read_stream, write_stream
-from runbook.services.common.host_data import Storage, data_volumes
-from runbook.services.marathon.apps import App, tied_to
+from runbook.remote.hosts import Hosts
+from runbook.remote.probes import values
+from runbook.remote.shell import Facts, facts
+from runbook.remote.streams import SILENCE, write_stream
 from runbook.services.marathon.client import Marathon
 from runbook.services.mysql.host import overlap
-from runbook.services.mysql.places import directories_of
-from runbook.site import Site
 from runbook.store import Backup, BackupWriter
-from runbook.wording import first, plural, size
+from runbook.wording import size
 
 RESTORE_DATA = "restore-data"
 """The gate before the data directory of an app is moved aside, and replaced by that of a backup."""
 
-_SYSTEM = (
-    *("/bin", "/boot", "/dev", "/etc", "/lib", "/lib64", "/proc", "/root/.ssh", "/run", "/sbin", "/sys", "/usr"),
-    *("/var/lib/docker", "/var/lib/rpm", "/var/run", "/var/spool/cron"),
-)
-_SHARED = ("/home", "/tmp", "/var/log", "/var/tmp")
-"""Directories that are never the data of one app, although one below them may be."""
-
-_EXAMINE = """\
-d=$(readlink -m {directory}) || exit 1
-printf 'resolved=%s\\n' "$d"
-if [ -d "$d" ]; then echo kind=directory; elif [ -e "$d" ]; then echo kind=other; else echo kind=absent; fi
-p=$d; until [ -e "$p" ]; do p=$(dirname "$p"); done
-if [ "$(stat -c %m "$p")" = "$d" ]; then echo mounted=yes; else echo mounted=no; fi
-df -Pk "$p" | awk 'END {{ print "free=" $4 }}'
-"""
-MOUNTS = f"""{INSPECT_EACH}\
-command -v docker >/dev/null || exit 0
-ids=$(timeout 30 docker ps -q) || exit 1
-inspect_each '{{{{range .Mounts}}}}{{{{if .RW}}}}{{{{println .Source}}}}{{{{end}}}}{{{{end}}}}' $ids |
-  while IFS= read -r m; do [ -z "$m" ] || printf 'mount=%s\\n' "$(readlink -m "$m")"; done
-"""
-"""The sh text that prints the paths to which running containers may write."""
-# Status 1 means that a file changed while it was read.
-_ARCHIVE = "tar -cf - --hard-dereference --numeric-owner -C {directory} . || [ $? = 1 ]\n"
-_UNPACK = """\
-s={staged}
-rm -rf "$s" && mkdir -p "$s" || exit 1
-tar -xpf - --numeric-owner -C "$s" && cat >/dev/null && input_complete || {{ rm -rf "$s"; exit 1; }}
-"""
-_SWAP = """\
-set -e
-cat >/dev/null
-d={directory}; s={staged}
-if [ -d "$d" ] && selinuxenabled 2>/dev/null; then chcon -R -h --reference="$d" "$s"; fi
-sync
-if [ -e "$d" ]; then mv -nT "$d" {aside}; fi
-[ ! -e "$d" ] || {{ echo "$d could not be moved aside" >&2; exit 1; }}
-mv -T "$s" "$d"
-"""
+_FINISH = "finish the interrupted restore"
+_ATTRIBUTES_DIFFER = "its files are restored, but not all ACLs and extended attributes: check that its disk has them"
 
 
-@dataclass(frozen=True, order=True)
-class AppDirectory:
-    """A directory on the host with this name, to which an app writes."""
+@dataclass
+class DataTarget:
+    """A directory, with the links in its path resolved, and the entry that belongs there.
 
-    host: str
-    path: str
-    app: str
+    `covers`: the state of each saved directory that is this one or lies within it. `apps` write to any of them.
+    """
 
-    @property
-    def entry(self) -> str:
-        """Its name in a backup."""
-        return f"data/{self.host}{self.path}.tar"
-
-    def __str__(self) -> str:
-        return f"{self.host}:{self.path}"
-
-    def examine_script(self) -> str:
-        """Return the sh text that prints what is there: `resolved`, `kind`, `mounted`, and `free` in KiB."""
-        return _EXAMINE.format(directory=quote(self.path))
-
-    def archive_script(self) -> str:
-        """Return the sh text that prints its archive."""
-        return _ARCHIVE.format(directory=quote(self.path))
-
-    def unpack_script(self) -> str:
-        """Return the sh text that unpacks its input into a new directory beside it."""
-        return _UNPACK.format(staged=self._staged)
-
-    def swap_script(self, now: datetime) -> str:
-        """Return the sh text that moves it aside, and the unpacked directory into its place."""
-        aside = quote(f"{self.path}.before-restore-{now:%Y%m%dT%H%M%SZ}")
-        return _SWAP.format(directory=quote(self.path), staged=self._staged, aside=aside)
-
-    @property
-    def _staged(self) -> str:
-        return quote(f"{self.path}.runbook-restoring")
-
-
-@dataclass(frozen=True)
-class TreeSummary:
-    """The files of an archive in any order. `fingerprint` covers all but their times, and holds within one process."""
-
-    files: int
-    size: int
-    fingerprint: int
-
-    @classmethod
-    def read(cls, chunks: Iterable[bytes], name: str) -> TreeSummary:
-        """Read an archive. Raises BackupError, also if it cannot be unpacked safely."""
-        files = total = fingerprint = 0
-        for path, member, content in members(chunks, name):
-            digest = stream_sha256(content) if content else member.linkname
-            fingerprint += hash((path, member.type, member.mode, member.uid, member.gid, digest))
-            files, total = files + (not member.isdir()), total + member.size
-        return cls(files, total, fingerprint)
-
-    def __str__(self) -> str:
-        return f"{plural(self.files, 'file')}, {size(self.size)}"
+    directory: AppDirectory
+    entry: str
+    state: Facts
+    covers: dict[AppDirectory, Facts]
+    apps: set[str]
 
 
 @dataclass(frozen=True)
 class DataPlan(RestorePlan):
-    """`directories`: the entry for each, with links in its path resolved."""
+    """`replaced`: the targets that differ. `switched`: those that an interrupted restore has already put in place."""
 
-    directories: Sequence[tuple[str, AppDirectory]] = ()
+    replaced: Sequence[DataTarget] = ()
+    switched: Sequence[DataTarget] = ()
 
 
 class DataPart(RestorablePart):
-    """A restore moves each directory that differs aside, so it overwrites nothing. The app must be stopped."""
+    """A restore moves each directory that differs aside, so it overwrites nothing. The app must be stopped.
+
+    A directory does not fail alone in a restore: the apps would be started without their data.
+    """
 
     name = "data"
+
+    def __init__(self, hosts: Hosts, selection: BackupSelection) -> None:
+        super().__init__(hosts, selection)
+        self._summaries: dict[str, TreeSummary] = {}  # by the digest of the entry: a restore plans several times
 
     def applies(self) -> bool:
         return bool(self.selection.data)
 
     def preview(self) -> str:
-        apps = self._apps()
-        return _described([directory for app in apps for directory in self._directories_of(app, [])], apps)
+        survey = DataSurvey(self.hosts, self.selection.data)
+        if not survey.directories:
+            message = "; ".join(f"{item}: {reason}" for item, reason in survey.lacks.items())
+            raise BackupError(message, "name apps that write to a directory of a host that can be reached")
+        return str(survey)
 
     def save(self, writer: BackupWriter) -> dict[str, Any]:
-        apps = self._apps()
-        directories = [directory for app in apps for directory in self._directories_of(app, writer.uncovered)]
-        for entry, directory in {directory.entry: directory for directory in directories}.items():
-            owners = sorted(other.app for other in directories if other.entry == entry)
-            writer.add(entry, self._archive(directory), host=directory.host, path=directory.path, apps=owners)
-        return {"text": _described(directories, [*apps, *self._apps()]), "apps": [app["id"] for app in apps]}
+        return DataSurvey(self.hosts, self.selection.data).save(writer)
 
     def needs(self, backup: Backup) -> list[str]:
-        return sorted({directory.entry for directory in self._saved(backup)})
+        return sorted(directory.entry for directory in self._saved(backup))
 
     def plan(self, backup: Backup) -> DataPlan:
-        differences, directories, rows = [], [], []
-        for entry, directory in {directory.entry: directory for directory in self._saved(backup)}.items():
-            saved, state = TreeSummary.read(backup.chunks(entry), entry), self._examine(directory)
-            target = AppDirectory(directory.host, state["resolved"], directory.app)
-            if objection := _objection(self.site, target.path) or (state["kind"] == "other" and "it is no directory"):
-                raise BackupError(f"{target} is not restored: {objection}", f"unpack {entry} by hand")
-            current = TreeSummary.read(self._archive(target), str(target)) if state["kind"] == "directory" else None
-            if current != saved:
-                summary = "move aside and restore" if current else "create"
-                diff = before_after({target.path: (f"{current} (now)" if current else ABSENT, str(saved))})
-                differences.append(Difference(target.host, f"data {target.path}", summary, diff, overwrites=False))
-                directories.append((entry, target))
-                rows.append((target.host, target.path, ", ".join(backup.entry(entry).facts["apps"]), summary))
+        differences, replaced, switched, rows = [], [], [], []
+        notes = self._limits(backup)
+        for target in self._targets(backup):
+            directory = target.directory
+            if difference := self._difference(backup, target):
+                differences.append(difference)
+                replaced.append(target)
+                rows.append((directory.host, directory.path, ", ".join(sorted(target.apps)), difference.summary))
+            elif target.state["marked"] == "yes":
+                differences.append(Difference(directory.host, directory.item, _FINISH, overwrites=False))
+                switched.append(target)
+            elif target.state["staged"] == "yes":
+                notes.append(f"{directory.staged} is left from an interrupted restore, and can be removed")
         question = "put the saved data in place; what is there becomes DIRECTORY.before-restore-TIME"
-        request = GateRequest(
-            RESTORE_DATA, question, pd.DataFrame(rows, columns=["host", "directory", "app", "change"])
-        )
-        notes = ("the data of an app is restored only while it is deleted, or scaled to 0",) if rows else ()
-        return DataPlan(tuple(differences), (request,) if rows else (), notes, directories)
+        table = pd.DataFrame(rows, columns=["host", "directory", "app", "change"])
+        requests = (GateRequest(RESTORE_DATA, question, table),) if rows else ()
+        return DataPlan(tuple(differences), requests, tuple(notes), replaced, switched)
 
     def preconditions(self, backup: Backup, plan: RestorePlan) -> Sequence[Precondition]:
         assert isinstance(plan, DataPlan)
         claims = []
-        for entry, target in plan.directories:
-            room = partial(self._has_room, target, backup.entry(entry).size)
-            claims += [self._unused(backup, entry, target), Precondition(f"{target} can be replaced", room)]
+        for target in plan.replaced:
+            replaceable = partial(self._is_replaceable, backup, plan, target)
+            claims += [self._unused(target), Precondition(f"{target.directory} can be replaced", replaceable)]
         return claims
 
-    def restore(self, backup: Backup, plan: RestorePlan) -> None:
+    def half_restored(self, backup: Backup) -> Sequence[str]:
+        """Raises HostUnreachable only if no other host shows a directory that is half restored."""
+        marked = []
+        errors: dict[str, HostUnreachable] = {}
+        for directory in self._saved(backup):
+            try:
+                if directory.host not in errors and directory.examine(self.hosts)["marked"] == "yes":
+                    marked.append(directory.item)
+            except HostUnreachable as error:
+                errors[directory.host] = error
+        if errors and not marked:
+            raise errors[min(errors)]
+        return marked
+
+    def restore(self, backup: Backup, plan: RestorePlan) -> Mapping[str, str]:
         assert isinstance(plan, DataPlan)
-        for entry, target in plan.directories:
-            session, total = self.hosts.session(target.host), backup.entry(entry).size
-            self._require_in_place(target)  # a directory that was just restored may have brought a link
-            write_stream(session, target.unpack_script(), backup.chunks(entry), f"unpack {target.path}", total=total)
-            require([self._unused(backup, entry, target)])  # unpacking may have taken hours
-            write_stream(session, target.swap_script(datetime.now(UTC)), [], f"replace {target.path}")
+        reasons = {}
+        for target in plan.replaced:
+            if not self._has_attributes(backup, target, self._unpack(backup, target)):
+                reasons[target.directory.item] = _ATTRIBUTES_DIFFER
+        require(self._unused(target) for target in plan.replaced)  # unpacking may have taken hours
+        for target in plan.replaced:
+            self._require_in_place(target)
+        for target in plan.replaced:
+            self._run(target, target.directory.mark_script(), "mark")
+        now = datetime.now(UTC)
+        for target in plan.replaced:
+            self._run(target, target.directory.swap_script(now), "replace")
+        for target in plan.replaced:  # a restored directory may have brought a link
+            self._require_in_place(target)
+        for target in (*plan.replaced, *plan.switched):
+            self._run(target, target.directory.unmark_script(), "finish")
+        return reasons
 
-    def _require_in_place(self, target: AppDirectory) -> None:
-        """Raise BackupError if a path now leads to another directory than the one that the gate named."""
-        if (resolved := self._examine(target)["resolved"]) != target.path:
-            message = f"{target} is not restored: a link now leads from there to {resolved}"
-            raise BackupError(message, "restore again: the plan then names that directory")
+    def _unpack(self, backup: Backup, target: DataTarget) -> TreeSummary:
+        """Unpack an archive beside its directory, and return it as read back. Raises StepFailed if its files differ."""
+        directory = target.directory
+        session, total = self.hosts.session(directory.host), backup.entry(target.entry).size
+        chunks = backup.chunks(target.entry)
+        write_stream(session, directory.unpack_script(), chunks, f"unpack {directory.path}", total=total)
+        unpacked = directory.staged.summary(self.hosts)
+        if unpacked != self._summary(backup, target):
+            message = f"{directory.staged} differs from the backup after unpacking; this run has replaced no directory"
+            raise StepFailed(message, "check that disk, and that root can set owners and modes on it; restore again")
+        return unpacked
 
-    def _apps(self) -> list[App]:
-        with Marathon.of(self.site) as marathon:
-            return [marathon.app(name) for name in self.selection.data]
+    def _run(self, target: DataTarget, script: str, verb: str) -> None:
+        write_stream(self.hosts.session(target.directory.host), script, [], f"{verb} {target.directory.path}")
 
-    def _directories_of(self, app: App, uncovered: list[str]) -> list[AppDirectory]:
-        """Return those that exist on any slave that may run the app. Raises BackupError if there is none."""
-        tied = self.site.names.get(tied_to(app))
-        hosts = [tied] if tied else [host.name for host in self.site.having("mesos_slave")]
-        left = [f"{volume}: only paths are saved" for volume in data_volumes(app) if volume.storage is not Storage.PATH]
-        found = []
-        for path in directories_of(app):
-            if objection := _objection(self.site, path):
-                left.append(f"{path}: {objection}")
-                continue
-            for directory in (AppDirectory(name, path, app["id"]) for name in hosts):
-                kind = self._examine(directory)["kind"]
-                found += [directory] if kind == "directory" else []
-                left += [f"{directory}: it is no directory"] if kind == "other" else []
-        if not found:
-            message = f"{app['id']} has no data directory that can be saved{''.join(f'; {text}' for text in left)}"
-            raise BackupError(message, "name only apps that write to a directory of their host")
-        uncovered += [f"data of {app['id']}: {text}" for text in left]
-        return found
+    def _require_in_place(self, target: DataTarget) -> None:
+        """Raise BackupError if a path now leads out of the directory that the gate named."""
+        for directory in target.covers:
+            resolved = AppDirectory(directory.host, directory.examine(self.hosts)["resolved"])
+            if not target.directory.contains(resolved):
+                message = f"{directory} is not restored: a link now leads from there to {resolved.path}"
+                raise BackupError(message, "restore again: the plan then names that directory")
 
-    def _saved(self, backup: Backup) -> list[AppDirectory]:
-        """Return the selected directories. Raises BackupError if the backup lacks an app, or the site a host."""
+    def _saved(self, backup: Backup) -> dict[AppDirectory, set[str]]:
+        """Return the apps of each selected directory. Raises BackupError for an unknown app or host."""
         recorded = [backup.entry(name).facts for name in backup.names("data/")]
-        saved = [AppDirectory(item["host"], item["path"], app) for item in recorded for app in item["apps"]]
-        if unknown := set(self.selection.data) - {directory.app for directory in saved}:
+        saved = {AppDirectory(item["host"], item["path"]): set(item["apps"]) for item in recorded}
+        named = set(self.selection.data)
+        if unknown := named.difference(*saved.values()):
             raise BackupError(f"backup {backup.id} has no data of {min(unknown)}", "use another backup")
-        chosen = [directory for directory in saved if not self.selection.data or directory.app in self.selection.data]
-        for directory in chosen:
+        chosen = {directory: apps for directory, apps in saved.items() if not named or apps & named}
+        for directory, apps in chosen.items():
             backup.entry(directory.entry)  # its facts must match its name, which has no `..`
             if directory.host not in self.site.names.values():
-                message = f"the data of {directory.app} is from {directory.host}, and the site has no such host"
-                raise BackupError(message, f"give the host that replaces it the name {directory.host}")
+                message = f"the data of {min(apps)} is from {directory.host}, and the site has no such host"
+                hint = f"give the host that replaces it the name {directory.host}; {_the_rest(chosen, directory.host)}"
+                raise BackupError(message, hint)
         return chosen
 
-    def _examine(self, directory: AppDirectory) -> Facts:
-        return facts(self._output(directory, directory.examine_script()))
+    def _targets(self, backup: Backup) -> list[DataTarget]:
+        """Return the places of the selected directories. Raises BackupError and HostUnreachable."""
+        saved = self._saved(backup)
+        states = {}
+        for directory in saved:
+            if backup.entry(directory.entry).facts.get("unfinished"):
+                message = f"backup {backup.id} has {directory} from the middle of a restore"
+                raise BackupError(message, "name an earlier backup with --backup")
+            try:
+                states[directory] = directory.examine(self.hosts)
+            except HostUnreachable as error:
+                hint = (
+                    f"bring {directory.host} back, or give its name to a new host; {_the_rest(saved, directory.host)}"
+                )
+                raise HostUnreachable(f"{directory} cannot be restored: {error.message}", hint) from error
+        targets: list[DataTarget] = []
+        for directory, state in sorted(states.items(), key=lambda item: item[1]["resolved"]):  # parents first
+            resolved = AppDirectory(directory.host, state["resolved"])
+            if objection := objection_to(self.site, resolved.path):
+                raise BackupError(f"{resolved} is not restored: {objection}", f"unpack {directory.entry} by hand")
+            if outer := next((target for target in targets if target.directory.contains(resolved)), None):
+                outer.covers[directory] = state
+                outer.apps |= saved[directory]
+            else:
+                targets.append(DataTarget(resolved, directory.entry, state, {directory: state}, saved[directory]))
+        return targets
 
-    def _output(self, directory: AppDirectory, script: str) -> str:
-        chunks = read_stream(self.hosts.session(directory.host), script, f"examine {directory.path}", silence=60)
-        return b"".join(chunks).decode(errors="replace")
+    def _limits(self, backup: Backup) -> list[str]:
+        """Return notes on what the backup missed of the selected data."""
+        summary, saved = backup.manifest.parts.get(self.name, {}), self._saved(backup)
+        warnings = summary.get("warnings", {})
+        items = [directory.item for directory in saved if directory.item in warnings]
+        notes = [f"{item} changed while it was saved: {warnings[item]}" for item in items]
+        if summary.get("lacks"):
+            lacking = {app for apps in saved.values() for app in apps} - set(summary["apps"])
+            notes += [f"the backup has only some of the directories of {app}" for app in sorted(lacking)]
+        return notes
 
-    def _archive(self, directory: AppDirectory) -> Iterator[bytes]:
-        return read_stream(self.hosts.session(directory.host), directory.archive_script(), f"read {directory.path}")
+    def _difference(self, backup: Backup, target: DataTarget) -> Difference | None:
+        directory, saved = target.directory, self._summary(backup, target)
 
-    def _unused(self, backup: Backup, entry: str, target: AppDirectory) -> Precondition:
+        def difference(current: str, summary: str = "move aside and restore") -> Difference:
+            diff = before_after({directory.path: (current, str(saved))})
+            return Difference(directory.host, directory.item, summary, diff, overwrites=False)
+
+        if target.state["kind"] == "absent":
+            return difference(ABSENT, "create")
+        if target.state["kind"] == "other":
+            return difference("no directory")
+        try:
+            current = directory.summary(self.hosts)
+        except (BackupError, StepFailed) as error:  # it is kept, so no copy is needed
+            return difference(error.message, "cannot be read: move aside and restore")
+        if current != saved:
+            return difference(f"{current} (now)")
+        return None if self._has_attributes(backup, target, current) else difference("other ACLs or attributes")
+
+    def _summary(self, backup: Backup, target: DataTarget) -> TreeSummary:
+        digest = backup.entry(target.entry).sha256
+        if digest not in self._summaries:
+            self._summaries[digest] = TreeSummary.read(backup.chunks(target.entry), target.entry)
+        return self._summaries[digest]
+
+    def _has_attributes(self, backup: Backup, target: DataTarget, current: TreeSummary) -> bool:
+        """Return whether the ACLs and extended attributes are as saved. Format 1 has not saved them."""
+        are_saved = backup.entry(target.entry).facts.get("attributes")
+        return not are_saved or current.attributes == self._summary(backup, target).attributes
+
+    def _unused(self, target: DataTarget) -> Precondition:
+        directory, names = target.directory, sorted(target.apps)
+
         def evaluate() -> CheckOutcome:
-            names = backup.entry(entry).facts["apps"]
             with Marathon.of(self.site) as marathon:
                 apps = [app for name in names if (app := marathon.find(name))]
             if active := [app["id"] for app in apps if app["instances"] or app.get("tasks")]:
                 text = f"{', '.join(active)} has a task, or may start one"
                 return CheckOutcome(False, text, hint="scale it to 0, and wait until its tasks have ended", final=True)
-            mounts = values(self._output(target, MOUNTS), "mount")
-            if used := [mount for mount in mounts if overlap(mount, target.path)]:
+            mounts = values(directory.ask(self.hosts, MOUNTS), "mount")
+            if used := [mount for mount in mounts if overlap(mount, directory.path)]:
                 return CheckOutcome(False, f"a running container has {used[0]}", hint="stop it", final=True)
             return CheckOutcome(True, f"no task of {', '.join(names)}, and no container with the directory")
 
-        return Precondition(f"nothing writes to {target}", evaluate)
+        return Precondition(f"nothing writes to {directory}", evaluate)
 
-    def _has_room(self, target: AppDirectory, needed: int) -> CheckOutcome:
-        state = self._examine(target)
-        if state["mounted"] == "yes":
-            hint = "unpack its archive by hand (runbook backup extract)"
-            return CheckOutcome(False, "it is a mount point, which cannot be moved aside", hint=hint, final=True)
-        free = int(state["free"]) * 1024
+    def _is_replaceable(self, backup: Backup, plan: DataPlan, target: DataTarget) -> CheckOutcome:
+        """Check that it can be moved, and that its disk has room for all directories that are unpacked there."""
+        host = target.directory.host
+        for state in target.covers.values():
+            if target.directory.contains(AppDirectory(host, state["disk"])):
+                text = f"{state['disk']} is a mount point, which cannot be moved aside"
+                return CheckOutcome(False, text, hint="unpack its archive by hand (runbook backup extract)", final=True)
+        needed, free = 0, int(target.directory.examine(self.hosts)["free"]) * 1024
+        for other in plan.replaced:
+            if (other.directory.host, other.state["disk"]) != (host, target.state["disk"]):
+                continue
+            needed += backup.entry(other.entry).size
+            if other.state["staged"] == "yes":  # what an interrupted restore has unpacked is removed
+                staged = other.directory.staged
+                free += int(facts(staged.ask(self.hosts, staged.usage_script(), SILENCE))["used"]) * 1024
         return CheckOutcome(needed < free, f"{size(needed)} needed, {size(free)} free", hint="make room", final=True)
 
 
-def _objection(site: Site, path: str) -> str | None:
-    """Return why a directory cannot be the data of an app; None if it can."""
-    try:
-        check_path(path)
-    except ValueError:
-        return "it is not a plain path"
-    mesos, zookeeper = site.mesos, site.zookeeper
-    cluster = (mesos.master.work_dir, mesos.slave.work_dir, zookeeper.data_dir, zookeeper.home, state_path())
-    others = [
-        other for other in (*_SYSTEM, *cluster, site.mysql.volume, site.registry.data_dir) if overlap(path, other)
-    ]
-    others += [other for other in _SHARED if PurePosixPath(other).is_relative_to(path)]
-    return f"it overlaps {others[0]}, which belongs to the host or the cluster" if others else None
-
-
-def _described(directories: Sequence[AppDirectory], apps: Iterable[App]) -> str:
-    text = first(sorted({str(directory) for directory in directories}), 5)
-    running = sorted({app["id"] for app in apps if app.get("tasks")})
-    return f"{text}; the copy may be inconsistent, because {', '.join(running)} runs" if running else text
+def _the_rest(saved: Mapping[AppDirectory, set[str]], host: str) -> str:
+    """Return a hint on how to restore what does not need a host."""
+    affected = {app for directory, apps in saved.items() if directory.host == host for app in apps}
+    others = sorted({app for apps in saved.values() for app in apps} - affected)
+    data = f"--data {','.join(others)}, then " if others else ""
+    return (
+        f"or restore the rest: {data}--without data, which lets {', '.join(sorted(affected))} start without this data"
+    )

@@ -1,4 +1,4 @@
-"""A temporary ZooKeeper beside a member, from that member's own Java and classes.
+"""A temporary ZooKeeper beside a member, from that member's own Java, classes and limit on the size of znodes.
 
 It is a standalone server that listens on the loopback address of its host, at a random port. No other host can connect
 to it, and no daemon is configured for it. This machine reaches it through SSH.
@@ -36,6 +36,7 @@ listens() {{ ss -ltn | grep -q ':{port} '; }}
 ! listens || {{ echo "port {port}, chosen at random, is in use" >&2; exit 1; }}
 owner=$(stat -c %U "/proc/$member"); program=$(readlink "/proc/$member/exe")
 classes=$(tr '\0' '\n' < "/proc/$member/cmdline" | sed -n -e '/^-cp$/{{n;p;}}' -e '/^-classpath$/{{n;p;}}')
+limit=$(tr '\0' '\n' < "/proc/$member/cmdline" | grep '^-Djute[.]maxbuffer=' | tail -n 1)
 scratch=$(mktemp -d "${{TMPDIR:-/var/tmp}}/runbook-proof.XXXXXX") || exit 1
 end() {{ as_user "$owner" sh -c 'kill -9 "$(cat "$1/pid")"' sh "$scratch" 2>/dev/null; wait; rm -rf "$scratch"; }}
 trap end EXIT
@@ -44,7 +45,7 @@ printf '%s\n' "dataDir=$scratch" clientPort={port} clientPortAddress=127.0.0.1 t
 chown "$owner" "$scratch"
 as_user "$owner" sh -c 'cd "$1" && echo $$ > pid && shift && exec "$@" > output 2>&1' sh "$scratch" \
   "${{program% (deleted)}}" -cp "$classes" -Dzookeeper.admin.enableServer=false -Dzookeeper.forceSync=no \
-  org.apache.zookeeper.server.ZooKeeperServerMain scratch.cfg </dev/null >/dev/null 2>&1 &
+  ${{limit:+"$limit"}} org.apache.zookeeper.server.ZooKeeperServerMain scratch.cfg </dev/null >/dev/null 2>&1 &
 server=$!
 until listens; do
   kill -0 "$server" 2>/dev/null || {{ as_user "$owner" tail -n 5 "$scratch/output" >&2; exit 1; }}

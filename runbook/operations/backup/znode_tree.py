@@ -19,7 +19,7 @@ from operator import or_
 from typing import Any
 
 from kazoo.client import KazooClient
-from kazoo.exceptions import NoNodeError
+from kazoo.exceptions import ConnectionLoss, NoAuthError, NoNodeError
 from kazoo.protocol.serialization import Create, Delete, Exists, GetACL, GetChildren, GetData, SetACL, SetData, Sync
 from kazoo.protocol.states import ZnodeStat
 from kazoo.security import ACL, OPEN_ACL_UNSAFE, Id, Permissions, make_digest_acl_credential
@@ -33,12 +33,19 @@ from runbook.wording import plural
 BATCH = 128
 """Znodes whose requests are under way at once. Each may have 1 MB. The order of the lines in a backup depends on it."""
 _ANY_VERSION = -1
+_USUAL_REQUEST = 1_000_000
+"""Bytes that ZooKeeper accepts with its default `jute.maxbuffer`."""
+_OF_PARENTS = Permissions.READ | Permissions.CREATE | Permissions.DELETE
 
 _Question = Callable[[ZnodePipeline, list[str]], Iterator[tuple[ZnodeStat, Any]]]
 
 
 class TreeChanged(BackupError):
     """Znodes were changed while they were read."""
+
+
+class HiddenAcl(BackupError):
+    """The session may not see the whole ACL of a znode."""
 
 
 @dataclass(frozen=True)
@@ -126,6 +133,40 @@ class ZnodeTree:
         with ZnodePipeline.beside(self.zookeeper) as pipeline:
             pipeline.ask_all(Delete(f"{self.root}/{mark}", _ANY_VERSION))
 
+    def locked(self, digests: Iterable[Secret]) -> str | None:
+        """Return the znode whose ACL would end `overwrite` halfway, for a session with these digests; None if none."""
+        own = _identities(digests)
+        with ZnodePipeline.beside(self.zookeeper) as pipeline:
+            try:
+                parents = [
+                    path for path, stat, _ in self._walk(pipeline, _stats, "list") if stat.numChildren or not path
+                ]
+                for start in range(0, len(parents), BATCH):
+                    batch = parents[start : start + BATCH]
+                    answers = pipeline.ask_all(*(GetACL(self.root + path) for path in batch))
+                    for path, (acl, _) in zip(batch, answers, strict=True):
+                        needed = Permissions.DELETE if path else Permissions.ALL
+                        if not _grants([(item.perms, *item.id) for item in acl], own, needed):
+                            return self.root + path
+            except NoAuthError:
+                return f"a znode in {self.root}"
+        return None
+
+    def refused_size(self, znodes: Iterable[SavedZnode]) -> int | None:
+        """Return the bytes of the largest request of `write`, if the member does not accept as many.
+
+        A member closes the connection at a request above its `jute.maxbuffer`, also at one that only reads.
+        """
+        requests = (Create(self.root + znode.path, znode.data, _acl(znode), 0) for znode in znodes)
+        largest = max((len(request.serialize()) for request in requests), default=0)
+        if largest > _USUAL_REQUEST:
+            with ZnodePipeline.beside(self.zookeeper) as pipeline:
+                try:
+                    pipeline.exists("/" + "x" * (largest - len(Exists("/", None).serialize())))
+                except ConnectionLoss:
+                    return largest
+        return None
+
     def _walk(self, pipeline: ZnodePipeline, ask: _Question, verb: str) -> Iterator[tuple[str, ZnodeStat, Any]]:
         """Yield the path, stat and content of each znode."""
         left, count = [("", [""])] if pipeline.exists(self.root) else [], 0  # a prefix, and the names after it
@@ -148,17 +189,26 @@ class ZnodeTree:
 def require_writable(znodes: Iterable[SavedZnode], digests: Iterable[Secret]) -> None:
     """Raise BackupError if the ACL of a parent shuts out a session with these `user:password`s.
 
-    `write` would fail below it, and could not be repeated. Only the server can judge other schemes than these two.
+    `write` would fail below it, and could not be repeated.
     """
-    own = {"anyone", *(make_digest_acl_credential(*digest.reveal().partition(":")[::2]) for digest in digests)}
-    needed, closed = Permissions.READ | Permissions.CREATE | Permissions.DELETE, set()
+    own = _identities(digests)
+    closed = set()
     for znode in znodes:
         if (parent := znode.path.rpartition("/")[0]) in closed:
             message = f"the saved ACL of {parent or 'the root znode'} would deny this machine access"
             raise BackupError(message, "set marathon.zk_digest as it was at the backup, or use a later backup")
-        granted = (bits for bits, scheme, name in znode.acl if name in own or scheme not in ("world", "digest"))
-        if reduce(or_, granted, 0) & needed != needed:
+        if not _grants(znode.acl, own, _OF_PARENTS):
             closed.add(znode.path)
+
+
+def _identities(digests: Iterable[Secret]) -> set[str]:
+    return {"anyone", *(make_digest_acl_credential(*digest.reveal().partition(":")[::2]) for digest in digests)}
+
+
+def _grants(acl: Iterable[tuple[int, str, str]], own: Collection[str], needed: int) -> bool:
+    """Return whether an ACL may give these identities the permissions. Only the server can judge other schemes."""
+    granted = (bits for bits, scheme, name in acl if name in own or scheme not in ("world", "digest"))
+    return reduce(or_, granted, 0) & needed == needed
 
 
 def _ensure(pipeline: ZnodePipeline, path: str) -> None:
@@ -191,12 +241,12 @@ def _version(path: str, stat: ZnodeStat) -> bytes:
 
 
 def _require_visible(path: str, acl: Iterable[ACL]) -> None:
-    """Raise BackupError for an ACL that would lock its owner out after a restore.
+    """Raise HiddenAcl for an ACL that would lock its owner out after a restore.
 
     To a session without the permission ADMIN, ZooKeeper shows `user:x` in place of a digest (observed with 3.8.0).
     """
     if any(item.id.scheme == "digest" and item.id.id.endswith(":x") for item in acl):
-        raise BackupError(f"{path}: its ACL is hidden from this session", "set marathon.zk_digest")
+        raise HiddenAcl(f"{path}: its ACL is hidden from this session", "set marathon.zk_digest")
 
 
 def _acl(znode: SavedZnode) -> list[ACL]:

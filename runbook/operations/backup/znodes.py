@@ -8,37 +8,46 @@
 
 from __future__ import annotations
 
-import hashlib
-import re
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 import pandas as pd
+from kazoo.exceptions import BadArgumentsError, InvalidACLError, NoAuthError, NodeExistsError, NoNodeError
 
-from runbook.errors import BackupError, StepFailed
+from runbook.errors import ApplyFailed, BackupError, CheckFailed, HostUnreachable, ServiceError, StepFailed
 from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
 from runbook.operations.backup.scratch_zookeeper import scratch_zookeeper
-from runbook.operations.backup.znode_tree import SavedZnode, TreeChanged, ZnodeTree, parsed, require_writable
-from runbook.remote.checks import CheckOutcome, Precondition, wait_for
+from runbook.operations.backup.znode_summary import StateSummary, uuids_in
+from runbook.operations.backup.znode_tree import HiddenAcl, SavedZnode, TreeChanged, ZnodeTree, parsed, require_writable
+from runbook.remote.checks import CheckOutcome, Precondition, require, wait_for
 from runbook.remote.diff import before_after
 from runbook.remote.gate_request import GateRequest
+from runbook.remote.hosts import Hosts
 from runbook.remote.presence import Presence, listening
 from runbook.remote.shell import facts
 from runbook.services.common.host_data import host_data
 from runbook.services.common.zookeeper_session import digests_of, read_children, session_of
-from runbook.services.marathon.checks import UNFINISHED
 from runbook.services.marathon.client import Marathon
+from runbook.services.marathon.restore_guard import (
+    IS_BLOCKED,
+    UNFINISHED,
+    AllowStartAfterRestore,
+    BlockStartForRestore,
+    state_is_whole,
+)
 from runbook.services.mesos.checks import masters_of
 from runbook.services.mesos.client import State
 from runbook.services.mesos.tables import TERMINAL, listed_tasks
+from runbook.site import HostParameters
 from runbook.store import Backup, BackupWriter
-from runbook.wording import first, plural
+from runbook.wording import first, plural, size
 
 RESTORE_ZNODES = "restore-znodes"
 """The gate before Marathon's state in ZooKeeper is replaced."""
 ENTRY = "znodes/znodes.jsonl"
+ITEM = "znodes"
 ELECTIONS = ("leader", "leader-curator")
 """The znodes in which the instances elect a leader, up to Marathon 1.1 and later. They are no part of the state."""
 ATTEMPTS = 5
@@ -46,48 +55,8 @@ DEPLOYMENTS = 60.0
 """Seconds for which a backup waits until no deployment runs."""
 UNIT_STATE = "systemctl show -p ActiveState marathon"
 
-_UUID = r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}"
-_FRAMEWORK_ZNODE = re.compile(r"/state/(framework:id|framework-id/.+)")
-_FRAMEWORK_ID = re.compile(rf"(?:{_UUID}|\d{{8}}-\d{{6}}-\d+-\d+-\d+)-\d{{4,}}".encode())
-"""The id of a master and a number. The first form is that from Mesos 0.25 on."""
-
-
-@dataclass
-class _StateSummary:
-    """What the znodes that have passed through `lines` contain."""
-
-    count: int = 0
-    framework: str | None = None
-    sha256: str = ""
-    is_unfinished: bool = False
-
-    @classmethod
-    def of(cls, znodes: Iterable[SavedZnode]) -> _StateSummary:
-        summary = cls()
-        for _ in summary.lines(znodes):
-            continue
-        return summary
-
-    def lines(self, znodes: Iterable[SavedZnode]) -> Iterator[bytes]:
-        digest = hashlib.sha256()
-        for znode in znodes:
-            self.count += 1
-            self.is_unfinished |= znode.path == f"/{UNFINISHED}"
-            if _FRAMEWORK_ZNODE.fullmatch(znode.path) and (match := _FRAMEWORK_ID.search(znode.data or b"")):
-                self.framework = match[0].decode()
-            digest.update(line := znode.line())
-            yield line
-        self.sha256 = digest.hexdigest()
-
-    def __str__(self) -> str:
-        return (
-            f"{plural(self.count, 'znode')}, {f'framework {self.framework}' if self.framework else 'no framework id'}"
-        )
-
-
-def _uuids(text: str) -> set[int]:
-    """Return the UUIDs in a text. That of a task is in its id and in the path of its znode, in all versions."""
-    return {int(uuid.replace("-", ""), 16) for uuid in re.findall(_UUID, text)}
+_MALFORMED = (BadArgumentsError, InvalidACLError, NodeExistsError, NoNodeError)
+"""The answers with which an empty server refuses what was saved. Other errors say nothing about a backup."""
 
 
 class MarathonZnodes(RestorablePart):
@@ -119,7 +88,7 @@ class MarathonZnodes(RestorablePart):
         for _ in range(ATTEMPTS):
             if not (outcome := wait_for("no deployment runs", self._no_deployment, DEPLOYMENTS)).holds:
                 raise BackupError(outcome.text, outcome.hint)
-            summary = _StateSummary()
+            summary = StateSummary()
             try:
                 with self._tree() as tree:
                     writer.add(ENTRY, summary.lines(steady(tree.read())))
@@ -128,7 +97,9 @@ class MarathonZnodes(RestorablePart):
             else:
                 if not summary.count:
                     writer.uncovered.append(f"Marathon's state: ZooKeeper has no {self.site.marathon.zk_path}")
-                saved = {"text": str(summary), "znodes": summary.count, "framework": summary.framework}
+                saved = {"text": str(summary), "znodes": summary.count, "framework": summary.framework, "holds": [ITEM]}
+                if not summary.has_workload:
+                    saved["empty"] = [ITEM]
                 if summary.is_unfinished:  # no error: the restore that finishes it first saves what it overwrites
                     writer.uncovered.append("Marathon's state: a restore of its znodes has not finished")
                     saved |= {"text": f"{summary}; half of a state, which cannot be restored", "unfinished": True}
@@ -148,11 +119,25 @@ class MarathonZnodes(RestorablePart):
         return CheckOutcome(not names, f"Marathon is deploying {first(names, 5) or 'nothing'}", hint=hint)
 
     def prove(self, backup: Backup) -> CheckOutcome:
-        host = self.site.having("zookeeper")[0]
+        """Try the host of one member after the other, until one can run the scratch server."""
+        failures = []
+        for host in self.site.having("zookeeper"):
+            try:
+                return self._prove_on(host, backup)
+            except (HostUnreachable, ServiceError, StepFailed) as error:
+                failures.append(error)
+        hint = next((error.hint for error in failures if error.hint), "start a member of ZooKeeper, and prove it again")
+        raise StepFailed("; ".join(error.message for error in failures) or "the site has no ZooKeeper", hint)
+
+    def _prove_on(self, host: HostParameters, backup: Backup) -> CheckOutcome:
         with scratch_zookeeper(self.hosts, host) as zookeeper:
             tree = ZnodeTree(zookeeper, "/proof")
-            tree.write(parsed(backup.chunks(ENTRY)))
-            loaded = _StateSummary.of(tree.read())
+            try:
+                tree.write(parsed(backup.chunks(ENTRY)))
+            except _MALFORMED as error:
+                text = f"a scratch ZooKeeper on {host.name} refuses the znodes: {type(error).__name__}"
+                return CheckOutcome(False, text, hint="make a new backup", final=True)
+            loaded = StateSummary.of(tree.read())
         equal = loaded.sha256 == backup.entry(ENTRY).sha256
         text = f"{loaded}: loaded into a scratch ZooKeeper on {host.name}, and read back {'un' if equal else ''}changed"
         return CheckOutcome(equal, text, hint="make a new backup", final=True)
@@ -160,26 +145,44 @@ class MarathonZnodes(RestorablePart):
     def compare(self, backup: Backup) -> Sequence[Difference]:
         return self._differences(backup, self._current())
 
-    def _current(self) -> _StateSummary:
-        try:
-            with self._tree() as tree:
-                return _StateSummary.of(tree.read())
-        except TreeChanged as error:
-            raise BackupError(error.message, "stop all instances of Marathon first") from error
+    def _current(self) -> StateSummary | None:
+        """Return the state in ZooKeeper; None if ACLs keep this machine from reading all of it."""
+        with self._tree() as tree:
+            try:
+                return StateSummary.of(tree.read())
+            except (HiddenAcl, NoAuthError):
+                return None
+            except TreeChanged as error:
+                raise BackupError(error.message, "stop all instances of Marathon first") from error
 
-    def _differences(self, backup: Backup, current: _StateSummary) -> tuple[Difference, ...]:
-        if current.sha256 == backup.entry(ENTRY).sha256:
-            return ()
-        summary = f"replace {current} by {backup.manifest.parts[self.name]['text']}"
+    def _differences(self, backup: Backup, current: StateSummary | None) -> tuple[Difference, ...]:
+        if _is_restored(backup, current):
+            return tuple(self._blocks())
+        summary = f"replace {current or 'znodes that cannot be read'} by {backup.manifest.parts[self.name]['text']}"
+        if current is None:
+            return (Difference("zookeeper", ITEM, summary, unreadable=True),)
         # With the digests, a state that changes after it was saved is saved again.
         diff = before_after({"SHA-256": (current.sha256, backup.entry(ENTRY).sha256)})
-        return (Difference("zookeeper", self.site.marathon.zk_path, summary, diff, overwrites=current.count > 0),)
+        return (Difference("zookeeper", ITEM, summary, diff, overwrites=current.count > 0),)
+
+    def _blocks(self) -> Iterator[Difference]:
+        """Yield the hosts on which an interrupted restore still blocks Marathon, or may."""
+        for name, output in self.hosts.having("marathon").run(IS_BLOCKED).items():
+            block = partial(Difference, name, "start of marathon", overwrites=False)
+            if not output.ok:
+                yield block("may be blocked", obstacle=f"{output.failure()}; restore again when the host is back")
+            elif "restoring" in facts(output.stdout):
+                yield block("lift the block of an interrupted restore", waits=True)  # its step records the change
+
+    def half_restored(self, backup: Backup) -> Sequence[str]:
+        return () if state_is_whole(self.site).holds else (ITEM,)
 
     def plan(self, backup: Backup) -> RestorePlan:
         current = self._current()
-        if not (differences := self._differences(backup, current)):
-            return RestorePlan()
-        saved = _StateSummary.of(parsed(backup.chunks(ENTRY)))
+        differences = self._differences(backup, current)
+        if _is_restored(backup, current):
+            return RestorePlan(differences)
+        saved = StateSummary.of(parsed(backup.chunks(ENTRY)))
         if not saved.count:
             message = f"backup {backup.id} has no znode, so its restore would only delete Marathon's state"
             raise BackupError(message, "name a backup from before the state was lost with --backup")
@@ -189,13 +192,13 @@ class MarathonZnodes(RestorablePart):
         require_writable(parsed(backup.chunks(ENTRY)), digests_of(self.site))
         with masters_of(self.site) as masters:
             state = masters.state()
-        _require_framework(state, saved.framework, current.framework)
+        _require_framework(state, saved.framework, current.framework if current else None)
         hosts = {slave["id"]: self.site.names.get(slave["hostname"], slave["hostname"]) for slave in state["slaves"]}
-        listed = {uuid for znode in parsed(backup.chunks(ENTRY)) for uuid in _uuids(znode.path)}
+        listed = {uuid for znode in parsed(backup.chunks(ENTRY)) for uuid in uuids_in(znode.path)}
         killed = sorted(
             (task["id"], hosts.get(task["slave_id"], task["slave_id"]), ", ".join(host_data(task)))
             for task in _live_tasks(state, {saved.framework})
-            if not _uuids(task["id"]) & listed
+            if not uuids_in(task["id"]) & listed
         )
         question = (
             f"replace Marathon's state in {self.site.marathon.zk_path}. When Marathon starts, all apps are as in the "
@@ -205,16 +208,35 @@ class MarathonZnodes(RestorablePart):
         if unlisted := [host.name for host in self.site.having("mesos_slave") if host.name not in hosts.values()]:
             question += f", and any such task on {', '.join(unlisted)}, whose tasks the leading master does not know"
         request = GateRequest(RESTORE_ZNODES, question, pd.DataFrame(killed, columns=["task", "host", "data"]))
-        note = "keep all instances of Marathon stopped until this restore has succeeded; then start them with chapter 4"
+        note = "the start of Marathon is blocked until this restore has succeeded; then start it with chapter 4"
         return RestorePlan(differences, (request,), (note,))
 
     def preconditions(self, backup: Backup, plan: RestorePlan) -> Sequence[Precondition]:
+        if not _replaces_state(plan):
+            return ()
+        return [self._stopped(), Precondition("ZooKeeper accepts the znodes", partial(self._is_accepted, backup))]
+
+    def _is_accepted(self, backup: Backup) -> CheckOutcome:
+        with self._tree() as tree:
+            if path := tree.locked(digests_of(self.site)):
+                hint = "set marathon.zk_digest, delete the znodes as their owner, or choose another marathon.zk_path"
+                return CheckOutcome(False, f"the ACL of {path} denies this machine changes", hint=hint, final=True)
+            if length := tree.refused_size(parsed(backup.chunks(ENTRY))):
+                hint = f"set -Djute.maxbuffer well above {length} in java.env on all members, and restart them"
+                return CheckOutcome(False, f"a saved znode of {size(length)} is too large", hint=hint, final=True)
+        return CheckOutcome(True, "no ACL and no size is in the way")
+
+    def _stopped(self) -> Precondition:
         # The session of an instance that was killed lasts up to 40 s.
-        return [Precondition("all instances of Marathon are stopped", self._is_stopped, 45.0)]
+        return Precondition("all instances of Marathon are stopped", self._is_stopped, 45.0)
 
     def _is_stopped(self) -> CheckOutcome:
+        try:
+            outputs = self.hosts.having("marathon").run_checked(UNIT_STATE)
+        except HostUnreachable as error:
+            hint = "bring the host back; if it is lost for good, take the role marathon from it in the parameters"
+            return CheckOutcome(False, error.message, hint=hint, final=True)
         hint = "run `systemctl stop marathon` on each of its hosts; tasks keep running"
-        outputs = self.hosts.having("marathon").run_checked(UNIT_STATE)
         if running := [
             name for name, text in outputs.items() if facts(text)["ActiveState"] not in ("inactive", "failed")
         ]:
@@ -229,8 +251,39 @@ class MarathonZnodes(RestorablePart):
         return CheckOutcome(True, f"stopped on {', '.join(outputs)}, and no instance is in the election")
 
     def restore(self, backup: Backup, plan: RestorePlan) -> None:
-        with self._tree() as tree:
-            tree.overwrite(parsed(backup.chunks(ENTRY)), UNFINISHED)
+        hosts = self.hosts.having("marathon")
+        if _replaces_state(plan):
+            self._block(hosts)
+            with self._tree() as tree:
+                tree.overwrite(parsed(backup.chunks(ENTRY)), UNFINISHED)
+            if not _is_restored(backup, self._current()):
+                message = "the znodes differ from the backup after they were written; Marathon stays blocked"
+                raise StepFailed(message, "find out what else changes them, and restore again")
+        else:
+            hosts = hosts.only(*(difference.host for difference in plan.feasible))
+        _allow(hosts)
+
+    def _block(self, hosts: Hosts) -> None:
+        """Keep all instances from starting. If that fails while the state is whole, take it back."""
+        try:
+            hosts.apply([BlockStartForRestore()], name="block the start of Marathon")
+            require([self._stopped()])  # one may have started just before
+        except (ApplyFailed, CheckFailed):
+            if state_is_whole(self.site).holds:
+                _allow(hosts)
+            raise
+
+
+def _allow(hosts: Hosts) -> None:
+    hosts.apply([AllowStartAfterRestore()], name="allow the start of Marathon")
+
+
+def _is_restored(backup: Backup, current: StateSummary | None) -> bool:
+    return current is not None and not current.is_unfinished and current.sha256 == backup.entry(ENTRY).sha256
+
+
+def _replaces_state(plan: RestorePlan) -> bool:
+    return any(difference.subject == ITEM for difference in plan.differences)
 
 
 def _live_tasks(state: State, frameworks: set[str | None]) -> list[Any]:

@@ -25,7 +25,7 @@ from runbook.remote.targets import NOT_SELECTED
 from runbook.services.common import logs
 from runbook.services.common.host_data import host_data
 from runbook.services.common.sections import if_available, skipped, unavailable
-from runbook.services.marathon import checks, stalls, steps, temporary
+from runbook.services.marathon import checks, restore_guard, stalls, steps, temporary
 from runbook.services.marathon.app_chapter import TITLE, ChapterWithApps
 from runbook.services.marathon.apps import App, app_from_file, app_id, app_of
 from runbook.services.marathon.checks import Instances, MarathonFramework, StoredState
@@ -132,7 +132,18 @@ class MarathonChapter(ChapterWithApps):
         instances, a working instance is restarted only while another one answers. The next restart begins when all
         earlier instances answer. Raises ApplyFailed or CheckFailed, with findings from the logs.
         """
+        if self.mode is not Mode.APPLY:
+            self._show_unfinished_restore()
         return self._roll()
+
+    def _show_unfinished_restore(self) -> None:
+        """Record the precondition of a start if it is known to fail."""
+        try:
+            outcome = restore_guard.state_is_whole(self.site)
+        except ServiceError:  # a first plan precedes ZooKeeper; an apply asks again
+            return
+        if not outcome.holds:
+            display(self.check(restore_guard.CLAIM, lambda: outcome, deadline=0))
 
     def _roll(self, upgrade: bool = False) -> ApplyResult:
         if self.mode is Mode.APPLY and (stalled := stalls.stalled_hosts(self.members)):
@@ -151,9 +162,6 @@ class MarathonChapter(ChapterWithApps):
 
     def _may_start(self, host: HostParameters) -> CheckOutcome:
         instances = self._instances()
-        is_first = self.mode is Mode.APPLY and not instances.answering
-        if is_first and not (whole := checks.state_is_whole(self.site)).holds:
-            return whole
         running = self.members.only(*(member.name for member in self.members if member.name in instances.answering))
         if instances.leader == host.name and not (successors := stalls.none_stalled(running)).holds:
             return successors

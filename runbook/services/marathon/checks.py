@@ -33,6 +33,7 @@ from runbook.services.common.zookeeper_session import read_children, session_of
 from runbook.services.marathon.apps import app_id
 from runbook.services.marathon.client import InstanceView, Marathon
 from runbook.services.marathon.diagnose import NEW_FRAMEWORK_ID, explain_app, slaves_of
+from runbook.services.marathon.restore_guard import UNFINISHED as UNFINISHED
 from runbook.services.marathon.steps import place_of
 from runbook.services.marathon.tables import Task, is_instance
 from runbook.services.mesos.checks import masters_of
@@ -55,8 +56,6 @@ def _outcome(findings: Sequence[Finding], table: pd.DataFrame, *, evaluated: boo
 # the instances
 
 FOREIGN = "an instance that does not belong to this site"
-UNFINISHED = "runbook-restoring"
-"""The child of `marathon.zk_path` that exists while a restore has written only a part of the znodes."""
 _CHECK_ACCESS = "check the network, marathon.credentials and marathon.ca"
 
 
@@ -82,18 +81,6 @@ class MarathonMember:
 def members_of(site: Site) -> tuple[MarathonMember, ...]:
     """Return the members of the election, the leader first. Raises ServiceError if ZooKeeper does not answer."""
     return _election(site)[1]
-
-
-def state_is_whole(site: Site) -> CheckOutcome:
-    """Check that no restore of the znodes is unfinished. Raises ServiceError if ZooKeeper does not answer.
-
-    On half of its state, Marathon kills the tasks that it lacks, or starts all a second time under a new framework id.
-    """
-    with session_of(site) as zookeeper:
-        if not zookeeper.exists(path := f"{site.marathon.zk_path}/{UNFINISHED}"):
-            return CheckOutcome(True, "no restore of the znodes is unfinished")
-    hint = "keep Marathon stopped, and run that restore again"
-    return CheckOutcome(False, f"a restore of Marathon's znodes has not finished: {path} exists", hint=hint, final=True)
 
 
 def _election(site: Site) -> tuple[str, tuple[MarathonMember, ...]]:

@@ -18,11 +18,12 @@ import shlex
 from dataclasses import dataclass, field, replace
 
 from runbook.errors import StepFailed
+from runbook.remote.checks import Precondition
 from runbook.remote.diff import Differences
 from runbook.remote.hosts import Hosts
 from runbook.remote.results import ApplyResult
-from runbook.remote.shell import Facts
-from runbook.remote.step import Step
+from runbook.remote.shell import Facts, facts
+from runbook.remote.step import Change, Step
 from runbook.services.common.addresses import ip_of
 from runbook.services.common.daemon import ConfiguredDaemon
 from runbook.services.common.daemon_drift import DaemonPaths, StrayDaemons
@@ -30,13 +31,14 @@ from runbook.services.common.deployments import before_interruption
 from runbook.services.common.flag_directory import FlagDirectory
 from runbook.services.common.flags import FlagSource, ForeignFlags
 from runbook.services.common.protection import AsksForCredentials, UrlVariables, url_file, with_digest
-from runbook.services.marathon import stalls
+from runbook.services.marathon import restore_guard, stalls
 from runbook.services.marathon.apps import minor_version
 from runbook.services.versions.order import UpgradeOrder
 from runbook.services.versions.steps import MarathonPackage
 from runbook.site import HostParameters, Site
 from runbook.steps import Absent, Directory, File, Lines, Rpm
 from runbook.steps.files import shell_variables
+from runbook.steps.services import starts
 from runbook.steps.units import PackagedUnit
 
 PROGRAM = "marathon"
@@ -140,7 +142,7 @@ def drift(site: Site) -> tuple[Step, ...]:
     protected = AsksForCredentials(flag_source(site), (*CREDENTIALS, "plugin_conf"), "marathon.credentials")
     return (
         *([protected] if site.marathon.credentials else []),
-        PackagedUnit(PROGRAM, site.marathon.package, allowed=site.marathon.allowed_drop_ins),
+        PackagedUnit(PROGRAM, site.marathon.package, (restore_guard.DROP_IN,), allowed=site.marathon.allowed_drop_ins),
         ForeignFlags(flag_source(site), frozenset(site.marathon.allowed_flags)),
         DaemonPaths(PROGRAM, paths, directories=(CONF,) if reads_directory(site) else ()),
         StrayDaemons(PROGRAM, "java|marathon", "mesosphere[.]marathon[.]Main|/usr/.*/marathon"),
@@ -168,7 +170,14 @@ class MarathonService(ConfiguredDaemon):
         )
 
     def probe(self) -> str:
-        return super().probe() + _LIBRARY + stalls.PROBE
+        return super().probe() + _LIBRARY + stalls.PROBE + restore_guard.IS_BLOCKED
+
+    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+        change = super().plan(state, pending)
+        if change and starts(change) and "restoring" in facts(state):
+            message = f"a restore of Marathon's znodes has not finished: {restore_guard.DROP_IN} blocks its start"
+            raise StepFailed(message, restore_guard.HINT)
+        return change
 
     def _runs_differently(self, present: Facts, state: str) -> dict[str, tuple[str, str]]:
         stall = {"election": ("stalled since its ZooKeeper session expired", "can be elected")}
@@ -187,13 +196,17 @@ pid=$(systemctl show -p MainPID {PROGRAM} 2>/dev/null | sed -n 's/^MainPID=//p')
 def service(site: Site, host: HostParameters, hosts: Hosts | None = None) -> MarathonService:
     """Return the step that runs Marathon with its current configuration. Tasks continue to run during a restart.
 
-    A start is refused unless its version fits the cluster, and a restart while a deployment runs.
-    `hosts`: open connections, for these checks.
+    A start is refused unless its version fits the cluster and its state is whole, and a restart while a deployment
+    runs. `hosts`: open connections, for these checks.
     """
+
+    def conditions(_: str, change: Change) -> list[Precondition]:
+        return [*restore_guard.before_start(site, change), *before_interruption(site, change)]
+
     paths = (step.path for step in settings(site, host) if isinstance(step, File | Absent | Lines | Directory))
     return MarathonService(
         PROGRAM,
-        guard=UpgradeOrder(site, "marathon", hosts, lambda _, change: before_interruption(site, change)),
+        guard=UpgradeOrder(site, "marathon", hosts, conditions),
         restart_if_newer=tuple(paths),
         package=site.marathon.package,
         allowed_drop_ins=site.marathon.allowed_drop_ins,
