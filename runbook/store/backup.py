@@ -112,7 +112,7 @@ class Backup:
         if self.manifest.recipients:
             by_size = sorted(self.manifest.entries, key=lambda name: self.entry(name).size)
             intact = (name for name in by_size if self.blobs.fault(self.entry(name).stored) is None)
-            self.read(next(intact, by_size[0]))  # names a wrong key once
+            next(self.chunks(next(intact, by_size[0])), None)  # names a wrong key once
         self.require_intact(names)
 
     def require_intact(self, names: Iterable[str] | None = None) -> None:
