@@ -1,20 +1,22 @@
 """Time the backup of MySQL against plain mysqldump: `python -m benchmarks.backup_database`.
 
 The lab's server gets a database with rows of about 1 kB, which is dropped at the end. The runbook saves it into an
-empty store. Plain mysqldump runs in the same container with the same options, and OpenSSH's `ssh` writes its output to
-a file. All dumps must have the same SHA-256.
+empty store. Plain mysqldump runs in the same container, and OpenSSH's `ssh` writes its output to a file. Each dump must
+have the text of every row.
 """
 
 from __future__ import annotations
 
 import base64
 import os
+import re
 import shlex
 import shutil
 import tempfile
+import zlib
 from collections import defaultdict
-from collections.abc import Sequence
-from functools import partial
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from pathlib import Path
 
 import click
@@ -23,65 +25,103 @@ from benchmarks import backups, lab, report
 from benchmarks.backups import Timing
 from benchmarks.fleet import BenchmarkError
 from benchmarks.report import Sheet
-from runbook.hashing import file_sha256
-from runbook.operations.backup.database import DUMP
 from runbook.remote.hosts import Hosts
 from runbook.services.mysql.checks import Placement
 from runbook.services.mysql.client import Account, MySqlSession
-from runbook.services.mysql.dumps import ContainedServer
+from runbook.services.mysql.host import DataHost
 from runbook.services.mysql.steps import data_host
 from runbook.site import Site
 
 USUAL = 100
 DATABASE = "runbook_benchmark"
 PLAIN = "ssh mysqldump"
+_TEXT = re.compile(rb"<[A-Za-z0-9+/]{992}>")
+_MYSQLDUMP = """\
+docker exec -i {container} sh <<'END'
+MYSQL_PWD={password} exec mysqldump --no-defaults --protocol=TCP --host=127.0.0.1 --port={port} --user=root \\
+  --default-character-set=utf8mb4 --single-transaction --routines --events --hex-blob --skip-dump-date {database}
+END
+"""
 
 
-def fill(session: MySqlSession, megabytes: int) -> None:
-    """Create a table with a thousand rows for each MB."""
-    session.rows(f"CREATE TABLE {DATABASE}.t (id INT PRIMARY KEY AUTO_INCREMENT, text TEXT) ENGINE = InnoDB")
-    for _ in range(megabytes):
-        texts = [base64.b64encode(os.urandom(744)).decode() for _ in range(1000)]
-        session.rows(f"INSERT INTO {DATABASE}.t (text) VALUES {', '.join(['(%s)'] * len(texts))}", *texts)
+@contextmanager
+def as_root(site: Site) -> Iterator[MySqlSession]:
+    """Yield a session of the lab's server."""
+    with Placement.find(site).server(site).session(Account.root(site)) as session:
+        yield session
 
 
-def dump(tool: str, site: Site, directory: Path) -> tuple[Timing, str]:
-    """Dump the server, and return the SHA-256 of the dump too. `directory` has the script for plain mysqldump."""
-    if tool == PLAIN:
-        host, file = data_host(site), directory / "dump.sql"
-        login = ("-F", "none", "-o", f"UserKnownHostsFile={host.ssh.known_hosts}", "-i", str(host.ssh.key))
-        ssh = shlex.join(["ssh", *login, "-p", str(host.ssh.port), f"{host.ssh.user}@{host.address}", "sh"])
-        return Timing.of(tool, ["sh", "-c", f"exec {ssh} < {directory}/dump.sh > {file}"]), file_sha256(file)
-    store = directory / "store"
-    shutil.rmtree(store, ignore_errors=True)
-    timing = Timing.of_part(tool, site.file, "database", store)
-    return timing, backups.saved(store).entry(DUMP).sha256
+@contextmanager
+def database(site: Site) -> Iterator[str]:
+    """Create the benchmark's database, yield the version of the server, and drop the database."""
+    with as_root(site) as session:
+        version = session.catalog().version
+        session.rows(f"CREATE DATABASE {DATABASE}")
+    try:
+        yield version
+    finally:
+        with as_root(site) as session:
+            session.rows(f"DROP DATABASE {DATABASE}")
+
+
+def fill(site: Site, table: str, rows: int) -> int:
+    """Add rows of 1 kB to a table, which is created if it is missing. Return the sum of the CRC-32 of their texts."""
+    total = 0
+    with as_root(site) as session:
+        session.rows(f"CREATE TABLE IF NOT EXISTS {DATABASE}.{table} (id INT PRIMARY KEY AUTO_INCREMENT, text TEXT)")
+        for done in range(0, rows, 1000):
+            texts = [f"<{base64.b64encode(os.urandom(744)).decode()}>" for _ in range(min(1000, rows - done))]
+            session.rows(f"INSERT INTO {DATABASE}.{table} (text) VALUES {', '.join(['(%s)'] * len(texts))}", *texts)
+            total += sum(zlib.crc32(text.encode()) for text in texts)
+    return total
+
+
+def require_rows(tool: str, chunks: Iterable[bytes], expected: int) -> None:
+    """Raise BenchmarkError unless a dump has the texts for which `fill` returned the sum `expected`."""
+    total, rest = 0, b""
+    for chunk in chunks:
+        lines, _, rest = (rest + chunk).rpartition(b"\n")
+        total += sum(map(zlib.crc32, _TEXT.findall(lines)))
+    if total != expected:
+        raise BenchmarkError(f"the dump of {tool} differs from the rows")
+
+
+def dump_plain(site: Site, file: Path, expected: int) -> Timing:
+    """Write the output of mysqldump to a file in a private directory, and check it. Raises BenchmarkError."""
+    with Hosts.of(site) as hosts:
+        (container,) = (container.id for container in DataHost.ask(hosts).of_app(site) if container.running)
+    host, script = data_host(site), file.with_suffix(".sh")
+    password, port = shlex.quote(Account.root(site).password.reveal()), site.mysql.container_port
+    script.write_text(_MYSQLDUMP.format(container=container, password=password, port=port, database=DATABASE))
+    login = ("-F", "none", "-o", f"UserKnownHostsFile={host.ssh.known_hosts}", "-i", str(host.ssh.key))
+    ssh = shlex.join(["ssh", *login, "-p", str(host.ssh.port), f"{host.ssh.user}@{host.address}", "sh"])
+    timing = Timing.of(PLAIN, ["sh", "-c", f"exec {ssh} < {script} > {file}"])
+    with file.open("rb") as lines:
+        require_rows(PLAIN, lines, expected)
+    return timing
+
+
+def back_up(row: str, site: Site, store: Path, expected: int) -> Timing:
+    """Add a backup of the server to a store, and check it. Raises BenchmarkError."""
+    timing = Timing.of_part(row, site.file, "database", store)
+    backup = backups.saved(store)
+    require_rows(row, (chunk for name in backup.names("database/") for chunk in backup.chunks(name)), expected)
+    return timing
 
 
 def measured(site: Site, megabytes: int, tools: Sequence[str]) -> tuple[Sheet, str]:
     """Return the table of the runs, and the version of the server. Raises BenchmarkError."""
     runs: dict[str, list[Timing]] = defaultdict(list)
-    digests = set()
-    with tempfile.TemporaryDirectory() as temporary, Hosts.of(site) as hosts:
-        root = partial(Placement.find(site).server(site).session, Account.root(site))
-        with root() as session:
-            version = session.catalog().version
-            session.rows(f"CREATE DATABASE {DATABASE}")
-        try:
-            with root() as session:
-                fill(session, megabytes)
-            server = ContainedServer.of(hosts)
-            Path(temporary, "dump.sh").write_text(server.dump_script(server.tables(), lock=False))
-            dump(PLAIN, site, Path(temporary))  # not counted: the server still writes the new rows to its disk
-            for tool in tools:
-                timing, digest = dump(tool, site, Path(temporary))
-                runs[tool].append(timing)
-                digests.add(digest)
-        finally:
-            with root() as session:
-                session.rows(f"DROP DATABASE {DATABASE}")
-    if len(digests) != 1:
-        raise BenchmarkError("the dumps differ")
+    with tempfile.TemporaryDirectory() as temporary, database(site) as version:
+        file, store = Path(temporary, "dump.sql"), Path(temporary, "store")
+        expected = fill(site, "large", 1000 * megabytes)
+        dump_plain(site, file, expected)  # not counted: the server still writes the new rows to its disk
+        for tool in tools:
+            if tool == PLAIN:
+                runs[tool].append(dump_plain(site, file, expected))
+            else:
+                runs[tool].append(back_up(tool, site, store, expected))
+                shutil.rmtree(store)
     return backups.sheet(f"Database: {megabytes:,} MB", runs), version
 
 

@@ -21,6 +21,7 @@ import pyrage
 from rich.console import Console
 
 from benchmarks import measure, report
+from benchmarks.fleet import BenchmarkError
 from benchmarks.report import Sheet
 from runbook.remote.shell import facts
 from runbook.store import Backup, Identities, Store
@@ -28,10 +29,10 @@ from runbook.store import Backup, Identities, Store
 ROUNDS = click.option(
     "--rounds", type=click.IntRange(min=1), help="Runs of each tool.  [default: 3 up to the usual size, else 1]"
 )
-ENCRYPTED = f"{report.CORE}, encrypted"
 COMMAND = "`runbook backup`, encrypted"
-ROWS = (report.CORE, ENCRYPTED, COMMAND)
-"""One part in a process of its own, as the other tools are; and the command, with its notebook and its record."""
+ENCRYPTED = "its part alone, encrypted"
+ROWS = (COMMAND, ENCRYPTED)
+"""The whole command, with its notebook and its record; and one part in a process of its own, as the other tools are."""
 
 PAGE = "backup.md"
 _HEAD = "# Backups\n\n[The method](../README.md#backups) explains the rows and columns.\n"
@@ -72,7 +73,7 @@ class Timing:
         """Save a part as one of ROWS does. The command's record is written beside the store."""
         recipient = str(_KEY.to_public())
         if row != COMMAND:
-            arguments = (str(site_file), part, str(store), *([recipient] if row == ENCRYPTED else []))
+            arguments = (str(site_file), part, str(store), recipient)
             return cls.of(row, [sys.executable, "-m", "benchmarks.run_part", *arguments])
         options = ("--only", part, "--to", store, "--recipient", recipient, "--outputs", store.with_name("outputs"))
         notebooks = ("--notebooks", report.RESULTS.parents[1] / "notebooks")
@@ -115,8 +116,10 @@ def _family_memory() -> Iterator[list[float]]:
 
 
 def saved(store: Path) -> Backup:
-    """Return the last backup of a store, after decrypting and checking all of it. Raises BackupError."""
+    """Return the last backup of a store, after decrypting and checking it. Raises BackupError and BenchmarkError."""
     backup = Store.open(store, Identities((_KEY,))).find()
+    if not backup.manifest.complete:
+        raise BenchmarkError(f"the backup is partial: {backup.manifest.shortcomings}")
     backup.require()
     return backup
 
@@ -132,15 +135,15 @@ def closed_ports(count: int) -> Iterator[list[int]]:
 
 
 def sheet(title: str, runs: Mapping[str, Sequence[Timing]]) -> Sheet:
-    """Return the table of the runs of each tool."""
-    rows, core = [], Timing.summary(runs[report.CORE])
-    for tool, own in runs.items():
-        usual = Timing.summary(own)
-        times = (usual.wall, usual.wall / core.wall, usual.work / core.work, usual.cpu)
-        wall, ratio, of_work, cpu = (f"{number:.2f}" for number in times)
-        work = ("", "") if tool == COMMAND else (f"{usual.work:.2f}", of_work)
-        rows.append((tool, str(len(own)), wall, ratio, *work, cpu, f"{usual.memory:.0f}"))
-    columns = ("tool", "rounds", "seconds", f"÷ {report.CORE}", "work", f"÷ {report.CORE}", "CPU", "peak MB")
+    """Return the table of the runs of each tool. The first tool is the one with which the others are compared."""
+    summaries = {tool: Timing.summary(own) for tool, own in runs.items()}
+    reference = next(iter(summaries.values()))
+    rows = []
+    for tool, usual in summaries.items():
+        wall, ratio, cpu = (f"{number:.2f}" for number in (usual.wall, usual.wall / reference.wall, usual.cpu))
+        work = f"{usual.work:.2f}" if tool == ENCRYPTED else ""
+        rows.append((tool, str(len(runs[tool])), wall, ratio, work, cpu, f"{usual.memory:.0f}"))
+    columns = ("tool", "rounds", "seconds", "÷ first row", "work", "CPU", "peak MB")
     return Sheet(title, columns, rows)
 
 

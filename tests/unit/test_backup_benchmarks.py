@@ -24,19 +24,19 @@ def test_each_row_of_the_runbook_copies_the_znodes(capsys: pytest.CaptureFixture
 def test_a_copy_that_differs_is_not_counted(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(backup_znodes, "copy_by_runbook", lambda *_: (Timing(1, 1, 1, 1), {}))
     with pytest.raises(BenchmarkError, match="differs"):
-        backup_znodes.measured(3, [report.CORE], Path())
+        backup_znodes.measured(3, [backups.COMMAND], Path())
 
 
 def test_a_benchmark_rewrites_only_its_own_tables(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(report, "RESULTS", tmp_path)
     for title, seconds in (("Registry: 2,000 MB", 5), ("Registry: 300 MB", 7), ("Registry: 2,000 MB", 9)):
-        runs = {report.CORE: [Timing(2, 1, 3, 100)], "other": [Timing(seconds, seconds, 4, 20)]}
+        runs = {backups.COMMAND: [Timing(2, 1, 3, 100)], "other": [Timing(seconds, seconds, 4, 20)]}
         backups.publish({"other": "1.0"}, [backups.sheet(title, runs)], save=True)
     lines = (tmp_path / backups.PAGE).read_text().splitlines()
     assert [line for line in lines if line.startswith(("#", "| other"))] == [
         "# Backups",
         "## Registry: 300 MB",
-        "| other | 1 | 7.00 | 3.50 | 7.00 | 7.00 | 4.00 | 20 |",
+        "| other | 1 | 7.00 | 3.50 |  | 4.00 | 20 |",
         "## Registry: 2,000 MB",
-        "| other | 1 | 9.00 | 4.50 | 9.00 | 9.00 | 4.00 | 20 |",
+        "| other | 1 | 9.00 | 4.50 |  | 4.00 | 20 |",
     ]

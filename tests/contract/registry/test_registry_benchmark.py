@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from benchmarks import backup_registry, backups, registry_catalog, report
+from benchmarks import backup_registry, backups, registry_catalog
 
 
 def test_all_clients_return_the_same_catalog(
@@ -32,5 +32,5 @@ def test_each_tool_copies_all_layers(binary: Path, is_2_3: bool, monkeypatch: py
     monkeypatch.setattr(backup_registry, "REPOSITORIES", ("team/a", "team/b"))
     monkeypatch.setattr(backup_registry, "TAGS", ("1",))
     skopeo = [backup_registry.SYNC, backup_registry.LAYOUT] if shutil.which("skopeo") else []
-    tools = [report.CORE, backups.ENCRYPTED, *skopeo]
+    tools = [backups.ENCRYPTED, *skopeo]
     assert [[row[0] for row in sheet.rows] for sheet in backup_registry.measured(1, tools)] == [tools, tools]
