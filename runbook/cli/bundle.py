@@ -10,9 +10,10 @@ from typing import TYPE_CHECKING
 import click
 
 from runbook.cli.backup import backup_option, identity_option
-from runbook.cli.common import DIRECTORY, FILE, echo
+from runbook.cli.common import DIRECTORY, FILE, echo, showing_progress
 
 if TYPE_CHECKING:
+    from runbook.operations.bundle.contents import BundleContents
     from runbook.store import Backup
 
 _UNITS = {"k": 10**3, "m": 10**6, "g": 10**9, "ki": 1 << 10, "mi": 1 << 20, "gi": 1 << 30}
@@ -35,7 +36,17 @@ def _part_size(_context: click.Context, _option: click.Parameter, text: str | No
 def _find(directory: Path, backup: str | None, identities: Sequence[Path]) -> Backup:
     from runbook.store import Identities, Store
 
-    return Store.open(directory, Identities.of(identities)).find(backup or "last", parts=["software"])
+    store = Store.open(directory, Identities.of(identities))
+    chosen = store.find(backup or "last", parts=["software"])
+    if backup in (None, "last"):
+        for line in store.passed_over(chosen, ["software"]):
+            echo(line, err=True)
+    return chosen
+
+
+def _name_lacks(contents: BundleContents) -> None:
+    for item, reason in contents.lacks.items():
+        echo(f"warning: the bundle lacks {item}: {reason}", err=True)
 
 
 @click.group()
@@ -79,7 +90,7 @@ def bundle_make(
 
     if wheels and no_wheels:
         raise click.UsageError("--wheels and --no-wheels exclude each other")
-    with signing_with(key):
+    with signing_with(key), showing_progress():
         contents, parts = make(
             _find(backups, backup, identities),
             path,
@@ -89,6 +100,7 @@ def bundle_make(
             part_size=part_size,
             note=lambda text: echo(text, err=True),
         )
+    _name_lacks(contents)
     for part in parts:
         echo(f"{part}  {size(part.stat().st_size)}")
     earlier = f", of which {sum(file.earlier for file in contents.files.values())} are left out" if since else ""
@@ -115,7 +127,9 @@ def bundle_verify(ctx: click.Context, path: Path, earlier: tuple[Path, ...], sig
 
     opened = SoftwareBundle.open(path)
     signature = signed_by(opened.envelope, AllowedSigners.load(signers) if signers else None)
-    faults = opened.faults(digest for old in earlier for digest in SoftwareBundle.open(old).digests())
+    with showing_progress():
+        faults = opened.faults(digest for old in earlier for digest in SoftwareBundle.open(old).digests())
+    _name_lacks(opened.contents)
     for name, text in faults.items():
         echo(f"{name}: {text}")
     result = plural(len(faults), "fault") if faults else "intact"
@@ -146,7 +160,10 @@ def bundle_unpack(
     is_store = (source / MARKER).exists()
     if not is_store and (backup or identities):
         raise click.UsageError("--backup and --identity are for a directory of backups")
-    opened = SoftwareBundle.of(_find(source, backup, identities)) if is_store else SoftwareBundle.open(source)
-    signature = signed_by(opened.envelope, AllowedSigners.load(signers) if signers else None)
-    echo(f"{plural(opened.unpack(target), 'new file')} from backup {opened.contents.backup}; {signature}")
+    with showing_progress():
+        opened = SoftwareBundle.of(_find(source, backup, identities)) if is_store else SoftwareBundle.open(source)
+        signature = signed_by(opened.envelope, AllowedSigners.load(signers) if signers else None)
+        written = opened.unpack(target)
+    _name_lacks(opened.contents)
+    echo(f"{plural(written, 'new file')} from backup {opened.contents.backup}; {signature}")
     echo(f"add to the parameter file:\nsoftware: {target.absolute() / 'software'}")

@@ -53,13 +53,17 @@ class SavedImageArchive(SavedFile, frozen=True):
 
 
 class SoftwareContents(msgspec.Struct, frozen=True):
-    """The content of `CONTENTS`. Of several versions of a package or tag, the one that most hosts had is first."""
+    """The content of `CONTENTS`. Of several versions of a package or tag, the one that most hosts had is first.
+
+    lacks: each item that the backup could not save, such as `package mesos` or `host node3`, with the reason.
+    """
 
     format: int = FORMAT
     packages: tuple[SavedPackage, ...] = ()
     java: tuple[_Relative, ...] = ()
     zookeeper: SavedFile | None = None
     images: tuple[SavedImageArchive, ...] = ()
+    lacks: tuple[tuple[str, str], ...] = ()
 
 
 class Software(msgspec.Struct, frozen=True):
@@ -102,7 +106,11 @@ class Software(msgspec.Struct, frozen=True):
         others = ", ".join(saved.version for saved in self.contents.packages if saved.name == name)
         message = f"{self.directory} has no package {name} {version or ''}".rstrip()
         hint = "use another backup or bundle, or remove `software` to use the repositories of the hosts"
-        return f"{message}, only {others}" if others else message, hint
+        if others:
+            message += f", only {others}"
+        if reason := dict(self.contents.lacks).get(f"package {name}"):
+            message += f": the backup could not save it ({reason})"
+        return message, hint
 
 
 def with_software(site: SiteParameters, file: ParameterFile) -> tuple[Software | None, dict[str, Any]]:

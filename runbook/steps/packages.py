@@ -61,7 +61,9 @@ class Package(StateStep):
         return ((VERSION, self.name),)
 
     def probe(self) -> str:
-        return _installed(self.name) + presence_probe(self._dependencies)
+        if self.software and self.saved:
+            return _installed(self.name) + presence_probe(self.software, [self.saved, *self._dependencies])
+        return _installed(self.name)
 
     @property
     def saved(self) -> SavedPackage | None:
@@ -78,7 +80,7 @@ class Package(StateStep):
             return change
         if (saved := self.saved) is None:
             raise StepFailed(*self.software.lacks(self.name, self.version))
-        return with_files(change, self.software, [saved, *to_install(self._dependencies, state, saved.version)])
+        return with_files(change, self.software, [saved, *to_install(self._dependencies, state, saved.version)], state)
 
     def compare(self, state: str, pending: frozenset[str]) -> Differences:
         installed = facts(state)["installed"]

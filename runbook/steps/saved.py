@@ -5,15 +5,18 @@ Source: rpm(8) of 4.11. It orders the packages of one command by their dependenc
 
 from __future__ import annotations
 
+import os
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
-from pathlib import PurePosixPath
+from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING
 
 from runbook.remote.probes import values
 from runbook.remote.shell import facts, quote
 from runbook.remote.step import ANYTHING, Change, Step, Upload, artifact_path
-from runbook.site import Site
+from runbook.site import ROLES, HostParameters, Site
+from runbook.steps.requirements import require_fit, requirements_probe
+from runbook.steps.rpm_header import CONFIG, GHOST, Tag, header_of
 from runbook.wording import first
 
 if TYPE_CHECKING:
@@ -24,9 +27,12 @@ for p in {names}; do rpm -q --qf 'present=%{{NAME}} %{{VERSION}}-%{{RELEASE}}\\n
 """
 
 
-def presence_probe(packages: Sequence[SavedPackage]) -> str:
-    """Return the sh text that prints the installed versions of these packages."""
-    return _PRESENT.format(names=" ".join(quote(package.name) for package in packages)) if packages else ""
+def presence_probe(software: Software, packages: Sequence[SavedPackage]) -> str:
+    """Return the sh text that prints the installed versions of these packages, and of what they require exactly."""
+    if not packages:
+        return ""
+    names = " ".join(quote(package.name) for package in packages)
+    return _PRESENT.format(names=names) + requirements_probe(software, packages)
 
 
 def to_install(packages: Sequence[SavedPackage], state: str, version: str = "") -> list[SavedPackage]:
@@ -44,8 +50,25 @@ def to_install(packages: Sequence[SavedPackage], state: str, version: str = "") 
     ]
 
 
-def with_files(change: Change, software: Software, packages: Sequence[SavedPackage]) -> Change:
-    """Return the change with the uploads of these packages, and their names in its diff."""
+def missing_on(site: Site, host: HostParameters, software: Software, state: str, has_java: bool) -> list[SavedPackage]:
+    """Return the packages that a rollout would install on a host. `state`: the output of `presence_probe` for all."""
+    missing = []
+    if not has_java and any("java" in ROLES[role].tools for role in host.roles):
+        missing += to_install(software.packages(software.contents.java), state)
+    for parameter in sorted({parameter for role in host.roles if (parameter := ROLES[role].package)}):
+        section = site.value(parameter.removesuffix(".package"))
+        package = software.package(section.package, section.version)
+        if package and to_install([package], state, section.version or ""):
+            missing += [package, *to_install(software.packages(package.needs), state, package.version)]
+    return missing
+
+
+def with_files(change: Change, software: Software, packages: Sequence[SavedPackage], state: str) -> Change:
+    """Return the change with the uploads of these packages, and their names in its diff.
+
+    Raises StepFailed if they do not fit the host. `state`: the output of `presence_probe`.
+    """
+    require_fit(software, packages, state)
     uploads = tuple(
         Upload(software.path(saved), saved.sha256, artifact_path(saved.sha256, PurePosixPath(saved.file).name))
         for saved in packages
@@ -56,7 +79,19 @@ def with_files(change: Change, software: Software, packages: Sequence[SavedPacka
 
 def install_script(change: Change) -> str:
     """Return the sh text that installs the uploads of a change. The files stay, for the next backup to find."""
-    return f"rpm -Uvh --oldpackage {' '.join(quote(upload.remote) for upload in change.uploads)}\n"
+    command = f"rpm -Uvh --oldpackage {' '.join(quote(upload.remote) for upload in change.uploads)}"
+    directories = {path for upload in change.uploads for path in _directories_of_ghosts(upload.local)}
+    if directories:
+        command += f" && (umask 022; mkdir -p {' '.join(map(quote, sorted(directories)))})"
+    return f"{command}\n"
+
+
+def _directories_of_ghosts(package: Path) -> set[str]:
+    """Return the directories of the settings that a package leaves out. Not every version of rpm creates them."""
+    header = header_of(package)
+    files = zip(header.numbers(Tag.DIRINDEXES), header.numbers(Tag.FILEFLAGS), strict=False)
+    wanted = {index for index, flags in files if flags & CONFIG and flags & GHOST}
+    return {os.fsdecode(name) for index, name in enumerate(header.strings(Tag.DIRNAMES)) if index in wanted}
 
 
 @dataclass(frozen=True)
@@ -78,13 +113,13 @@ class Dependencies(Step):
 
     def probe(self) -> str:
         needless = f"! command -v {quote(self.unless)} >/dev/null || echo needless=yes\n" if self.unless else ""
-        return needless + presence_probe(self.software.packages(self.files))
+        return needless + presence_probe(self.software, self.software.packages(self.files))
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         if "needless" in facts(state) or not (packages := to_install(self.software.packages(self.files), state)):
             return None
         summary = f"upload and install {first([package.name for package in packages], 3)}"
-        return with_files(Change(summary), self.software, packages)
+        return with_files(Change(summary), self.software, packages, state)
 
     def script(self, change: Change) -> str:
         return install_script(change)

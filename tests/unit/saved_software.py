@@ -33,11 +33,19 @@ def tar(files: Mapping[str, bytes], mode: str = "w") -> bytes:
     return buffer.getvalue()
 
 
+def image_files(tag: str) -> dict[str, bytes]:
+    """Return the members of the archive of an image with one layer."""
+    layer = f"layer of {tag}".encode()
+    return {
+        "1/layer.tar": layer,
+        "c.json": json.dumps({"rootfs": {"diff_ids": [f"sha256:{sha256(layer)}"]}}).encode(),
+        "manifest.json": json.dumps([{"Config": "c.json", "RepoTags": [tag], "Layers": ["1/layer.tar"]}]).encode(),
+    }
+
+
 def image(tag: str) -> bytes:
-    """Return what `docker save` prints for an image without layers."""
-    return tar(
-        {"manifest.json": json.dumps([{"Config": "c.json", "RepoTags": [tag]}]).encode(), "c.json": tag.encode()}
-    )
+    """Return what `docker save` prints."""
+    return tar(image_files(tag))
 
 
 def software_files(*tags: str) -> dict[str, bytes]:
@@ -61,7 +69,9 @@ def software_files(*tags: str) -> dict[str, bytes]:
     zookeeper = SavedFile(*add("zookeeper/zookeeper.tar.gz", gzip.compress(release, mtime=0)))
     images = tuple(
         SavedImageArchive(
-            *add(f"images/{sha256(tag.encode())[:8]}.tar", image(tag)), tag, f"sha256:{sha256(tag.encode())}"
+            *add(f"images/{sha256(tag.encode())[:8]}.tar", image(tag)),
+            tag,
+            f"sha256:{sha256(image_files(tag)['c.json'])}",
         )
         for tag in tags
     )

@@ -14,12 +14,12 @@ import pyrage
 import pytest
 from click.testing import CliRunner
 from packaging.requirements import Requirement
-from saved_software import SAMPLE, back_up, software_files, tar
+from saved_software import SAMPLE, back_up, image, software_files, tar
 
 from runbook.cli import main
 from runbook.errors import BackupError
 from runbook.operations.bundle import sources
-from runbook.operations.bundle.archive import Member
+from runbook.operations.bundle.archive import Member, wrong_sizes
 from runbook.operations.bundle.contents import FORMAT, LIST, STATEMENT, statement
 from runbook.records import record
 from runbook.signing.envelope import Envelope
@@ -111,15 +111,47 @@ def test_parts_fit_their_size_and_a_missing_one_is_named() -> None:
     assert f"parts are missing: {first}" in bundle("verify b.tar", 1)
 
 
+@pytest.mark.parametrize("index", [0, 1, -1])
+def test_a_short_part_is_named_in_one_message(index: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(sources, "notebooks", lambda: [Member.of_bytes("notebooks/a", b"x" * 170_000)])
+    bundle(f"{MAKE} --to b.tar --part-size 100kB")
+    part = sorted(Path().glob("b.tar.*"))[index]
+    part.write_bytes(part.read_bytes()[:-2000])
+    fault, _ = bundle("verify b.tar", 1).splitlines()
+    assert fault == f"{part}: 2,000 bytes too short: copy it again"
+    assert fault in bundle("unpack b.tar --to out", 1)
+
+
+@pytest.mark.parametrize(("sizes", "named"), [((9, 8, 5), "1"), ((9, 9, 4), "2"), ((8, 5), "0 or 1")])
+def test_a_short_part_is_found_without_a_recorded_size(sizes: tuple[int, ...], named: str) -> None:
+    parts = [Path(str(number)) for number in range(len(sizes))]
+    for part, size in zip(parts, sizes, strict=True):
+        part.write_bytes(bytes(size))
+    assert wrong_sizes(parts, sum(sizes) + 1, 0) == {named: "1 byte too short: copy it again"}
+
+
+def test_each_stage_is_named_without_a_terminal(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(sources, "locked_wheels", lambda scratch: scratch)
+    output = bundle("make backups --to b.tar --no-repository")
+    assert output.index("checking the software") < output.index("downloading the wheels") < output.index("writing")
+
+
+def test_a_cut_image_that_was_saved_unparsed_is_named(tmp_path: Path) -> None:
+    back_up(tmp_path / "backups", more={"software/images/cut.tar": image("shop:1")[:1024]})
+    assert "warning: the bundle lacks software/images/cut.tar" in bundle(f"{MAKE} --to b.tar")
+
+
 def test_since_ships_what_is_new_and_needs_the_earlier_bundle(tmp_path: Path) -> None:
     bundle(f"{MAKE} --to old.tar")
     back_up(tmp_path / "backups", "shop:1", "shop:2")
     bundle(f"{MAKE} --to new.tar --since old.tar")
     new = software_files("shop:2").keys() - software_files().keys()
     assert members("new.tar").keys() == {LIST, STATEMENT, "software/contents.json", f"software/{new.pop()}"}
-    assert "software/packages/mesos.rpm: missing: it is in the bundle site-" in bundle("verify new.tar", 1)
+    fault, _ = bundle("verify new.tar", 1).splitlines()
+    assert fault.startswith("the earlier bundle site-")
+    assert fault.endswith("name it with --with")
     assert "intact" in bundle("verify new.tar --with old.tar")
-    assert "not complete" in bundle("unpack new.tar --to out", 1)
+    assert "unpack it into out first" in bundle("unpack new.tar --to out", 1)
     assert not Path("out").exists()
     bundle("unpack old.tar --to out")
     assert "2 new files" in bundle("unpack new.tar --to out")

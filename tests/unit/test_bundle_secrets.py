@@ -11,8 +11,8 @@ from saved_software import SAMPLE, back_up, tar
 from runbook.errors import BackupError
 from runbook.operations.backup.software.packages import OMITTED, identity_of
 from runbook.operations.backup.software.rebuilding import Rebuild
-from runbook.operations.backup.software.rpm_header import RpmHeader, Tag, header_in
 from runbook.operations.bundle.making import make
+from runbook.steps.rpm_header import RpmHeader, Tag, header_in
 
 PACKAGE, ZOOKEEPER = "software/packages/rebuilt.rpm", "software/zookeeper/other.tar.gz"
 PRODUCTION = Path(__file__).parents[2] / "parameters" / "production.yml"
@@ -65,6 +65,12 @@ def test_what_has_no_secret_is_accepted(case: str, tmp_path: Path) -> None:
     assert name in make(backup, tmp_path / "b.tar", wheels=False, repository=False)[0].files
 
 
-@pytest.mark.parametrize(("path", "count"), [("/etc/mesos/zk", 1), ("/etc/mesos-master/quorum", 2)])
+@pytest.mark.parametrize(("path", "count"), [("/etc/mesos/zk", 1), ("/etc/sample/settings", 2)])
 def test_the_manifest_has_no_digest_of_an_omitted_file(path: str, count: int) -> None:
     assert len({identity_of(f"header=00\nverify=S.5....T.  c {path}\ncontent={digest}\n") for digest in "ab"}) == count
+
+
+@pytest.mark.parametrize("path", ["/etc/mesos-master/quorum", "/etc/mesos-slave/work_dir", "/etc/marathon/conf/zk"])
+def test_an_edited_setting_keeps_the_vendors_digest_so_that_an_upgrade_leaves_it(path: str) -> None:
+    headers = [RpmHeader.parse(header_in(io.BytesIO(file))) for file in (SAMPLE.read_bytes(), rebuilt(path, b"2"))]
+    assert headers[0].strings(Tag.FILEDIGESTS) == headers[1].strings(Tag.FILEDIGESTS)

@@ -11,10 +11,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from click.testing import CliRunner
 from fleet import Fleet
-from saved_software import LIBRARY, SAMPLE
+from saved_software import LIBRARY, SAMPLE, image
 
-from runbook.errors import BackupError, StepFailed
+from runbook.cli import main
+from runbook.errors import BackupError, HostUnreachable
 from runbook.operations.backup.selection import BackupSelection
 from runbook.operations.backup.software.archives import save_zookeeper, zookeeper_file
 from runbook.operations.backup.software.coverage import rebuildable
@@ -22,9 +24,10 @@ from runbook.operations.backup.software.harvest import Harvest, entry_name
 from runbook.operations.backup.software.inventory import UsedImage
 from runbook.operations.backup.software.part import SoftwarePart
 from runbook.operations.backup.software.rebuilding import REBUILT, Rebuild, build_of
-from runbook.operations.backup.software.rpm_header import MAGIC, RpmHeader, Tag, header_in
 from runbook.remote.hosts import Hosts
 from runbook.site import zookeeper_archive
+from runbook.site.software import Software
+from runbook.steps.rpm_header import MAGIC, RpmHeader, Tag, header_in
 from runbook.store import Backup, Recipients, Store
 
 HOSTS = 2
@@ -110,7 +113,7 @@ case "$*" in
   (ps*) echo c1;;
   (*'--type container'*) echo "$(cat ~/id) shop";;
   (*'--type image'*) cat ~/id;;
-  (save*) echo "$2" >> ~/saved; echo "layers of $(cat ~/id)"; [ ! -e ~/broken ];;
+  (save*) echo "$2" >> ~/saved; cat ~/archive; [ ! -e ~/broken ];;
 esac
 """
 
@@ -130,6 +133,7 @@ def hosts(fleet: Fleet, tmp_path: Path) -> Iterator[Hosts]:
         (server.home / "header").write_text(header.serialize().removeprefix(MAGIC).hex())
         (server.home / "build").write_text(build_of(header.serialize()))
         (server.home / "verify").write_text(f"missing   c {top}/zk\n")
+        (server.home / "archive").write_bytes(image("shop:latest"))
         (server.home / "id").write_text(f"sha256:{'a' * 64}\n")
     with fleet.hosts() as opened:
         yield opened
@@ -143,8 +147,8 @@ def back_up(hosts: Hosts, directory: Path) -> tuple[Backup, int]:
 
 def test_each_thing_is_saved_once_and_again_only_when_it_changes(hosts: Hosts, fleet: Fleet, tmp_path: Path) -> None:
     first, _ = back_up(hosts, tmp_path)
-    package, image = "software/packages/docker-engine-1.0-1.noarch.rpm", f"software/images/shop_latest-{'a' * 12}.tar"
-    assert first.names() == ["software/contents.json", image, package]
+    package, archive = "software/packages/docker-engine-1.0-1.noarch.rpm", f"software/images/shop_latest-{'a' * 12}.tar"
+    assert first.names() == ["software/contents.json", archive, package]
     assert first.entry(package).facts["verify"] == [f"missing   c {tmp_path}/installed/zk"]
     assert first.manifest.parts["software"]["text"].endswith("rebuilt from installed files: docker-engine-1.0-1")
     assert rebuildable(first, hosts) == {"node1": [], "node2": []}
@@ -164,29 +168,77 @@ def test_a_package_is_rebuilt_from_the_host_with_the_fewest_changes(hosts: Hosts
     assert backup.entry(backup.names("software/packages/")[0]).facts["source"] == "node2"
 
 
-def test_an_image_that_docker_fails_to_save_is_not_stored(hosts: Hosts, fleet: Fleet, tmp_path: Path) -> None:
-    (fleet["node1"].home / "broken").touch()
-    with pytest.raises(StepFailed, match="node1: image shop:latest"):
-        back_up(hosts, tmp_path)
-    assert not any(b"layers" in path.read_bytes() for path in (tmp_path / "backups").glob("files/*/*"))
+ITEMS = {"host node1", "host node2", "image shop:latest", "package docker-engine"}
+FAULTS = {
+    "status": ("broken", b"", "image shop:latest", "exit status 1"),
+    "cut": ("archive", image("shop:latest")[:1024] + b'{"error":"no space"}', "image shop:latest", "breaks off"),
+    "header": ("header", HEADER.hex().encode(), "package docker-engine", "another digest"),
+}
 
 
-def test_a_damaged_header_is_refused(hosts: Hosts, fleet: Fleet, tmp_path: Path) -> None:
-    (fleet["node1"].home / "header").write_text(HEADER.hex())
-    with pytest.raises(BackupError, match=r"node1: cannot rebuild docker-engine-1\.0-1\.noarch: .* another digest"):
-        back_up(hosts, tmp_path)
-
-
-def test_a_host_that_cannot_be_examined_fails_the_part_after_the_others(
-    hosts: Hosts, fleet: Fleet, tmp_path: Path
+@pytest.mark.parametrize("fault", FAULTS)
+def test_a_bad_item_comes_from_another_host_or_fails_alone(
+    fault: str, hosts: Hosts, fleet: Fleet, tmp_path: Path
 ) -> None:
+    file, content, item, reason = FAULTS[fault]
+    (fleet["node1"].home / file).write_bytes(content)
+    health = back_up(hosts, tmp_path / "one")[0].manifest.health("software")
+    assert (health.holds, health.lacks) == (ITEMS, {})
+
+    (fleet["node2"].home / file).write_bytes(content)
+    backup, _ = back_up(hosts, tmp_path)
+    health = backup.manifest.health("software")
+    assert health.holds == ITEMS - {item}
+    assert reason in health.lacks[item]
+    assert len(list(tmp_path.glob("backups/files/*/*"))) == len(backup.names()) == 2
+
+    bundle = f"{tmp_path}/b.tar"
+    for arguments in (
+        ["make", f"{tmp_path}/backups", "--to", bundle, "--no-wheels", "--no-repository"],
+        ["verify", bundle],
+        ["unpack", bundle, "--to", f"{tmp_path}/out"],
+    ):
+        result = CliRunner().invoke(main, ["bundle", *arguments], catch_exceptions=False)
+        assert (result.exit_code, result.output.count(f"the bundle lacks {item}: node1")) == (0, 1)
+    contents = Software.read(tmp_path / "out/software").contents
+    assert len(contents.packages) + len(contents.images) == 1
+    assert dict(contents.lacks) == health.lacks
+
+
+def test_a_host_that_cannot_be_examined_fails_alone(hosts: Hosts, fleet: Fleet, tmp_path: Path) -> None:
     complete, _ = back_up(hosts, tmp_path)
     fleet["node1"].program("rpm", "exit 1")
     assert rebuildable(complete, hosts) == {"node1": ["unknown: rpm lists no package"], "node2": []}
-    with Store.create(tmp_path / "other").writer("site", Recipients()) as writer:
-        with pytest.raises(BackupError, match="could not determine the software of node1"):
-            SoftwarePart(hosts, BackupSelection()).save(writer)
-        assert writer.entries.keys() == complete.manifest.entries.keys()
+    assert SoftwarePart(hosts, BackupSelection()).preview() == "1 package, 1 image; cannot examine host node1"
+    partial, _ = back_up(hosts, tmp_path / "other")
+    assert partial.names() == complete.names()
+    assert partial.manifest.health("software").lacks == {"host node1": "rpm lists no package"}
+    fleet["node2"].program("rpm", "exit 1")
+    with pytest.raises(BackupError, match="could not determine the software of host node1"):
+        back_up(hosts, tmp_path)
+
+
+def test_a_host_that_dies_is_asked_once(tmp_path: Path) -> None:
+    asked = []
+
+    def save(host: str) -> None:
+        asked.append(host)
+        if host == "node1":
+            raise HostUnreachable("node1: connection lost")
+
+    with Store.create(tmp_path / "backups").writer("site", Recipients()) as writer:
+        harvest = Harvest(writer)
+        harvest.take("image a:1", ["node1", "node2"], save)
+        harvest.take("image b:1", ["node1"], save)
+    assert (asked, harvest.lacks) == (["node1", "node2"], {"image b:1": "node1: connection lost"})
+
+
+def test_a_package_that_all_hosts_have_lost_is_lacking(hosts: Hosts, fleet: Fleet, tmp_path: Path) -> None:
+    complete, _ = back_up(hosts, tmp_path)
+    for server in fleet.servers.values():
+        server.program("rpm", "echo it is not installed")
+    assert list(back_up(hosts, tmp_path)[0].manifest.health("software").lacks) == ["package docker-engine"]
+    assert Store.open(tmp_path / "backups").find(parts=["software"]).id == complete.id
 
 
 def test_zookeepers_directory_is_saved_as_a_release_without_data_and_settings(fleet: Fleet, tmp_path: Path) -> None:

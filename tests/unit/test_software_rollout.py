@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 import json
 from collections.abc import Callable
 from pathlib import Path
@@ -9,17 +10,22 @@ from typing import Any
 
 import pytest
 from local_host import LocalHost
-from saved_software import DOCKER, MESOS, tar, write_software
+from saved_software import DOCKER, LIBRARY, MESOS, tar, write_software
 
 from runbook.errors import ParameterError, StepFailed
+from runbook.findings import Finding, Severity
+from runbook.remote.hosts import Output
 from runbook.remote.step import Change, Step
 from runbook.services.docker import steps as docker
 from runbook.services.marathon import steps as marathon
 from runbook.services.mesos import steps as mesos
+from runbook.services.overview.checks import _software
+from runbook.services.overview.host_report import HostReport, question
 from runbook.services.versions import review
 from runbook.services.zookeeper.install import installation
 from runbook.site import Site
 from runbook.steps import saved
+from runbook.steps.rpm_header import MAGIC, RpmHeader, Tag, header_in
 
 ROLES = ["zookeeper", "mesos_master", "mesos_slave", "marathon", "docker"]
 GONE = {"file": "gone", "sha256": "0" * 64}
@@ -170,3 +176,45 @@ def test_an_unusable_list_is_a_problem_of_the_parameter(
 def test_a_missing_dependency_is_found_before_any_host_is_asked(load: Load, tmp_path: Path) -> None:
     (gone := tmp_path / "software/packages/subversion.rpm").unlink()
     assert [problem.message for problem in load().missing_files()] == [f"{gone} is missing"]
+
+
+def preflight(site: Site, state: str) -> Finding:
+    return _software(site, HostReport(site.hosts[0], Output(state, status=0), {}))
+
+
+@pytest.mark.parametrize(
+    ("state", "fits"),
+    [
+        ("provided=lib 2.1-19", True),
+        ("provided=lib 0:2.1-19", True),
+        ("provided=lib 2.1", True),
+        ("provided=lib 2.1-23", False),
+        ("provided=lib 1:2.1-19", False),
+        ("provided=lib 2.1-23\npresent=subversion 2.1-23", True),
+    ],
+)
+def test_another_update_level_is_found_by_check_and_plan(load: Load, tmp_path: Path, state: str, fits: bool) -> None:
+    original = header_in(io.BytesIO(LIBRARY.read_bytes()))
+    header = RpmHeader.parse(original)
+    header.set_strings(Tag.REQUIRENAME, [b"lib"])
+    header.set_numbers(Tag.REQUIREFLAGS, [8])
+    header.set_strings(Tag.REQUIREVERSION, [b"2.1-19"])
+    exact = LIBRARY.read_bytes().replace(MAGIC + original, header.serialize())
+    (tmp_path / "software/packages/subversion.rpm").write_bytes(exact)
+    site = load()
+    assert "--whatprovides lib " in question(site, site.hosts[0])
+    assert preflight(site, state).severity is (Severity.OK if fits else Severity.PROBLEM)
+    if not fits:
+        with pytest.raises(StepFailed, match="install subversion from the installation medium"):
+            mesos_package(site).plan(f"installed=\n{state}")
+
+
+def test_what_the_backup_lacks_is_named(load: Load, tmp_path: Path) -> None:
+    listed = tmp_path / "software/contents.json"
+    contents = json.loads(listed.read_text()) | {"lacks": [["package mesos", "node1: I/O error"]]}
+    del contents["packages"][0]
+    listed.write_text(json.dumps(contents))
+    site = load()
+    assert preflight(site, "").evidence == "the saved software lacks package mesos (node1: I/O error)"
+    [problem] = site.missing_files()
+    assert problem.message.endswith("the backup could not save it (node1: I/O error)")

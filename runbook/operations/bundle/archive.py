@@ -7,13 +7,15 @@ import os
 import re
 import tarfile
 import tempfile
-from collections.abc import Callable, Generator, Iterable, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from itertools import groupby
 from pathlib import Path
 
+from runbook import wording
 from runbook.errors import BackupError
+from runbook.events import emit
 from runbook.hashing import file_sha256, sha256
 from runbook.operations.bundle.contents import COPY_AGAIN
 from runbook.paths import open_regular
@@ -53,15 +55,54 @@ def chunks_of(*paths: Path) -> Generator[bytes, None, None]:
             raise BackupError(f"{path}: cannot be read: {error.strerror}", "correct the path") from error
 
 
+def reported(step: str, chunks: Iterable[bytes]) -> Iterator[bytes]:
+    """Yield the chunks, and emit progress for each."""
+    done = 0
+    for chunk in chunks:
+        done += len(chunk)
+        emit(event="progress", host="", step=f"{step}: {wording.size(done)}", done=0, total=0)
+        yield chunk
+
+
 def tar_of(members: Iterable[Member]) -> Iterator[bytes]:
     """Yield a tar archive of regular files that only their owner can read."""
     for member in members:
-        header = tarfile.TarInfo(member.name)
-        header.size, header.mode = member.size, 0o600
-        yield header.tobuf(tarfile.PAX_FORMAT)
+        yield _header(member.name, member.size)
         yield from member.chunks()
         yield bytes(-member.size % tarfile.BLOCKSIZE)
     yield bytes(2 * tarfile.BLOCKSIZE)
+
+
+def tar_size(sizes: Mapping[str, int]) -> int:
+    """Return the bytes that `tar_of` yields for members with these names and sizes."""
+    members = sum(len(_header(name, size)) + size + -size % tarfile.BLOCKSIZE for name, size in sizes.items())
+    return members + 2 * tarfile.BLOCKSIZE
+
+
+def _header(name: str, size: int) -> bytes:
+    header = tarfile.TarInfo(name)
+    header.size, header.mode = size, 0o600
+    return header.tobuf(tarfile.PAX_FORMAT)
+
+
+def wrong_sizes(parts: Sequence[Path], total: int, part_size: int) -> dict[str, str]:
+    """Return a fault for each part that is too short or too long.
+
+    total: the bytes that all should have. part_size: those of each but the last; if 0, the largest part counts.
+    """
+
+    def fault(excess: int) -> str:
+        return f"{wording.plural(abs(excess), 'byte')} too {'long' if excess > 0 else 'short'}: copy it again"
+
+    sizes = [part.stat().st_size for part in parts]
+    if sum(sizes) == total:
+        return {}
+    if not part_size and len(parts) == 2:  # neither has another to be compared with
+        return {f"{parts[0]} or {parts[1]}": fault(sum(sizes) - total)}
+    expected = [part_size or max(sizes)] * (len(parts) - 1)
+    expected.append(total - sum(expected))
+    compared = zip(parts, sizes, expected, strict=True)
+    return {str(part): fault(size - right) for part, size, right in compared if size != right}
 
 
 def existing(path: Path) -> list[Path]:

@@ -33,7 +33,11 @@ class _Numbered(msgspec.Struct):
 
 
 class BundleContents(msgspec.Struct, frozen=True):
-    """The content of `LIST`. `backup`: the id of its origin. `since`: the `id` of the bundle that it builds on."""
+    """The content of `LIST`. `backup`: the id of its origin. `since`: the `id` of the bundle that it builds on.
+
+    part_size: the bytes of each part but the last; 0 if it has no parts, or if they were not recorded.
+    lacks: the reason for each item of the software that is missing or unusable.
+    """
 
     format: int
     site: str
@@ -42,6 +46,8 @@ class BundleContents(msgspec.Struct, frozen=True):
     runbook: str
     since: str
     files: dict[EntryName, BundledFile]
+    part_size: int = 0
+    lacks: dict[str, str] = {}  # msgspec copies it
 
     @property
     def id(self) -> str:

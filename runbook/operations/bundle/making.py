@@ -12,6 +12,7 @@ from pathlib import Path
 
 from runbook import __version__
 from runbook.errors import BackupError
+from runbook.events import emit
 from runbook.operations.backup.software.harvest import entry_name
 from runbook.operations.bundle import archive, sources
 from runbook.operations.bundle.archive import Member
@@ -20,16 +21,19 @@ from runbook.operations.bundle.screening import require_no_secrets
 from runbook.records import signatures
 from runbook.store import Backup
 from runbook.store.manifest import check_name
+from runbook.wording import size
 
 
-def contents_of(backup: Backup, members: Iterable[Member], since: BundleContents | None = None) -> BundleContents:
+def contents_of(
+    backup: Backup, members: Iterable[Member], since: BundleContents | None = None, part_size: int = 0
+) -> BundleContents:
     """Return the list of these files, with a mark on those that `since` has. Raises BackupError for a bad name."""
     earlier = {(name, file.sha256) for name, file in since.files.items()} if since else set()
     files = {item.name: BundledFile(item.sha256, item.size, (item.name, item.sha256) in earlier) for item in members}
     for name in files:
         check_name(name)
     origin = backup.manifest.site, backup.id, datetime.now(UTC), __version__
-    return BundleContents(FORMAT, *origin, since.id if since else "", files)
+    return BundleContents(FORMAT, *origin, since.id if since else "", files, part_size, sources.lacks_of(backup))
 
 
 def make(
@@ -47,13 +51,19 @@ def make(
     wheels: a directory of wheels; True: download the locked ones that the runbook needs; False: none.
     repository: whether to add the metadata of a yum repository.
     since: a bundle whose files are left out. part_size: the largest size of a file, in bytes.
-    note: called with what the operator should know.
+    note: called with each stage as it begins, and with what the operator should know.
 
     Raises BackupError, also if a file may contain a secret; nothing is written then.
     An existing bundle is never replaced.
     """
+
+    def stage(text: str) -> None:
+        note(text)
+        emit(event="progress", host="", step=text, done=0, total=0)
+
     if found := archive.existing(path):
         raise BackupError(f"{found[0]} exists", "choose another name, or remove it")
+    stage(f"checking the software of backup {backup.id}")
     members = sources.of_backup(backup)
     require_no_secrets(members)
     if any(member.name.startswith(entry_name("images/")) for member in members):
@@ -61,11 +71,16 @@ def make(
     try:
         with tempfile.TemporaryDirectory(dir=path.parent, prefix=f".{path.name}.") as directory:
             scratch = Path(directory)
-            members += sources.repository(members, scratch) if repository else []
+            if repository:
+                stage("making the yum repository")
+                members += sources.repository(members, scratch)
+            if wheels is True:
+                stage("building and downloading the wheels, which can take minutes")
+                wheels = sources.locked_wheels(scratch)
             if wheels:
-                members += sources.below("wheels", sources.locked_wheels(scratch) if wheels is True else wheels)
+                members += sources.below("wheels", wheels)
             members += sources.notebooks()
-            contents = contents_of(backup, members, since)
+            contents = contents_of(backup, members, since, part_size or 0)
             listed = contents.serialize()
             signed = signatures.envelopes({STATEMENT: statement(listed)}, _refuse_unsigned)[STATEMENT]
             shipped = [Member.of_bytes(LIST, listed), Member.of_bytes(STATEMENT, signed)]
@@ -74,7 +89,9 @@ def make(
                 for member in members
                 if not contents.files[member.name].earlier
             ]
-            return contents, archive.write(path, archive.tar_of(shipped), part_size)
+            stage(f"writing {size(sum(member.size for member in shipped))} to {path}")
+            chunks = archive.reported(f"write {path}", archive.tar_of(shipped))
+            return contents, archive.write(path, chunks, part_size)
     except OSError as error:
         hint = "make room, or correct the path"
         raise BackupError(f"{path}: cannot be made: {error.filename or path.parent}: {error.strerror}", hint) from error

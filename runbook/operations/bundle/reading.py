@@ -23,6 +23,7 @@ from runbook.paths import open_regular
 from runbook.records import files
 from runbook.signing.envelope import Envelope
 from runbook.store import Backup
+from runbook.wording import plural
 
 _LARGEST_LIST = 1 << 26
 
@@ -35,12 +36,14 @@ class SoftwareBundle:
     """An archive, a directory into which one was unpacked, or the same files in a backup.
 
     `envelope` has the signatures, which are valid. `listing` has the contents of `LIST` and `STATEMENT`.
+    `parts`: the files of an archive.
     """
 
     contents: BundleContents
     envelope: Envelope
     listing: tuple[bytes, bytes]
     files: Callable[[], Files]
+    parts: Sequence[Path] = ()
 
     @classmethod
     def open(cls, path: Path) -> SoftwareBundle:
@@ -49,13 +52,14 @@ class SoftwareBundle:
             listed, signed = (_small(archive.chunks_of(path / name)) for name in (LIST, STATEMENT))
             contents, envelope = BundleContents.parse(listed, signed, path)
             return cls(contents, envelope, (listed, signed), partial(_in_directory, path, list(contents.files)))
-        read = partial(_in_archive, archive.parts_of(path))
+        parts = archive.parts_of(path)
+        read = partial(_in_archive, parts)
         with closing(read()) as members:
             first = {name: _small(chunks) for name, chunks in islice(members, 2)}
         if list(first) != [LIST, STATEMENT]:
-            raise BackupError(f"{path}: not a bundle: it does not begin with {LIST} and {STATEMENT}", COPY_AGAIN)
+            raise BackupError(f"{parts[0]}: not a bundle: it does not begin with {LIST} and {STATEMENT}", COPY_AGAIN)
         listing = first[LIST], first[STATEMENT]
-        return cls(*BundleContents.parse(*listing, path), listing, read)
+        return cls(*BundleContents.parse(*listing, parts[0]), listing, read, parts)
 
     @classmethod
     def of(cls, backup: Backup) -> SoftwareBundle:
@@ -68,10 +72,13 @@ class SoftwareBundle:
     def digests(self) -> list[tuple[str, str]]:
         """Read every byte, and return name and SHA-256 of each file."""
         with closing(self.files()) as members:
-            return [(name, _digest(chunks)) for name, chunks in members]
+            return [(name, _digest(archive.reported(f"check {name}", chunks))) for name, chunks in members]
 
-    def faults(self, earlier: Iterable[tuple[str, str]] = ()) -> dict[str, str]:
-        """Return what is wrong with each file that is not intact. `earlier`: `digests` of the bundles before it."""
+    def faults(self, earlier: Iterable[tuple[str, str]] = (), hint: str = "name it with --with") -> dict[str, str]:
+        """Return what is wrong with each file that is not intact. One cause of many faults is named in their place.
+
+        earlier: `digests` of the bundles before it. hint: what to do if they lack files that this one leaves out.
+        """
         listed, digests, faults = self.contents.files, self.digests(), {}
         for name, digest in digests:
             if name in listed and digest != listed[name].sha256:
@@ -79,10 +86,22 @@ class SoftwareBundle:
             elif name not in listed and (name not in (LIST, STATEMENT) or digest not in map(sha256, self.listing)):
                 faults[name] = "not in the list of contents"
         present, before = {name for name, _ in digests}, set(earlier)
-        for name, file in listed.items():
-            if name not in present and not (file.earlier and (name, file.sha256) in before):
-                faults[name] = f"missing: it is in the bundle {self.contents.since}" if file.earlier else "missing"
+        absent = {name: file for name, file in listed.items() if name not in present}
+        missing = {name: "missing" for name, file in absent.items() if not file.earlier}
+        faults |= missing
+        if missing or (faults and len(self.parts) > 1):
+            faults = self._wrong_sizes() or faults
+        if left_out := [name for name, file in absent.items() if file.earlier and (name, file.sha256) not in before]:
+            needed = f"needed for {plural(len(left_out), 'file')}, such as {left_out[0]}"
+            faults[f"the earlier bundle {self.contents.since}"] = f"{needed}: {hint}"
         return faults
+
+    def _wrong_sizes(self) -> dict[str, str]:
+        if not self.parts:
+            return {}
+        sizes = {name: file.size for name, file in self.contents.files.items() if not file.earlier}
+        sizes.update(zip((LIST, STATEMENT), map(len, self.listing), strict=True))
+        return archive.wrong_sizes(self.parts, archive.tar_size(sizes), self.contents.part_size)
 
     def unpack(self, target: Path) -> int:
         """Write the files below `target`, and return how many were not there yet.
@@ -93,7 +112,7 @@ class SoftwareBundle:
         listed = self.contents.files
         paths = {name: _inside(target, name) for name in (*listed, LIST, STATEMENT)}
         present = {name: _digest_of(path) for name, path in paths.items() if os.path.lexists(path)}
-        if faults := self.faults(present.items()):
+        if faults := self.faults(present.items(), f"unpack it into {target} first"):
             raise BackupError(
                 f"the bundle is not complete:\n{described(faults)}", f"unpack earlier ones, or {COPY_AGAIN}"
             )
@@ -108,7 +127,7 @@ class SoftwareBundle:
             with closing(self.files()) as members:
                 for name, chunks in members:
                     if name in new:
-                        _place(paths[name], chunks, listed[name].sha256)
+                        _place(paths[name], archive.reported(f"write {name}", chunks), listed[name].sha256)
             for name, content in zip((LIST, STATEMENT), self.listing, strict=True):
                 _place(paths[name], [content], sha256(content))
         except OSError as error:

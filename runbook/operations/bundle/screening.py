@@ -16,8 +16,8 @@ from runbook.export import literals
 from runbook.operations.backup.archives import ChunkReader
 from runbook.operations.backup.software.harvest import entry_name
 from runbook.operations.backup.software.rebuilding import edited_files
-from runbook.operations.backup.software.rpm_header import RpmHeader, header_in
 from runbook.operations.bundle.archive import Member
+from runbook.steps.rpm_header import RpmHeader, header_in
 from runbook.wording import first
 
 _HARMLESS = re.compile(r"/etc/mesos-(master|slave|agent)/(quorum|work_dir)")

@@ -17,9 +17,10 @@ from pathlib import Path
 from xml.etree import ElementTree
 
 import runbook
-from runbook.errors import BackupError
+from runbook.errors import BackupError, StepFailed
 from runbook.hashing import file_sha256
-from runbook.operations.backup.software.harvest import entry_name
+from runbook.operations.backup.software.harvest import PART, entry_name, is_checked
+from runbook.operations.backup.software.parsing import parse_image, parsed
 from runbook.operations.bundle.archive import Member
 from runbook.records import record
 from runbook.secrets import mask
@@ -44,6 +45,23 @@ def of_backup(backup: Backup) -> list[Member]:
     backup.require(names)
     entries = {name: backup.entry(name) for name in names}
     return [Member(name, entry.sha256, entry.size, partial(backup.chunks, name)) for name, entry in entries.items()]
+
+
+def lacks_of(backup: Backup) -> dict[str, str]:
+    """Return the reason for each item that the software of a backup lacks. Raises BackupError.
+
+    Images that were not parsed when they were saved are parsed now: in the closed network it would be too late.
+    """
+    health = backup.manifest.health(PART)
+    lacks = {"some software": health.failure} if health.failure else dict(health.lacks)
+    for name in backup.names(entry_name("images/")):
+        if not is_checked(backup.entry(name)):
+            try:
+                for _ in parsed(backup.chunks(name), parse_image, backup.id):
+                    continue
+            except StepFailed as error:
+                lacks[name] = error.message
+    return lacks
 
 
 def repository(members: list[Member], scratch: Path) -> list[Member]:

@@ -34,6 +34,8 @@ from runbook.services.zookeeper.report import moved
 from runbook.site import ROLES, HostParameters, Role, Site
 from runbook.steps import saved
 from runbook.steps.containers import Published, published, way_out
+from runbook.steps.requirements import require_fit
+from runbook.wording import first
 
 UNPACKED = 3
 """The estimated size of an unpacked image, as a multiple of the size of its (possibly compressed) archive."""
@@ -59,6 +61,8 @@ def evaluate(site: Site, reports: Sequence[HostReport]) -> dict[str, tuple[Findi
         "ports": _ports,
         "reach": _reach,
     }
+    if site.saved_software:
+        checks["software"] = _software
     results: dict[str, tuple[Finding, ...]] = {}
     for report in reports:
         findings = {**_login(report), **dict.fromkeys(checks, report.unknown())}
@@ -208,6 +212,21 @@ def _zookeeper(site: Site, report: HostReport) -> Finding | None:
         return report.problem("zookeeper-env.sh", evidence, "; ".join(hints))
     evidence = f"{'; '.join(evidences)}: 1.2 and 1.3 would not find its logs"
     return report.warning("zookeeper-env.sh", evidence, "; ".join(hints))
+
+
+def _software(site: Site, report: HostReport) -> Finding:
+    """Check that the packages of the parameter `software` fit the host, and name what their backup could not save."""
+    software, state = site.saved_software, report.output.stdout
+    assert software is not None
+    packages = saved.missing_on(site, report.host, software, state, "java" in report.values("tool"))
+    try:
+        require_fit(software, packages, state)
+    except StepFailed as error:
+        return report.problem("another update level", error.message, error.hint or "")
+    if lacks := [f"{item} ({reason})" for item, reason in software.contents.lacks]:
+        hint = "if the hosts need it, install it yourself or use another backup"
+        return report.warning("partial", f"the saved software lacks {first(lacks, 10)}", hint)
+    return report.ok(f"{len(packages)} to install")
 
 
 # versions

@@ -19,6 +19,7 @@ from runbook.services.zookeeper.process import JAVA
 from runbook.services.zookeeper.report import ENVIRONMENT
 from runbook.site import ROLES, HostParameters, Site
 from runbook.steps.containers import PUBLISHED
+from runbook.steps.saved import presence_probe
 
 CONNECT_TIMEOUT = 2.0
 """Seconds after which a port without any answer, not even a refusal, counts as closed by a firewall."""
@@ -160,6 +161,8 @@ def question(site: Site, host: HostParameters) -> str:
     if "docker" in host.roles:
         packages = " ".join(map(quote, dict.fromkeys((site.docker.package, *DOCKER_PACKAGES, *DOCKER_POLICIES))))
         text += _DOCKER_QUESTION.format(packages=packages, root=DOCKER_ROOT)
+    if software := site.saved_software:
+        text += presence_probe(software, software.contents.packages)
     text += review.question(site, host)
     if any(ROLES[role].created_in for role in host.roles):
         text += f"if command -v docker >/dev/null 2>&1; then\n{PUBLISHED}fi\n"

@@ -6,9 +6,12 @@ Sources: tar(1) of 1.26; `docker save` of 1.11.
 from __future__ import annotations
 
 import re
+from contextlib import closing
+from functools import partial
 
 from runbook.operations.backup.software.harvest import Harvest
 from runbook.operations.backup.software.inventory import UsedImage
+from runbook.operations.backup.software.parsing import parse_image, parse_zookeeper
 from runbook.remote.hosts import UPLOAD_DEADLINE, Hosts
 from runbook.remote.shell import quote
 from runbook.remote.streams import read_stream
@@ -56,7 +59,8 @@ def save_zookeeper(harvest: Harvest, hosts: Hosts, host: str, version: str) -> N
     identity = hosts.only(host).run_checked(digest)[host][:64]
     if not harvest.reuse(zookeeper_file(version), identity):
         stream = read_stream(hosts.session(host), archive, "ZooKeeper's directory")
-        harvest.add(zookeeper_file(version), identity, stream, source=host)
+        with closing(stream):
+            harvest.add(zookeeper_file(version), identity, stream, partial(parse_zookeeper, identity), host)
 
 
 def image_script(image: UsedImage) -> str:
@@ -69,4 +73,5 @@ def save_image(harvest: Harvest, hosts: Hosts, host: str, image: UsedImage) -> N
     if not harvest.reuse(image.file, image.id):
         # Docker copies all layers before it prints the first byte.
         stream = read_stream(hosts.session(host), image_script(image), f"image {image}", silence=UPLOAD_DEADLINE)
-        harvest.add(image.file, image.id, stream, source=host)
+        with closing(stream):
+            harvest.add(image.file, image.id, stream, parse_image, host)

@@ -3,16 +3,20 @@
 from __future__ import annotations
 
 import tarfile
-from collections.abc import Generator, Iterable, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from contextlib import closing
 from datetime import datetime
 from typing import IO, Any
 
-from runbook.errors import BackupError
+from runbook.errors import BackupError, BecomeFailed, HostTimeout, HostUnreachable, StepFailed
 from runbook.operations.backup.archives import ChunkReader
+from runbook.operations.backup.software.parsing import Parser, parsed
+from runbook.secrets import mask
 from runbook.store import BackupWriter, Entry
 
 PART = "software"
+ASKED = 3
+"""The number of hosts that are asked for one thing."""
 
 
 def entry_name(file: str) -> str:
@@ -25,10 +29,16 @@ class Harvest:
 
     The digest of a file is unknown before it is made. So each has an `identity` among its facts, such as the id of an
     image, by which a later backup finds it.
+
+    lacks: the reason for each item that could not be saved.
+    held_before: the items that earlier backups of the site hold.
     """
 
     def __init__(self, writer: BackupWriter) -> None:
         self.writer = writer
+        self.lacks: dict[str, str] = {}
+        self.held_before: set[str] = set()
+        self._unreachable: dict[str, str] = {}
         self._earlier: dict[tuple[str, str], Entry] = {}
         times: dict[tuple[str, str], datetime] = {}
         for backup in writer.store.ids():  # one at a time: each manifest lists every blob of the registry
@@ -36,8 +46,10 @@ class Harvest:
                 manifest = writer.store.backup(backup).manifest
             except BackupError:
                 continue
+            if manifest.site == writer.site:
+                self.held_before |= manifest.health(PART).holds
             for name, entry in manifest.entries.items():
-                if name.startswith(entry_name("")) and "identity" in entry.facts:
+                if name.startswith(entry_name("")) and "identity" in entry.facts and is_checked(entry):
                     key = name, entry.facts["identity"]
                     if manifest.started >= times.get(key, manifest.started):
                         self._earlier[key], times[key] = entry, manifest.started
@@ -47,13 +59,46 @@ class Harvest:
         earlier = self._earlier.get((entry_name(file), identity))
         return earlier and self.writer.reuse(entry_name(file), earlier.sha256, **earlier.facts)
 
-    def add(self, file: str, identity: str, chunks: Iterable[bytes], **facts: Any) -> Entry:
-        """Add a file. Raises BackupError, and what `chunks` do."""
-        return self.writer.add(entry_name(file), chunks, identity=identity, **facts)
+    def add(
+        self, file: str, identity: str, chunks: Iterable[bytes], parser: Parser, source: str, **facts: Any
+    ) -> Entry:
+        """Add a file from the host `source`. Raises StepFailed if it is damaged, BackupError, and what `chunks` do."""
+        whole = parsed(chunks, parser, f"{source}: {file}")
+        return self.writer.add(entry_name(file), whole, identity=identity, source=source, parsed=True, **facts)
+
+    def attempt(self, host: str, save: Callable[[str], None]) -> str:
+        """Call `save(host)`, and return why it failed; nothing if it did not. Errors of the store are raised."""
+        if host in self._unreachable:
+            return self._unreachable[host]
+        try:
+            save(host)
+        except (StepFailed, HostTimeout) as error:
+            return mask("; ".join(filter(None, (error.message, error.hint))))
+        except (HostUnreachable, BecomeFailed) as error:
+            return self._unreachable.setdefault(host, mask(error.message))
+        return ""
+
+    def take(self, item: str, hosts: Sequence[str], save: Callable[[str], None]) -> None:
+        """Save an item from the first of these hosts on which `save` succeeds, or else enter it in `lacks`."""
+        reasons = []
+        for host in sorted(hosts, key=lambda name: name in self._unreachable)[:ASKED]:
+            if not (reason := self.attempt(host, save)):
+                return
+            reasons.append(reason)
+        self.lacks[item] = reasons[0]
+
+
+def is_checked(entry: Entry) -> bool:
+    """Return whether an archive was found to be whole when it was saved. A later backup has no key to read it.
+
+    Format 1 parsed nothing, but `rpm -K` checked the original packages on their hosts, which may no longer have them.
+    """
+    facts = entry.facts
+    return bool(facts.get("parsed")) or (facts.get("rebuilt") is False and facts.get("source") != "artifacts")
 
 
 def files_in(chunks: Generator[bytes, None, None], place: str) -> Iterator[tuple[str, int, IO[bytes]]]:
-    """Yield name, size and content of the regular files in a tar stream. Raises BackupError, and what `chunks` do."""
+    """Yield name, size and content of the regular files in a tar stream. Raises StepFailed, and what `chunks` do."""
     with closing(chunks), ChunkReader(chunks) as stream:
         try:
             with tarfile.open(fileobj=stream, mode="r|", bufsize=1 << 16) as archive:
@@ -61,6 +106,6 @@ def files_in(chunks: Generator[bytes, None, None], place: str) -> Iterator[tuple
                     if member.isreg() and (content := archive.extractfile(member)):
                         yield member.name, member.size, content
         except tarfile.TarError as error:
-            raise BackupError(f"{place}: not an archive of tar: {error}", "run the backup again") from error
+            raise StepFailed(f"{place}: not an archive of tar: {error}", "run the backup again") from error
         for _ in chunks:  # the exit status comes last
             continue

@@ -112,6 +112,11 @@ class InstalledPackage:
         return f"{self.name}-{self.version}.{self.arch}"
 
     @property
+    def item(self) -> str:
+        """Its name in the summary, which an upgrade does not change."""
+        return f"package {self.name}"
+
+    @property
     def file(self) -> str:
         """Its path in the part."""
         return f"packages/{self}.rpm"
@@ -134,6 +139,11 @@ class UsedImage:
 
     def __str__(self) -> str:
         return f"{self.tag or 'without a tag'} ({self.id.removeprefix('sha256:')[:12]})"
+
+    @property
+    def item(self) -> str:
+        """Its name in the summary."""
+        return f"image {self.tag or self}"
 
     @property
     def file(self) -> str:

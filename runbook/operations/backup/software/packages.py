@@ -6,36 +6,39 @@ Sources: rpm(8) of 4.11; yum(8) of 3.4.3 ('--downloadonly'); tar(1) of 1.26.
 from __future__ import annotations
 
 import os
+import tarfile
 import tempfile
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
+from fnmatch import fnmatchcase
 from functools import partial
 from itertools import chain, pairwise
 from pathlib import Path
 from typing import IO
 
-from runbook.errors import BackupError
+from runbook.errors import StepFailed
+from runbook.events import emit
 from runbook.hashing import file_sha256, sha256
-from runbook.operations.backup.software.harvest import Harvest, files_in
+from runbook.operations.backup.software.harvest import ASKED, Harvest, files_in
 from runbook.operations.backup.software.inventory import InstalledPackage
+from runbook.operations.backup.software.parsing import parse_package
 from runbook.operations.backup.software.rebuilding import Rebuild, build_of
-from runbook.operations.backup.software.rpm_header import MAGIC, header_in
 from runbook.paths import open_regular
-from runbook.remote.hosts import Hosts
+from runbook.remote.hosts import Hosts, Output
 from runbook.remote.probes import values
 from runbook.remote.shell import heredoc, quote
 from runbook.remote.step import state_path
 from runbook.remote.streams import CHUNK, read_stream
+from runbook.steps.rpm_header import MAGIC, header_in
 from runbook.store.blobs import writing
 
-ASKED = 3
-"""The number of hosts that are searched for a package, and among which the least changed installation is chosen."""
 OMITTED = (
-    *("/etc/mesos/zk", "/etc/docker/daemon.json"),
+    *(f"/etc/{name}/*" for name in ("mesos", "mesos-master", "mesos-slave", "mesos-agent", "marathon", "docker")),
     *(f"/etc/default/{name}" for name in ("mesos", "mesos-master", "mesos-slave", "mesos-agent", "marathon", "docker")),
     *(f"/etc/sysconfig/{name}" for name in ("docker", "docker-storage", "docker-network")),
 )
-"""Files that a rebuilt package lacks if they were changed: they may contain a password.
+"""Patterns of the files that a rebuilt package lacks if they were changed.
 
+They may contain a password. Also, rpm would take their content for the vendor's, and an upgrade would replace it.
 The part `configuration` has them, and a rollout writes what the programs need.
 """
 
@@ -102,23 +105,34 @@ def files_script(paths: Collection[str]) -> str:
 
 
 def save_packages(harvest: Harvest, hosts: Hosts, holders: Mapping[InstalledPackage, Sequence[str]]) -> None:
-    """Add the file of each package. `holders`: the names of the hosts that have it. Raises RunbookError."""
+    """Add the file of each package, or enter it in `harvest.lacks`. Raises BackupError if the store cannot be written.
+
+    holders: the names of the hosts that have each package.
+    """
     left = {package.build: package for package in holders if not harvest.reuse(package.file, package.build)}
 
-    def add_original(build: str, source: str, content: IO[bytes]) -> None:
-        if package := left.pop(build, None):
+    def add_original(build: str, content: IO[bytes], source: str) -> None:
+        if package := left.get(build):
             chunks = iter(partial(content.read, CHUNK), b"")
-            harvest.add(package.file, build, chunks, source=source, rebuilt=package.rebuilt)
+            harvest.add(package.file, build, chunks, parse_package, source, rebuilt=package.rebuilt)
+            del left[build]
+
+    def search(host: str) -> None:
+        if wanted := [package for package in left.values() if host in holders[package][:ASKED]]:
+            stream = read_stream(hosts.session(host), originals_script(wanted), "original packages")
+            for name, _, content in files_in(stream, host):
+                add_original(name.removeprefix("./"), content, host)
+
+    def try_source(source: str, save: Callable[[str], None]) -> None:
+        if reason := harvest.attempt(source, save):
+            emit(event="note", text=f"trying another source of packages: {reason}")
 
     for artifact in hosts.site.artifacts.values():
         if build := _build_in(artifact.file, artifact.sha256):
             with open_regular(artifact.file) as file:
-                add_original(build, "artifacts", file)
+                try_source("artifacts", partial(add_original, build, file))
     for host in hosts:
-        if wanted := [package for package in left.values() if host.name in holders[package][:ASKED]]:
-            stream = read_stream(hosts.session(host.name), originals_script(wanted), "original packages")
-            for name, _, content in files_in(stream, host.name):
-                add_original(name.removeprefix("./"), host.name, content)
+        try_source(host.name, search)
     for package in left.values():
         _save_rebuilt(harvest, hosts.only(*holders[package][:ASKED]), package)
 
@@ -138,17 +152,25 @@ def identity_of(state: str) -> str:
 
     The manifest is not encrypted, and would let its reader test guesses of a password in them.
     """
+
+    def is_omitted(line: str) -> bool:
+        return any(fnmatchcase(line, f"verify=* {pattern}") for pattern in OMITTED)
+
     lines = pairwise(["", *state.splitlines()])
-    kept = (line for before, line in lines if not (line.startswith("content=") and before.endswith(OMITTED)))
+    kept = (line for before, line in lines if not (line.startswith("content=") and is_omitted(before)))
     return sha256("\n".join(kept).encode())
 
 
 def _save_rebuilt(harvest: Harvest, hosts: Hosts, package: InstalledPackage) -> None:
     outputs = hosts.run(state_script(package), deadline=600)
-    host, output = min(outputs.items(), key=lambda item: (not item[1].ok, len(values(item[1].stdout, "verify"))))
+    least_changed_first = sorted(outputs, key=lambda host: len(values(outputs[host].stdout, "verify")))
+    harvest.take(package.item, least_changed_first, lambda host: _rebuild(harvest, hosts, host, package, outputs[host]))
+
+
+def _rebuild(harvest: Harvest, hosts: Hosts, host: str, package: InstalledPackage, output: Output) -> None:
     place, hint = f"{host}: cannot rebuild {package}", "put its RPM file into /root of that host, and back up again"
     if not output.ok:
-        raise BackupError(f"{place}: {output.failure()}", hint)
+        raise StepFailed(f"{place}: {output.failure()}", hint)
     identity = identity_of(output.stdout)
     if harvest.reuse(package.file, identity):
         return
@@ -164,6 +186,6 @@ def _save_rebuilt(harvest: Harvest, hosts: Hosts, package: InstalledPackage) -> 
             chunks = rebuild.package(str(package), files_in(stream, host), scratch, OMITTED)
             whole = chain([next(chunks)], chunks)  # all files are read before the first chunk
             facts = {"verify": list(values(output.stdout, "verify")), "changed_settings": rebuild.changed_settings}
-            harvest.add(package.file, identity, whole, source=host, rebuilt=True, **facts)
-    except ValueError as error:
-        raise BackupError(f"{place}: {error}", hint) from error
+            harvest.add(package.file, identity, whole, parse_package, host, rebuilt=True, **facts)
+    except (ValueError, tarfile.TarError) as error:
+        raise StepFailed(f"{place}: {error}", hint) from error

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable, Mapping
+from functools import partial
 from typing import Any, TypeVar
 
 import msgspec
@@ -11,15 +12,17 @@ from runbook.errors import BackupError
 from runbook.operations.backup.part import Part
 from runbook.operations.backup.software import inventory
 from runbook.operations.backup.software.archives import save_image, save_zookeeper, zookeeper_file
-from runbook.operations.backup.software.coverage import lacking
 from runbook.operations.backup.software.harvest import PART, Harvest, entry_name
 from runbook.operations.backup.software.inventory import JAVA, HostSoftware, InstalledPackage, UsedImage
 from runbook.operations.backup.software.packages import save_packages
+from runbook.secrets import mask
+from runbook.site import ROLES, Site
 from runbook.site.software import CONTENTS, SavedFile, SavedImageArchive, SavedPackage, SoftwareContents
 from runbook.store import BackupWriter
 from runbook.wording import first, plural
 
 T = TypeVar("T", bound=Hashable)
+_ZOOKEEPER_ITEM, _JAVA_ITEM = "ZooKeeper", "Java"
 
 
 class ClusterSoftware:
@@ -53,14 +56,22 @@ class ClusterSoftware:
         javas = self._holders(lambda software: filter(None, [software.needs.get(JAVA)]))
         return tuple(package.file for package in next(iter(javas), ()))
 
-    def require_complete(self) -> None:
-        """Raise BackupError if a host could not be examined."""
-        if failures := [f"{name}: {software.failure}" for name, software in self.hosts.items() if software.failure]:
-            raise BackupError(f"could not determine the software of {first(failures, 3)}", "repair it, and run again")
+    @property
+    def unread(self) -> dict[str, str]:
+        """The reason for each host that could not be examined completely, by its item."""
+        return {f"host {name}": mask(software.failure) for name, software in self.hosts.items() if software.failure}
 
-    def __str__(self) -> str:
-        zookeeper = ["ZooKeeper"] if self.zookeeper else []
-        return ", ".join([plural(len(self.packages), "package"), *zookeeper, plural(len(self.images), "image")])
+    @property
+    def items(self) -> set[str]:
+        """The names of all things and hosts, for the summary."""
+        items = {f"host {name}" for name in self.hosts}
+        items.update(package.item for package in self.packages)
+        items.update(image.item for image in self.images)
+        if self.zookeeper:
+            items.add(_ZOOKEEPER_ITEM)
+        if self.java:
+            items.add(_JAVA_ITEM)
+        return items
 
 
 class SoftwarePart(Part):
@@ -69,29 +80,57 @@ class SoftwarePart(Part):
     name = PART
 
     def preview(self) -> str:
-        cluster = ClusterSoftware(inventory.ask(self.hosts))
-        cluster.require_complete()
-        return str(cluster)
+        cluster = self._examine()
+        text = _counted(len(cluster.packages), bool(cluster.zookeeper), len(cluster.images))
+        return f"{text}; cannot examine {first(list(cluster.unread), 3)}" if cluster.unread else text
 
     def save(self, writer: BackupWriter) -> dict[str, Any]:
-        """Save the software. If a host does not answer, that of the others is saved before the error is raised."""
-        cluster, harvest = ClusterSoftware(inventory.ask(self.hosts)), Harvest(writer)
+        cluster, harvest = self._examine(), Harvest(writer)
         save_packages(harvest, self.hosts, cluster.packages)
         if cluster.zookeeper:
-            version, (host, *_) = cluster.zookeeper
-            save_zookeeper(harvest, self.hosts, host, version)
-        for image, (host, *_) in cluster.images.items():
-            save_image(harvest, self.hosts, host, image)
-        contents = _contents(cluster, writer)
+            version, holders = cluster.zookeeper
+            harvest.take(_ZOOKEEPER_ITEM, holders, partial(save_zookeeper, harvest, self.hosts, version=version))
+        for image, holders in cluster.images.items():
+            harvest.take(image.item, holders, partial(save_image, harvest, self.hosts, image=image))
+        lost = (_needed(self.site) & harvest.held_before) - cluster.items  # such as after a disk was replaced
+        lacks = dict.fromkeys(lost, "found on no host; an earlier backup has it") | cluster.unread | harvest.lacks
+        contents = _contents(cluster, writer, lacks)
         writer.add_json(entry_name(CONTENTS), msgspec.to_builtins(contents))
-        cluster.require_complete()
-        writer.uncovered += _uncovered(cluster, writer)
+        writer.uncovered += _uncovered(cluster)
+        text = _counted(len(contents.packages), bool(contents.zookeeper), len(contents.images))
         rebuilt = [f"{package.name}-{package.version}" for package in contents.packages if package.rebuilt]
-        note = f"; rebuilt from installed files: {first(rebuilt, 5)}" if rebuilt else ""
-        return {"text": f"{cluster}{note}", "rebuilt": rebuilt}
+        if rebuilt:
+            text += f"; rebuilt from installed files: {first(rebuilt, 5)}"
+        return {"text": text, "rebuilt": rebuilt, "holds": sorted(cluster.items - lacks.keys()), "lacks": lacks}
+
+    def _examine(self) -> ClusterSoftware:
+        """Ask the hosts. Raises BackupError if nothing is known of any."""
+        cluster = ClusterSoftware(inventory.ask(self.hosts))
+        if cluster.items == cluster.unread.keys():
+            failures = [f"{host}: {reason}" for host, reason in cluster.unread.items()]
+            raise BackupError(f"could not determine the software of {first(failures, 3)}", "run `runbook check`")
+        return cluster
 
 
-def _contents(cluster: ClusterSoftware, writer: BackupWriter) -> SoftwareContents:
+def _counted(packages: int, has_zookeeper: bool, images: int) -> str:
+    zookeeper = ["ZooKeeper"] if has_zookeeper else []
+    return ", ".join([plural(packages, "package"), *zookeeper, plural(images, "image")])
+
+
+def _needed(site: Site) -> set[str]:
+    """Return the items that the roles of a site need."""
+    items = {f"package {name}" for host in site.hosts for name in inventory.packages_of(site, host)}
+    if site.having("zookeeper"):
+        items.add(_ZOOKEEPER_ITEM)
+    if any("java" in ROLES[role].tools for host in site.hosts for role in host.roles):
+        items.add(_JAVA_ITEM)
+    return items
+
+
+def _contents(cluster: ClusterSoftware, writer: BackupWriter, lacks: Mapping[str, str]) -> SoftwareContents:
+    def is_saved(file: str) -> bool:
+        return entry_name(file) in writer.entries
+
     def saved(file: str) -> tuple[str, str]:
         return file, writer.entries[entry_name(file)].sha256
 
@@ -99,17 +138,23 @@ def _contents(cluster: ClusterSoftware, writer: BackupWriter) -> SoftwareContent
         rebuilt = writer.entries[entry_name(package.file)].facts["rebuilt"]
         return SavedPackage(*saved(package.file), package.name, package.version, rebuilt, cluster.needed_by(package))
 
+    zookeeper = zookeeper_file(cluster.zookeeper[0]) if cluster.zookeeper else ""
+    images = [image for image in cluster.images if is_saved(image.file)]
     return SoftwareContents(
-        packages=tuple(map(saved_package, cluster.packages)),
-        java=cluster.java,
-        zookeeper=SavedFile(*saved(zookeeper_file(cluster.zookeeper[0]))) if cluster.zookeeper else None,
-        images=tuple(SavedImageArchive(*saved(image.file), image.tag, image.id) for image in cluster.images),
+        packages=tuple(saved_package(package) for package in cluster.packages if is_saved(package.file)),
+        java=cluster.java if cluster.java and is_saved(cluster.java[0]) else (),
+        zookeeper=SavedFile(*saved(zookeeper)) if is_saved(zookeeper) else None,
+        images=tuple(SavedImageArchive(*saved(image.file), image.tag, image.id) for image in images),
+        lacks=tuple(sorted(lacks.items())),
     )
 
 
-def _uncovered(cluster: ClusterSoftware, writer: BackupWriter) -> list[str]:
+def _uncovered(cluster: ClusterSoftware) -> list[str]:
     hosts = {f"another build of {package}": names for package, names in cluster.other_builds.items()}
     for name, software in cluster.hosts.items():
-        for text in lacking(software, writer.entries):
+        texts = list(software.lacks)
+        if cluster.zookeeper and software.zookeeper not in ("", cluster.zookeeper[0]):
+            texts.append(f"ZooKeeper's directory (version {software.zookeeper})")
+        for text in texts:
             hosts.setdefault(text, []).append(name)
     return [f"{first(names, 3)}: {text}" for text, names in hosts.items()]

@@ -16,11 +16,12 @@ import os
 import stat
 import struct
 from collections.abc import Collection, Iterable, Iterator
+from fnmatch import fnmatchcase
 from functools import partial
 from itertools import chain
 from typing import IO
 
-from runbook.operations.backup.software.rpm_header import RpmHeader, Tag
+from runbook.steps.rpm_header import CONFIG, GHOST, SIGNED_MD5, RpmHeader, Tag
 
 REBUILT = "rebuilt-by-runbook"
 """The build host of a rebuilt package, which `rpm -qi` shows."""
@@ -28,11 +29,10 @@ REBUILT = "rebuilt-by-runbook"
 _EDITED = b"edited files:"
 """The beginning of the packager's name, if `edited_files` follow. A file keeps this through later backups."""
 
-_CONFIG, _GHOST = 1 << 0, 1 << 6
 _DIGESTS = {1: "md5", 2: "sha1", 8: "sha256", 9: "sha384", 10: "sha512"}
 _OF_PAYLOAD = (1046, 5092, 5093, 5097)
 """The tags with size and digests of the original payload."""
-_SIGNATURES, _SHA1, _SHA256, _SIZE, _MD5, _PAYLOAD_SIZE = 62, 269, 273, 1000, 1004, 1007
+_SIGNATURES, _SHA1, _SHA256, _SIZE, _PAYLOAD_SIZE = 62, 269, 273, 1000, 1007
 _CHUNK = 1 << 20
 
 
@@ -57,7 +57,7 @@ class Rebuild:
     def files(self) -> dict[str, int]:
         """The regular files whose contents `package` needs, with their positions in the header."""
         listed = enumerate(zip(self._paths, self._modes, self._flags, strict=True))
-        return {path: index for index, (path, mode, flags) in listed if stat.S_ISREG(mode) and not flags & _GHOST}
+        return {path: index for index, (path, mode, flags) in listed if stat.S_ISREG(mode) and not flags & GHOST}
 
     def package(
         self, name: str, files: Iterable[tuple[str, int, IO[bytes]]], scratch: IO[bytes], omitted: Collection[str] = ()
@@ -65,7 +65,7 @@ class Rebuild:
         """Yield the RPM file. `files`: path, size and content of each file. `scratch`: an empty temporary file.
 
         A file that is not among `files` becomes a `%ghost`: the package owns it, and does not install it. So does a
-        file in `omitted` that was changed. Hard links become copies.
+        changed file that matches a pattern in `omitted`. Hard links become copies.
         """
         left = self.files
         with gzip.GzipFile("", "wb", 6, scratch, mtime=0) as payload:
@@ -73,14 +73,14 @@ class Rebuild:
             for path, size, content in files:
                 if path not in left:
                     raise ValueError(f"{path} is not one of its files")
-                if path in omitted:
+                if any(fnmatchcase(path, pattern) for pattern in omitted):
                     if self._digest([data := content.read()]) == self._digests[left[path]]:
                         self._write_file(payload, left.pop(path), size, [data])
                 else:
                     self._write_file(payload, left.pop(path), size, iter(partial(content.read, _CHUNK), b""))
             self._write_entry(payload, b"TRAILER!!!", (0, 0, 0, 0), 0, ())
         for index in left.values():
-            self._flags[index] |= _GHOST
+            self._flags[index] |= GHOST
         header = self._new_header()
         yield _lead(name) + self._signature(header, scratch) + header
         scratch.seek(0)
@@ -90,7 +90,7 @@ class Rebuild:
         """Write directories, links and devices, which the header describes completely."""
         links, devices = self._header.strings(Tag.FILELINKTOS), self._header.numbers(Tag.FILERDEVS)
         for index, mode in enumerate(self._modes):
-            if not stat.S_ISREG(mode) and not self._flags[index] & _GHOST:
+            if not stat.S_ISREG(mode) and not self._flags[index] & GHOST:
                 status = index + 1, mode, self._times[index], devices[index]
                 self._write_entry(payload, self._name(index), status, len(links[index]), [links[index]])
 
@@ -99,7 +99,7 @@ class Rebuild:
         rest = iter(chunks)
         start = next(rest, b"")
         digest = self._write_entry(payload, self._name(index), status, size, chain([start], rest))
-        is_editable = self._flags[index] & _CONFIG or b"\0" not in start  # such as a unit or a start script
+        is_editable = self._flags[index] & CONFIG or b"\0" not in start  # such as a unit or a start script
         if digest != self._digests[index] and is_editable and self._paths[index] not in self.changed_settings:
             self.changed_settings.append(self._paths[index])
         self._sizes[index], self._digests[index] = size, digest
@@ -156,7 +156,7 @@ class Rebuild:
         signature.set_string(_SHA1, build_of(header))
         signature.set_string(_SHA256, hashlib.sha256(header).hexdigest())
         signature.set_numbers(_SIZE, [len(header) + payload.tell()])
-        signature.set_binary(_MD5, whole.digest())
+        signature.set_binary(SIGNED_MD5, whole.digest())
         signature.set_numbers(_PAYLOAD_SIZE, [self._written])
         data = signature.serialize()
         return data + bytes(-len(data) % 8)

@@ -9,10 +9,17 @@ import struct
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from enum import IntEnum
+from pathlib import Path
 from typing import IO
+
+from runbook.paths import open_regular
 
 MAGIC = b"\x8e\xad\xe8\x01\0\0\0\0"
 LEAD_SIZE = 96
+CONFIG, GHOST = 1 << 0, 1 << 6
+"""Flags of a file: it has settings; the package owns it without installing it."""
+SIGNED_MD5 = 1004
+"""The tag of the signature with the digest of header and payload."""
 
 _ENTRY = struct.Struct(">iiii")
 _INT32, _STRING, _BINARY, _STRINGS = 4, 6, 7, 8
@@ -32,6 +39,10 @@ class Tag(IntEnum):
     FILEDIGESTS = 1035
     FILELINKTOS = 1036
     FILEFLAGS = 1037
+    PROVIDENAME = 1047
+    REQUIREFLAGS = 1048
+    REQUIRENAME = 1049
+    REQUIREVERSION = 1050
     FILEINODES = 1096
     DIRINDEXES = 1116
     BASENAMES = 1117
@@ -63,6 +74,8 @@ class RpmHeader:
             else:
                 for _ in range(count):
                     end = blob.index(b"\0", end) + 1
+            if count < 0 or not start <= start + offset <= end <= len(blob):
+                raise ValueError("a value lies outside of the header")
             header.values[tag] = kind, count, blob[start + offset : end]
         return header
 
@@ -80,6 +93,8 @@ class RpmHeader:
     def numbers(self, tag: int) -> list[int]:
         """Return the numbers of a tag; none if the header lacks it."""
         kind, count, value = self.values.get(tag, (_INT32, 0, b""))
+        if kind not in _NUMBERS:
+            raise ValueError(f"tag {tag} has no numbers")
         return list(struct.unpack(f">{count}{_NUMBERS[kind]}", value))
 
     def strings(self, tag: int) -> list[bytes]:
@@ -103,16 +118,33 @@ class RpmHeader:
         self.values[tag] = _BINARY, len(value), value
 
 
+def header_of(path: Path) -> RpmHeader:
+    """Return the header of a file that may be uploaded; an empty one if it cannot be read, which the upload reports."""
+    try:
+        with open_regular(path) as file:
+            return RpmHeader.parse(header_in(file))
+    except (OSError, ValueError):
+        return RpmHeader(0)
+
+
 def header_in(file: IO[bytes]) -> bytes:
     """Return the header of an RPM file without its `MAGIC`, and stop at the payload. Raises ValueError."""
+    return headers_in(file)[1]
+
+
+def headers_in(file: IO[bytes]) -> tuple[bytes, bytes]:
+    """Like `header_in`, but return the signature and the header."""
 
     def next_header() -> bytes:
         start = file.read(16)
         length = 16 * int.from_bytes(start[8:12]) + int.from_bytes(start[12:])
         if not start.startswith(MAGIC) or length > 1 << 28:
             raise ValueError("not an RPM file")
-        return start[8:] + file.read(length)
+        if len(rest := file.read(length)) < length:
+            raise ValueError("the header is truncated")
+        return start[8:] + rest
 
     file.read(LEAD_SIZE)
-    file.read(-len(next_header()) % 8)  # the signature, and its padding
-    return next_header()
+    signature = next_header()
+    file.read(-len(signature) % 8)  # its padding
+    return signature, next_header()

@@ -1,0 +1,82 @@
+"""Find saved packages that do not fit the update level of a host, before anything is uploaded.
+
+A subpackage such as cyrus-sasl-md5 requires exactly its own release of cyrus-sasl-lib, which a minimal host already
+has. Other kinds of requirements are left to rpm, which refuses the whole installation if one is unmet.
+
+Source: rpm 4.11.3, `rpmdsCompare` in lib/rpmds.c.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, NamedTuple
+
+from runbook.errors import StepFailed
+from runbook.remote.probes import values
+from runbook.remote.shell import quote
+from runbook.steps.rpm_header import Tag, header_of
+
+if TYPE_CHECKING:
+    from runbook.site.software import SavedPackage, Software
+
+_COMPARISON, _EQUAL = 0b1110, 0b1000
+_PROVIDED = "rpm -q --qf '[provided=%{{PROVIDENAME}} %{{PROVIDEVERSION}}\\n]' --whatprovides {names} 2>/dev/null || :\n"
+
+
+class _Capabilities(NamedTuple):
+    """The names that a package provides, and the exact version that it requires of others."""
+
+    provided: frozenset[str]
+    required: dict[str, str]
+
+
+def requirements_probe(software: Software, packages: Sequence[SavedPackage]) -> str:
+    """Return the sh text that prints the installed versions of what these packages require exactly."""
+    names = {name for package in packages for name in _capabilities(software.path(package)).required}
+    return _PROVIDED.format(names=" ".join(map(quote, sorted(names)))) if names else ""
+
+
+def require_fit(software: Software, packages: Sequence[SavedPackage], state: str) -> None:
+    """Raise StepFailed if packages that are installed together require another version than the host has.
+
+    state: the output of `requirements_probe`.
+    """
+    installed: dict[str, set[str]] = {}
+    for line in values(state, "provided"):
+        name, _, version = line.partition(" ")
+        installed.setdefault(name, set()).add(version)
+    capabilities = {package.name: _capabilities(software.path(package)) for package in packages}
+    brought = {name for own in capabilities.values() for name in own.provided}
+    conflicts = {
+        package: f"the saved {package} requires {name} {version}, but the host has {', '.join(sorted(installed[name]))}"
+        for package, own in capabilities.items()
+        for name, version in own.required.items()
+        if name in installed and name not in brought
+        if not any(_matches(version, present) for present in installed[name])
+    }
+    if conflicts:
+        hint = (
+            f"install {', '.join(conflicts)} from the installation medium of this host, and run again; "
+            "or set the host up with the update level of the old hosts"
+        )
+        raise StepFailed("; ".join(conflicts.values()), hint)
+
+
+def _matches(required: str, provided: str) -> bool:
+    """Compare two texts `[EPOCH:]VERSION[-RELEASE]`. A missing version or release matches any."""
+    pairs = zip(required.removeprefix("0:").split("-"), provided.removeprefix("0:").split("-"), strict=False)
+    return not provided or all(left == right for left, right in pairs)
+
+
+def _capabilities(path: Path) -> _Capabilities:
+    header = header_of(path)
+    provided = frozenset(name.decode(errors="replace") for name in header.strings(Tag.PROVIDENAME))
+    names = (name.decode(errors="replace") for name in header.strings(Tag.REQUIRENAME))
+    listed = zip(names, header.numbers(Tag.REQUIREFLAGS), header.strings(Tag.REQUIREVERSION), strict=False)
+    required = {
+        name: version.decode(errors="replace")
+        for name, flags, version in listed
+        if flags & _COMPARISON == _EQUAL and name not in provided
+    }
+    return _Capabilities(provided, required)
