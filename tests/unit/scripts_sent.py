@@ -104,6 +104,7 @@ from runbook.services.registry import garbage, proxy, storage, trust
 from runbook.services.registry import steps as registry_steps
 from runbook.services.registry.certificate import Certificate
 from runbook.services.registry.container import ContainerReport, inspect_script
+from runbook.services.registry.directory import StorageDirectory
 from runbook.services.registry.manifests import Descriptor, Manifest
 from runbook.services.registry.trust import Trust
 from runbook.services.registry_web import diagnose as web_diagnose
@@ -536,6 +537,10 @@ def _streamed_data(site: Site) -> Mapping[str, str]:
         "load of a dump": server.load_script(),
         "scratch MySQL": mysql_scratch.serve_script(site, Secret("secret")),
         "state of the scratch MySQL": mysql_scratch.STATE + mysql_scratch.FREE,
+        "files of the registry": StorageDirectory(Hosts(site, ())).list_script(),
+        "hashes of blobs": StorageDirectory(Hosts(site, ())).hash_script([f"sha256:{'a' * 64}"]),
+        "repair of a blob": with_input(StorageDirectory(Hosts(site, ())).write_script(f"sha256:{'a' * 64}")),
+        "restart of the registry": with_input(StorageDirectory(Hosts(site, ())).restart_script()),
         "archive of the configuration": backup_configuration.archive_script(site),
         "state of a data directory": directory.examine_script(),
         "users of a data directory": backup_data.MOUNTS,

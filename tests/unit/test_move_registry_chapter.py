@@ -23,6 +23,7 @@ from runbook.remote.modes import Mode
 from runbook.services.marathon.client import Marathon
 from runbook.services.registry import Manifest, Registry, checks
 from runbook.services.registry.chapter import RegistryChapter
+from runbook.services.registry.directory import StorageDirectory, StoredFiles
 from runbook.site import Site
 from runbook.steps import api
 
@@ -93,6 +94,7 @@ def move(monkeypatch: pytest.MonkeyPatch) -> Move:
 
     monkeypatch.setattr(Registry, "of", lambda site: {OLD: move.old, NEW: move.new}[site.registry_address])
     monkeypatch.setattr(Hosts, "apply", lambda hosts, steps: move.steps.extend(step.label for step in steps))
+    monkeypatch.setattr(StorageDirectory, "read", lambda directory, registry: StoredFiles())
     monkeypatch.setattr(Hosts, "read", lambda hosts, path: {host.name: "" for host in hosts})
     monkeypatch.setattr(MoveRegistry, "_is_read_only", lambda operation: False)
     monkeypatch.setattr(chapter, "require_desired_container", lambda hosts: None)

@@ -15,8 +15,8 @@ from runbook.operations.move_registry.steps import (
     Conflicts,
     CopiedImage,
     CopiedTags,
-    ImageName,
     Tags,
+    all_tags,
     conflicts,
     has_image,
     overwriting,
@@ -35,7 +35,9 @@ from runbook.services.registry import checks, steps
 from runbook.services.registry.chapter import RegistryChapter
 from runbook.services.registry.client import Registry
 from runbook.services.registry.container import inspect
+from runbook.services.registry.directory import StorageDirectory
 from runbook.services.registry.garbage import require_desired_container
+from runbook.services.registry.names import ImageName
 from runbook.services.registry_web.chapter import RegistryWeb
 from runbook.site.arguments import Names, OperationArguments
 from runbook.site.values import Switch
@@ -171,7 +173,7 @@ class MoveRegistry(Operation):
             def plan() -> tuple[bool, Conflicts]:
                 if writable := not self._is_read_only():
                     require_desired_container(self._former)
-                return writable, conflicts(tags_of(source), self._new_tags(target))
+                return writable, conflicts(self._former_tags(source), self._new_tags(target))
 
             def requests(planned: tuple[bool, Conflicts]) -> Iterator[GateRequest]:
                 writable, overwritten = planned
@@ -185,13 +187,17 @@ class MoveRegistry(Operation):
                 self._former.apply([Absent(MOVED), Absent(ABANDONED)])
             self._former.apply([steps.container(self._previous, read_only=True, gate=None, note="read-only")])
             self.wait_until("the former registry answers", lambda: checks.answers(self._previous, None))
-            self.run_step(CopiedTags(source, tags_of(source), overwritten), target)
+            self.run_step(CopiedTags(source, self._former_tags(source), overwritten), target)
         self._former.apply([File(MOVED, f"{self.site.registry_address}\n")])
 
     def _freezing(self) -> GateRequest:
         old, new = self._previous.registry_address, self.site.registry_address
         row = {"host": self._former.members[0].name, "consequence": "the registry restarts, and stays read-only"}
         return GateRequest(MOVE, f"refuse pushes to {old} from now on, and copy its tags to {new}", pd.DataFrame([row]))
+
+    def _former_tags(self, source: Registry) -> Tags:
+        used = [ImageName.parse(image) for image in images_from(self.site, self._previous).values()]
+        return all_tags(source, StorageDirectory(self._former), used)
 
     def _new_tags(self, target: Registry) -> Tags:
         """Return the tags of the new registry; none if it does not run yet, as in a plan."""

@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import NamedTuple
 
 import pandas as pd
 
@@ -19,11 +18,13 @@ from runbook.services.marathon.apps import App, image_of
 from runbook.services.marathon.client import AppChange, Marathon
 from runbook.services.marathon.deployments import CHANGE, NamedAppStep
 from runbook.services.registry.client import Registry
-from runbook.services.registry.names import image_reference, is_digest
+from runbook.services.registry.directory import StorageDirectory
+from runbook.services.registry.inventory import RegistryInventory
+from runbook.services.registry.names import ImageName
 from runbook.site import Site
 from runbook.steps import Command
 from runbook.steps.api import ApiStep
-from runbook.wording import plural
+from runbook.wording import first, plural
 
 RETIRE = "retire-registry"
 """The gate before the containers of the former registry and its web UI are stopped."""
@@ -36,36 +37,35 @@ Conflicts = Mapping[str, tuple[str, str]]
 """The tags that name different images in two registries: the digest in the target, and the one in the source."""
 
 
-class ImageName(NamedTuple):
-    """An image in a registry. `reference` is a tag or a digest."""
+def tags_of(registry: Registry, expected: Collection[str] = ()) -> Tags:
+    """Return the tags of the repositories in the catalog, and in the `expected` names of tags.
 
-    repository: str
-    reference: str
-
-    @classmethod
-    def parse(cls, image: str) -> ImageName:
-        """Parse `registry/repository[:tag][@digest]`. Like Docker, prefer the digest, and default to `latest`."""
-        name, _, digest = image.partition("/")[2].partition("@")
-        repository, _, tag = name.partition(":")
-        return cls(repository, digest or tag or "latest")
-
-    @property
-    def is_pinned(self) -> bool:
-        """Whether the name is a digest, which may have no tag."""
-        return is_digest(self.reference)
-
-    def __str__(self) -> str:
-        return image_reference(*self)
-
-
-def tags_of(registry: Registry) -> Tags:
-    """Return all tags of a registry. Raises ServiceError, also for a tag whose manifest is lost."""
+    Raises ServiceError, also for a tag whose manifest is lost.
+    """
 
     def of_repository(name: str) -> Tags:
         return {f"{name}:{tag}": registry.digest(name, tag) for tag in registry.tags(name, missing_ok=True)}
 
-    repositories = registry.map(of_repository, registry.repositories())
+    names = {*registry.repositories(), *(tag.rpartition(":")[0] for tag in expected)}
+    repositories = registry.map(of_repository, sorted(names))
     return {tag: digest for tags in repositories for tag, digest in tags.items()}
+
+
+def all_tags(registry: Registry, directory: StorageDirectory, expected: Collection[ImageName]) -> Tags:
+    """Like `tags_of`, with the repositories that only the directory or the `expected` images reveal.
+
+    Raises ServiceError, and StepFailed if there may be further tags.
+    """
+    files = directory.read(registry)
+    if files.unavailable:
+        emit(event="note", text=f"the catalog is not compared with the registry's files: {files.unavailable}")
+    inventory = RegistryInventory.read(registry, files, expected)
+    if inventory.unlisted:
+        reasons = first([f"{place}: {reason}" for place, reason in sorted(inventory.unlisted.items())], 3)
+        hint = f"repair registry.data_dir on {directory.host}, and run this again"
+        raise StepFailed(f"{registry.endpoint.address} cannot list all its images: {reasons}", hint)
+    names = sorted(name for name in inventory.images if not name.is_pinned)
+    return dict(registry.map(lambda name: (str(name), registry.digest(*name)), names))
 
 
 def conflicts(source: Tags, target: Tags) -> Conflicts:
@@ -101,7 +101,7 @@ class CopiedTags(ApiStep[Registry, Tags]):
         return f"tags of {self.source.endpoint.address}"
 
     def read(self, client: Registry) -> Tags:
-        return tags_of(client)
+        return tags_of(client, self.tags)
 
     def plan(self, state: Tags) -> Change | None:
         missing = tuple(tag for tag, digest in self.tags.items() if state.get(tag) != digest)

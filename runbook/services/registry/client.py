@@ -69,6 +69,7 @@ REPORT_INTERVAL = 5.0
 _TIMEOUTS = Timeouts(read=30.0, whole=120.0)
 """The last pages of a large catalog are slow: the registry reads its whole disk if nothing is cached yet."""
 
+_GROWTH = 10  # the factor by which a full page of the catalog is enlarged
 _CONFIG_SIZE = 8 << 20  # bytes; Docker accepts configurations of up to 4 MB
 _CACHE_SIZE = 20_000  # manifests, and configurations
 
@@ -165,9 +166,28 @@ class Registry(HttpClient):
             yield _names(answer, "repositories")
 
     def repositories(self, size: int = PAGE) -> Iterator[str]:
-        """Yield the names of all repositories one by one (see `catalog`)."""
-        for names in self.catalog(size):
-            yield from names
+        """Yield the name of each repository in the catalog once. `inventory.py` finds those that it omits.
+
+        2.3 walks `shop/api` before `shop-web`, but begins a page by the order of text, so its pages skip and repeat
+        names. Therefore the first page is enlarged for as long as the registry allows it.
+        """
+        seen: set[str] = set()
+        for names in self._growing_pages(size):
+            yield from (name for name in names if name not in seen)
+            seen.update(names)
+
+    def _growing_pages(self, size: int) -> Iterator[list[str]]:
+        pages = self.catalog(size)
+        names = next(pages)
+        yield names
+        while len(names) == size:
+            larger = self.catalog(size * _GROWTH)
+            names = next(larger)
+            if len(names) <= size:
+                break
+            yield names
+            pages, size = larger, size * _GROWTH
+        yield from pages
 
     def tags(self, repository: str, *, missing_ok: bool = False) -> list[str]:
         """Return the tags of a repository, sorted.
@@ -281,11 +301,19 @@ class Registry(HttpClient):
 
     def has_blob(self, repository: str, digest: str) -> bool:
         """Return whether the registry reports a blob as present. Nothing is downloaded."""
+        return self._blob_head(repository, digest) is not None
+
+    def blob_size(self, repository: str, digest: str) -> int | None:
+        """Return the bytes that the registry reports for a blob, perhaps from its cache; None if it reports none."""
+        answer = self._blob_head(repository, digest)
+        length = "" if answer is None else answer.headers.get("content-length", "")
+        return int(length) if length.isdecimal() else None
+
+    def _blob_head(self, repository: str, digest: str) -> Answer | None:
         try:
-            self._request("HEAD", _blob_path(repository, digest))
+            return self._request("HEAD", _blob_path(repository, digest))
         except NotFound:
-            return False
-        return True
+            return None
 
     def map(self, function: Callable[[Item], Result], items: Iterable[Item]) -> list[Result]:
         """Return `function(item)` for each item, in order, running up to CONNECTIONS calls at once.
@@ -328,14 +356,14 @@ class Registry(HttpClient):
 
         `reference` is its tag or digest in this registry. Blobs are streamed through this machine; their digests are
         verified here and by this registry. `copied` maps each blob copied by earlier calls to a repository of this
-        registry that has it; such blobs are mounted instead of copied again. Raises DigestMismatch, BlobUnknown,
-        RegistryReadOnly, …
+        registry that has it; such blobs are mounted instead of copied again. All others are uploaded: the registry's
+        cache also reports blobs that are gone. Raises DigestMismatch, BlobUnknown, RegistryReadOnly, …
         """
         repository = manifest.repository
         for listed in manifest.manifests:
             self.copy(source, source.manifest(repository, listed.digest), listed.digest, copied)
         for blob in manifest.blobs:
-            if not blob.urls and not self.has_blob(repository, blob.digest):
+            if not blob.urls and copied.get(blob.digest) != repository:
                 self._copy_blob(source, repository, blob.digest, copied.get(blob.digest))
                 copied[blob.digest] = repository
         self._put(manifest, repository, reference)

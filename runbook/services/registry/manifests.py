@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import base64
 import json
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
@@ -117,6 +117,11 @@ class Manifest:
         return self.layers if self.config is None else (self.config, *self.layers)
 
     @property
+    def content(self) -> bytes:
+        """The bytes that a registry stores under the digest: for schema 1, without the signatures."""
+        return _signed_content(self.raw) if self.media_type == SCHEMA1_SIGNED else self.raw
+
+    @property
     def kind(self) -> str:
         """The name of the format: `Docker image`, `OCI index`, …"""
         return KINDS[self.media_type]
@@ -182,6 +187,17 @@ class ImageConfig:
         commands = tuple(step.created_by for step in history if not step.empty)
         created = _time(content.get("created"))
         return cls(created, content.get("architecture"), content.get("os"), commands, history=history)
+
+
+def manifest_tree(manifest: Manifest, read: Callable[[str, str], Manifest]) -> list[Manifest]:
+    """Return a manifest, and after it all that it lists."""
+    members = (read(manifest.repository, listed.digest) for listed in manifest.manifests)
+    return [manifest, *(item for member in members for item in manifest_tree(member, read))]
+
+
+def stored_blobs(manifests: Iterable[Manifest]) -> set[str]:
+    """Return the digests of the blobs, except foreign layers, which are not in a registry."""
+    return {blob.digest for manifest in manifests for blob in manifest.blobs if not blob.urls}
 
 
 def manifest_digest(raw: bytes, media_type: str, algorithm: str = "sha256") -> str:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import hashlib
 import re
+from typing import NamedTuple
 
 from runbook.errors import DigestInvalid, NameInvalid
 
@@ -62,3 +63,25 @@ def digest_of(content: bytes, algorithm: str = "sha256") -> str:
 def image_reference(repository: str, reference: str) -> str:
     """Return the name of an image as Docker writes it: `web/shop:1.2` for a tag, `web/shop@sha256:…` for a digest."""
     return f"{repository}{'@' if ':' in reference else ':'}{reference}"
+
+
+class ImageName(NamedTuple):
+    """An image in a registry. `reference` is a tag or a digest."""
+
+    repository: str
+    reference: str
+
+    @classmethod
+    def parse(cls, image: str) -> ImageName:
+        """Parse `registry/repository[:tag][@digest]`. Like Docker, prefer the digest, and default to `latest`."""
+        name, _, digest = image.partition("/")[2].partition("@")
+        repository, _, tag = name.partition(":")
+        return cls(repository, digest or tag or "latest")
+
+    @property
+    def is_pinned(self) -> bool:
+        """Whether the name is a digest, which may have no tag."""
+        return is_digest(self.reference)
+
+    def __str__(self) -> str:
+        return image_reference(*self)

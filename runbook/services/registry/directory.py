@@ -1,0 +1,189 @@
+"""The directory in which a registry stores its content, read and repaired on its host.
+
+The API is no witness for it. With `blobdescriptor: inmemory`, as in the official image, a registry reports blobs whose
+files or links are gone. It checks no content that it serves, and an upload never replaces the file of a blob.
+
+Source: `registry/storage/paths.go`, `blobstore.go`, `blobwriter.go` and `cache/memory` of distribution 2.3.0 and 2.8.2.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from runbook.errors import BecomeFailed, HostUnreachable, StepFailed, UnexpectedAnswer
+from runbook.events import emit
+from runbook.remote.hosts import Hosts
+from runbook.remote.probes import values
+from runbook.remote.session import SshSession
+from runbook.remote.shell import quote
+from runbook.remote.streams import read_stream, write_stream
+from runbook.services.registry.client import Registry
+from runbook.services.registry.names import digest_name
+from runbook.services.registry.storage import DEADLINE
+
+_BATCH = 100  # blobs that one script hashes
+_TAG = re.compile(r"(.+)/_manifests/tags/(\w[\w.-]*)", re.ASCII)
+
+# With -L, only a dangling link has the type l.
+_LIST = """\
+[ -d {root} ] || exit 0
+cd {root} || exit 1
+if [ -e repositories ] || [ -L repositories ]; then
+  {{
+    find -L repositories -name _uploads -prune -o -type l -printf 'error=%p: dangling link\\n' \\
+      -o -path '*/_manifests/tags/*' -prune -type d -printf 'tag=%P\\n' \\
+      -o -name _layers -prune -printf 'repository=%P\\n' -o -name _manifests -printf 'repository=%P\\n' \\
+      -o -path '*/_manifests/revisions' -prune 2>&1 >&3 | sort | sed 's/^/error=/'
+  }} 3>&1
+  grep -Rsax -E --include=link 'sha[0-9]+:[0-9a-f]{{64,}}' repositories | sed 's|^repositories/|link=|'
+fi
+find -L blobs -type f -name data -printf 'blob=%s %i,%C@ %P\\n' 2>/dev/null || :
+"""
+
+_HASH = """\
+cd {root} && command -v sha256sum >/dev/null || exit 1
+sha256sum {paths} 2>/dev/null || :
+"""
+
+_WRITE = """\
+cd {root} || exit 1
+umask 022
+file={path}
+mkdir -p "${{file%/*}}" || exit 1
+if cat > "$file.new" && input_complete && chown --reference=. "${{file%/*/*}}" "${{file%/*}}" "$file.new"; then
+  mv -f "$file.new" "$file"
+else
+  rm -f "$file.new"
+  exit 1
+fi
+"""
+
+
+class BlobFile(NamedTuple):
+    """The file of a blob: its size in bytes, and a text that changes whenever the file is written."""
+
+    size: int
+    stamp: str
+
+
+@dataclass(frozen=True)
+class StoredFiles:
+    """What the directory contains.
+
+    tags: pairs of repository and tag.
+    links: the digest in each intact link file, by its directory below `repositories`.
+    errors: a message for each directory that could not be listed.
+    unavailable: why nothing is known about the files; all else is then empty.
+    """
+
+    repositories: frozenset[str] = frozenset()
+    tags: frozenset[tuple[str, str]] = frozenset()
+    links: Mapping[str, str] = field(default_factory=dict)
+    blobs: Mapping[str, BlobFile] = field(default_factory=dict)
+    errors: tuple[str, ...] = ()
+    unavailable: str = ""
+
+    @classmethod
+    def parse(cls, output: str) -> StoredFiles:
+        """Parse the output of `StorageDirectory.list_script`."""
+        blobs = re.findall(r"^blob=(\d+) (\S+) (\w+)/\w\w/(\w+)/data$", output, re.MULTILINE)
+        return cls(
+            frozenset(path.rpartition("/")[0] for path in values(output, "repository")),
+            frozenset((match[1], match[2]) for path in values(output, "tag") if (match := _TAG.fullmatch(path))),
+            dict(re.findall(r"^link=(.+)/link:(\S+)$", output, re.MULTILINE)),
+            {f"{algorithm}:{value}": BlobFile(int(size), stamp) for size, stamp, algorithm, value in blobs},
+            values(output, "error"),
+        )
+
+    def tagged(self, repository: str, tag: str) -> str | None:
+        """Return the digest of a tag; None if its link is missing or damaged."""
+        return self.links.get(f"{repository}/_manifests/tags/{tag}/current")
+
+    def links_blob(self, repository: str, digest: str) -> bool:
+        """Return whether a repository has an intact link to a layer or configuration."""
+        return self.links.get(f"{repository}/_layers/{digest.replace(':', '/')}") == digest
+
+    def links_manifest(self, repository: str, digest: str) -> bool:
+        """Return whether a repository has an intact link to a manifest."""
+        return self.links.get(f"{repository}/_manifests/revisions/{digest.replace(':', '/')}") == digest
+
+
+class StorageDirectory:
+    """`registry.data_dir` on the registry's host. An object hashes each file once, unless the file changes."""
+
+    def __init__(self, hosts: Hosts) -> None:
+        self._hosts = hosts
+        self._settings = hosts.site.registry
+        self._root = quote(f"{self._settings.data_dir}/docker/registry/v2")
+        self._intact: dict[tuple[str, BlobFile], bool] = {}
+
+    @property
+    def host(self) -> str:
+        """The name of the registry's host."""
+        return self._hosts.site.having("registry")[0].name
+
+    def read(self, registry: Registry) -> StoredFiles:
+        """List the files, or return why that is impossible. Raises ServiceError if the registry does not answer."""
+        try:
+            served = set(next(registry.catalog()))
+        except UnexpectedAnswer:  # from 2.5.1 on, one directory that cannot be read fails the catalog
+            served = set()
+        try:
+            files = StoredFiles.parse(self._output(self.list_script(), "list the registry's files"))
+        except (HostUnreachable, BecomeFailed, StepFailed) as error:
+            return StoredFiles(unavailable=error.message)
+        if served - files.repositories and not files.errors:
+            return StoredFiles(unavailable=f"{self.host}: {self._settings.data_dir} is not the registry's storage")
+        return files
+
+    def damaged(self, files: StoredFiles, digests: Iterable[str]) -> set[str]:
+        """Return the blobs whose file has another SHA-256 or cannot be read. Raises HostUnreachable and StepFailed."""
+        present = [(digest, files.blobs[digest]) for digest in sorted(files.blobs.keys() & set(digests))]
+        unknown = [blob for blob in present if blob not in self._intact]
+        step = "hash the registry's blobs"
+        for start in range(0, len(unknown), _BATCH):
+            emit(event="progress", host=self.host, step=step, done=start, total=len(unknown))
+            batch = unknown[start : start + _BATCH]
+            lines = self._output(self.hash_script(digest for digest, _ in batch), step).splitlines()
+            for digest, file in batch:
+                self._intact[digest, file] = f"{digest.partition(':')[2]}  {_path(digest)}" in lines
+        return {digest for digest, file in present if not self._intact[digest, file]}
+
+    def write(self, digest: str, chunks: Iterable[bytes]) -> None:
+        """Replace or create the file of a blob, atomically. Raises HostUnreachable and StepFailed."""
+        write_stream(self._session, self.write_script(digest), chunks, f"repair blob {digest[:19]}")
+
+    def restart_registry(self) -> None:
+        """Restart the registry's container, which empties its cache. Raises HostUnreachable and StepFailed."""
+        write_stream(self._session, self.restart_script(), (), "restart the registry")
+
+    def list_script(self) -> str:
+        """Return the sh text that lists repositories, tags, links and blobs."""
+        return _LIST.format(root=self._root)
+
+    def hash_script(self, digests: Iterable[str]) -> str:
+        """Return the sh text that prints the SHA-256 of each of these blobs that can be read."""
+        return _HASH.format(root=self._root, paths=" ".join(map(_path, digests)))
+
+    def write_script(self, digest: str) -> str:
+        """Return the sh text that makes its input the file of a blob."""
+        return _WRITE.format(root=self._root, path=_path(digest))
+
+    def restart_script(self) -> str:
+        """Return the sh text that restarts the container."""
+        return f"cat >/dev/null && docker restart {quote(self._settings.container)}\n"
+
+    @property
+    def _session(self) -> SshSession:
+        return self._hosts.session(self.host)
+
+    def _output(self, script: str, label: str) -> str:
+        return b"".join(read_stream(self._session, script, label, silence=DEADLINE)).decode(errors="replace")
+
+
+def _path(digest: str) -> str:
+    algorithm, _, value = digest_name(digest).partition(":")
+    return f"blobs/{algorithm}/{value[:2]}/{value}/data"
