@@ -14,7 +14,7 @@ from loopback import Loopback, Piece, Request, answer
 from marathon_answers import task
 from test_backup import FORMAT_1
 
-from runbook.errors import BackupError, NoLeader, StepFailed
+from runbook.errors import BackupError, NoLeader
 from runbook.operations.backup.addresses import save_addresses
 from runbook.operations.backup.apps import AppDefinitions
 from runbook.operations.backup.mesos import MesosSettings
@@ -22,6 +22,7 @@ from runbook.operations.backup.part import Part
 from runbook.operations.backup.selection import BackupSelection
 from runbook.remote.hosts import Hosts
 from runbook.services.marathon.client import Marathon
+from runbook.services.registry import Registry
 from runbook.site import Site
 from runbook.store import Backup, Recipients, Store
 
@@ -31,6 +32,7 @@ DATA = {
     "docker": {"image": "db"},
     "volumes": [{"containerPath": "/d", "hostPath": "/srv", "mode": "RW"}],
 }
+PERSISTENT = {**DATA, "volumes": [{"containerPath": "d", "mode": "RW", "persistent": {"size": 1}}]}
 
 
 def hosts(text: str, second: str = "127.0.0.2", more: str = "") -> Hosts:
@@ -65,7 +67,7 @@ class Apps:
         """Restore, and return the requests that changed something."""
         part = part or self.part()
         self.fake.asked.clear()
-        part.restore(backup, part.plan(backup))
+        assert not part.restore(backup, part.plan(backup))
         assert part.compare(backup) == ()
         return [request for request in self.fake.asked if not request.startswith("GET")]
 
@@ -132,8 +134,9 @@ def test_a_task_that_no_gate_named_is_not_ended(apps: Apps) -> None:
     apps.put("/web", cmd="later")
     plan = apps.part().plan(backup)
     apps.fake.apps["/web"]["tasks"] = [task(7, app="/web", host="127.0.0.1")]
-    with pytest.raises(StepFailed, match=r"/web: not changed.*\n/x: not changed, because it depends on /web"):
-        apps.part().restore(backup, plan)
+    failures = apps.part().restore(backup, plan)
+    assert "changed since the plan" in failures.pop("app /web")
+    assert failures == {"app /x": "not changed, because it depends on /web"}
     assert {name: app["cmd"] for name, app in apps.fake.apps.items()} == {"/web": "later", "/y": "serve"}
 
 
@@ -184,6 +187,84 @@ def test_the_app_of_mysql_is_left_to_the_rollout(apps: Apps) -> None:
         apps.part(name, more=more).needs(backup)
 
 
+@pytest.mark.parametrize("version", ["1.1.1", "1.4.0"])
+def test_an_app_that_gained_a_field_is_deleted_and_created(
+    apps: Apps, version: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(Marathon, "pods", lambda _: [])
+    apps.fake.info["version"] = version
+    apps.put("/web", instances=2)
+    backup = apps.save()
+    assert backup.manifest.health("apps").holds == {"app /web"}
+    apps.put("/web", instances=2, user="nobody")
+    (request,) = apps.part().plan(backup).requests
+    assert request.name == "delete-app"
+    assert [row["task"] for row in request.rows] == [item["id"] for item in apps.fake.apps["/web"]["tasks"]]
+    assert [text.split()[0] for text in apps.restore(backup)] == ["DELETE", "POST"]
+    assert not apps.fake.apps["/web"].get("user")
+
+
+def test_deleting_an_app_with_data_also_needs_the_gate_for_its_data(apps: Apps) -> None:
+    apps.put("/db", container=DATA)
+    backup = apps.save()
+    apps.put("/db", container=DATA, user="nobody")
+    assert [request.name for request in apps.part().plan(backup).requests] == ["delete-app", "move-app-data"]
+
+
+@pytest.mark.parametrize(
+    ("fields", "version", "risk"),
+    [
+        ({"container": PERSISTENT}, "1.1.1", "destroys its persistent volumes"),
+        ({"executor": "//"}, "1.1.1", "would not create it as it was saved: executor"),
+        ({"dependencies": ["/b"]}, "1.1.1", "would lose its dependency on /b"),
+        ({}, "1.3.0", "1.3.0 is not known to accept"),
+    ],
+)
+def test_an_app_that_may_not_come_back_is_not_deleted(apps: Apps, fields: Json, version: str, risk: str) -> None:
+    apps.put("/shop/a", **fields)
+    apps.put("/b")
+    backup = apps.save()
+    apps.fake.apps.clear()
+    apps.put("/shop/a", user="nobody", **fields)
+    apps.fake.info["version"] = version
+    plan = apps.part().plan(backup)
+    assert (plan.requests, apps.part().restore(backup, plan)) == ((), {})
+    (left,) = apps.part().compare(backup)
+    assert risk in left.obstacle
+    assert apps.fake.apps["/shop/a"]["user"] == "nobody"
+
+
+def test_the_version_is_not_asked_for_each_app(apps: Apps) -> None:
+    for name in "abcde":
+        apps.put(f"/{name}")
+    backup = apps.save()
+    apps.fake.apps.clear()
+    apps.restore(backup)
+    assert 0 < apps.fake.asked.count("GET /v2/info") <= 3  # plan, restore, comparison
+
+
+def test_no_task_is_started_or_replaced_without_its_image(apps: Apps) -> None:
+    def empty(request: Request) -> Iterator[Piece]:
+        yield answer(404, {"errors": [{"code": "MANIFEST_UNKNOWN"}]})
+
+    container = {"type": "DOCKER", "docker": {"image": f"{apps.part().site.registry_address}/web:1"}}
+    for name, instances in {"/absent": 1, "/changed": 1, "/gained": 1, "/suspended": 0}.items():
+        apps.put(name, container=container, instances=instances)
+    backup = apps.save()
+    apps.fake.apps.clear()
+    apps.put("/changed", container=container, cmd="later")
+    apps.put("/gained", container=container, user="nobody")
+    with Loopback(empty) as server, pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Registry, "of", lambda site: Registry(f"http://127.0.0.1:{server.port}"))
+        plan = apps.part().plan(backup)
+        failures = apps.part().restore(backup, plan)
+    assert "restored only if the registry has their images by then: /absent, /changed, /gained" in plan.notes
+    assert list(failures) == ["app /absent", "app /changed", "app /gained"]
+    assert "--images web:1" in failures["app /absent"]
+    assert [app["id"] for app in apps.fake.sent] == ["/suspended"]
+    assert "/gained" in apps.fake.apps
+
+
 # Mesos
 
 
@@ -207,6 +288,9 @@ class Master:
                 self.windows = body["windows"]
             case "GET", ["quota"]:
                 content = {"infos": list(self.quotas.values())}
+            case "POST", ["quota"] if body["role"] == "refused":
+                yield answer(400, {})
+                return
             case "POST", ["quota"] if body["role"] not in self.quotas:
                 self.quotas[body["role"]] = body
             case "DELETE", ["quota", role]:
@@ -257,6 +341,18 @@ def test_windows_and_quotas_are_restored_and_later_ones_kept(tmp_path: Path) -> 
     )
 
 
+def test_a_quota_that_is_refused_fails_alone(tmp_path: Path) -> None:
+    master = Master()
+    master.quotas = quota("refused", 1) | quota("web", 2)
+    with Loopback(master.reply) as server:
+        part = MesosSettings(hosts(parameters(5).replace("port: 2", f"port: {server.port}")), BackupSelection())
+        backup = saved(part, tmp_path)
+        master.quotas = {}
+        assert list(part.restore(backup, part.plan(backup))) == ["quota of refused"]
+    assert backup.manifest.health("mesos").holds == {"quota of refused", "quota of web"}
+    assert list(master.quotas) == ["web"]
+
+
 def test_a_service_port_that_another_app_has_got_is_replaced_by_one_that_nobody_needs(apps: Apps) -> None:
     apps.put("/a", ports=[10000])
     apps.put("/b", ports=[10001])
@@ -273,9 +369,9 @@ def test_an_app_that_marathon_would_refuse_fails_alone_and_the_plan_says_so(apps
     apps.put("/b")
     backup = apps.save()
     apps.fake.apps.clear()
-    assert "will fail: healthChecks[0].protocol" in str(apps.part().plan(backup).differences[0])
-    with pytest.raises(StepFailed, match="/a: not changed, because this Marathon would refuse it"):
-        apps.restore(backup)
+    plan = apps.part().plan(backup)
+    assert "would refuse it: healthChecks[0].protocol" in plan.differences[0].obstacle
+    assert apps.part().restore(backup, plan) == {}
     assert list(apps.fake.apps) == ["/b"]
 
 

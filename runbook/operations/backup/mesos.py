@@ -8,14 +8,15 @@ Sources: docs/quota.md and docs/maintenance.md of Mesos 0.28.0; `src/master/quot
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any
 from urllib.parse import quote
 
 import pandas as pd
 
-from runbook.errors import NoLeader
+from runbook.errors import NoLeader, ServiceError
 from runbook.operations.backup.addresses import MovedAddresses
 from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
 from runbook.remote.diff import ABSENT, before_after
@@ -24,6 +25,7 @@ from runbook.services.mesos.checks import masters_of
 from runbook.services.mesos.client import MesosMaster
 from runbook.services.mesos.election import RECOVERED
 from runbook.services.mesos.maintenance import SCHEDULE
+from runbook.steps.api import SILENT
 from runbook.store import Backup, BackupWriter
 from runbook.wording import plural
 
@@ -58,7 +60,9 @@ class MesosSettings(RestorablePart):
     def save(self, writer: BackupWriter) -> dict[str, Any]:
         settings = self._current()
         writer.add_json(ENTRY, settings)
-        return {"text": _described(settings)}
+        holds = [f"maintenance of {name}" for name in _by_machine(settings["windows"])]
+        holds += [f"quota of {role}" for role in settings["quotas"]]
+        return {"text": _described(settings), "holds": sorted(holds)}
 
     def plan(self, backup: Backup) -> RestorePlan:
         saved, current = backup.json(ENTRY), self._current()
@@ -87,14 +91,19 @@ class MesosSettings(RestorablePart):
             frozenset(current["quotas"]),
         )
 
-    def restore(self, backup: Backup, plan: RestorePlan) -> None:
+    def restore(self, backup: Backup, plan: RestorePlan) -> dict[str, str]:
         assert isinstance(plan, _MesosPlan)
+        failures: dict[str, str] = {}
         with masters_of(self.site) as masters:
             leader = masters.leader()
             if plan.windows is not None:
-                leader.endpoint.request("POST", SCHEDULE, body={"windows": plan.windows})
+                machines = [item.subject for item in plan.differences if item.subject.startswith("maintenance ")]
+                with _failing_alone(machines, failures):
+                    leader.endpoint.request("POST", SCHEDULE, body={"windows": plan.windows})
             for role, quota in plan.quotas.items():
-                _set_quota(leader, role, quota, exists=role in plan.replaced)
+                with _failing_alone([f"quota of {role}"], failures):
+                    _set_quota(leader, role, quota, exists=role in plan.replaced)
+        return failures
 
     def _current(self) -> Json:
         with masters_of(self.site) as masters:
@@ -110,6 +119,17 @@ class MesosSettings(RestorablePart):
             }
             _require_recovered(leader)
         return settings
+
+
+@contextmanager
+def _failing_alone(items: list[str], failures: dict[str, str]) -> Iterator[None]:
+    """Enter a refusal of the master in `failures`, as the reason for these items."""
+    try:
+        yield
+    except SILENT:
+        raise
+    except ServiceError as error:
+        failures.update(dict.fromkeys(items, error.message))
 
 
 def _require_recovered(leader: MesosMaster) -> None:

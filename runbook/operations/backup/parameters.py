@@ -23,11 +23,17 @@ class ParameterFiles(Part):
     def save(self, writer: BackupWriter) -> dict[str, Any]:
         paths = [Path(os.path.abspath(path)) for path in (self.site.file, *self.site.app_paths)]
         top = os.path.commonpath([path.parent for path in paths])
+        holds, lacks = [], {}
         for path in paths:
+            name = path.relative_to(top)
             try:
                 content = path.read_bytes()
             except OSError as error:
-                raise BackupError(f"{path}: cannot be read: {error.strerror}", "put the file back") from error
-            writer.add(f"{self.name}/{path.relative_to(top)}", [content])
+                if path == paths[0]:
+                    raise BackupError(f"{path}: cannot be read: {error.strerror}", "put the file back") from error
+                lacks[f"file {name}"] = f"cannot be read: {error.strerror}"
+            else:
+                writer.add(f"{self.name}/{name}", [content])
+                holds.append(f"file {name}")
         writer.uncovered.append("the secrets and private keys that the parameters refer to")
-        return {"text": self.preview(), "file": str(paths[0].relative_to(top))}
+        return {"text": self.preview(), "file": str(paths[0].relative_to(top)), "holds": sorted(holds), "lacks": lacks}

@@ -96,7 +96,9 @@ def _source(source: str, mounted_at: str, driver: str) -> Iterator[DataVolume]:
 
 
 def _of_container(definition: Json) -> Iterator[DataVolume]:
-    container = definition.get("container") or (definition.get("executor") or {}).get("container") or {}
+    executor = definition.get("executor")  # an object in a task of Mesos, a path in an app of Marathon
+    of_executor = executor.get("container") if isinstance(executor, Mapping) else None
+    container = definition.get("container") or of_executor or {}
     docker = container.get("docker") or {}
     parameters = [(str(pair.get("key")).lstrip("-"), str(pair.get("value"))) for pair in docker.get("parameters") or ()]
     driver = dict(parameters).get("volume-driver") or docker.get("volume_driver") or docker.get("volumeDriver") or ""

@@ -1,0 +1,177 @@
+"""What the restore of one app does, which gates it needs, and what prevents it."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+
+from runbook.errors import (
+    AppInvalid,
+    DigestMismatch,
+    NotFound,
+    RequestMalformed,
+    SecretError,
+    ServiceError,
+    UnexpectedAnswer,
+)
+from runbook.events import emit
+from runbook.services.common.host_data import Storage, data_volumes
+from runbook.services.marathon.app_data import MOVE_DATA, AppTransition
+from runbook.services.marathon.apps import (
+    App,
+    differences,
+    image_of,
+    minor_version,
+    tied_to,
+    update_of,
+    without_fields,
+)
+from runbook.services.marathon.client import Marathon
+from runbook.services.marathon.completeness import is_complete
+from runbook.services.marathon.deployments import CHANGE, DELETE, only_scales
+from runbook.services.marathon.own_apps import NAMED
+from runbook.services.marathon.validity import refusals
+from runbook.services.registry.client import Registry
+from runbook.services.registry.manifests import manifest_tree, stored_blobs
+from runbook.services.registry.names import ImageName
+from runbook.site import Site
+from runbook.wording import first
+
+
+@dataclass(frozen=True)
+class SavedApp:
+    """An app of a backup, with the addresses of today. `ran`: all its instances ran. `needs`: apps and groups."""
+
+    definition: App
+    hosts: tuple[str, ...]
+    ran: bool
+    needs: tuple[str, ...]
+
+    @property
+    def id(self) -> str:
+        return str(self.definition["id"])
+
+
+@dataclass(frozen=True)
+class AppRestore:
+    """What is done to one app.
+
+    sends: a definition is sent; otherwise the app is only awaited.
+    deletes: the app is deleted first. starts: tasks are started.
+    rows: what each of its `gates` shows.
+    obstacle: why it is left as it is, and what to do.
+    """
+
+    app: SavedApp
+    summary: str
+    sends: bool = True
+    exists: bool = True
+    deletes: bool = False
+    starts: bool = False
+    gates: tuple[str, ...] = ()
+    rows: tuple[tuple[str, str, str, str], ...] = ()
+    obstacle: str = ""
+
+
+@dataclass(frozen=True)
+class AppPlanner:
+    """Compares apps with a backup. `saved_version`: that of the Marathon that was saved; empty in format 1."""
+
+    site: Site
+    marathon: Marathon
+    saved_version: str
+
+    def plan(self, app: SavedApp, current: App | None) -> AppRestore | None:
+        """Return what the restore of an app would do; None if it is as in the backup. Raises ServiceError."""
+        if current is None:
+            return self._creation(app)
+        current = self.marathon.with_task_definitions(current)
+        desired = without_fields(app.definition, self.marathon.dropped_fields(app.definition))
+        if not (differing := differences(desired, current)):
+            waits = app.ran and (current["deployments"] or not is_complete(current))
+            return AppRestore(app, "wait until its instances run", sends=False) if waits else None
+        summary = f"change {first([item.field for item in differing], NAMED)}"
+        try:
+            update_of(desired, differing)
+        except AppInvalid as error:
+            return self._recreation(app, current, summary, error.message)
+        if not only_scales(differing) and (obstacle := self._refusal(app, current)):
+            return AppRestore(app, summary, obstacle=obstacle)
+        transition = replace(AppTransition.between(current, desired), restarts=not only_scales(differing))
+        return self._change(app, summary, transition, transition.gate or (CHANGE if transition.ending else None))
+
+    def _change(self, app: SavedApp, summary: str, transition: AppTransition, *needed: str | None) -> AppRestore:
+        gates = tuple(gate for gate in needed if gate)
+        summary = f"{summary}; {transition.cost}"
+        consequence = f"{summary}; {transition.describe(self.site.names)}" if transition.gate else summary
+        if not transition.restarts and transition.ending < len(transition.current["tasks"]):
+            consequence += "; Marathon chooses among these"
+        rows = tuple((app.id, task, host, consequence) for task, host, *_ in transition.rows(self.site.names))
+        return AppRestore(app, summary, starts=transition.starts, gates=gates, rows=rows if gates else ())
+
+    def _creation(self, app: SavedApp) -> AppRestore:
+        if obstacle := self._refusal(app, None):
+            return AppRestore(app, "create", exists=False, obstacle=obstacle)
+        transition = AppTransition.creating(app.definition)
+        summary = f"create; {transition.cost}"
+        creation = AppRestore(app, summary, exists=False, starts=transition.starts)
+        volumes, target = data_volumes(app.definition), tied_to(app.definition)
+        stays = set(app.hosts) <= {target} and all(volume.is_per_host for volume in volumes)
+        if not (transition.gate or (volumes and transition.starts and not stays)):
+            return creation
+        hosts = ", ".join(self.site.names.get(host, host) for host in app.hosts) or "a host that is not known"
+        consequence = f"{summary}; {transition.describe(self.site.names)}; it may start without its data on {hosts}"
+        return replace(creation, gates=(MOVE_DATA,), rows=((app.id, "", "", consequence),))
+
+    def _recreation(self, app: SavedApp, current: App, summary: str, cause: str) -> AppRestore:
+        """Return the restore of an app that has gained a field which no update removes."""
+        if risk := self._risk_of_deleting(app, current):
+            return AppRestore(
+                app, summary, obstacle=f"{cause}; {risk}; if you accept that, delete it and restore again"
+            )
+        transition = AppTransition(current, app.definition)
+        summary = f"delete and create it, with no task in between, to {summary}"
+        return replace(self._change(app, summary, transition, DELETE, transition.gate), deletes=True)
+
+    def _risk_of_deleting(self, app: SavedApp, current: App) -> str:
+        """Return what deleting the app could lose for good; empty if it is known to come back."""
+        if any(volume.storage is Storage.PERSISTENT for volume in data_volumes(current)):
+            return "deleting the app destroys its persistent volumes"
+        info = self.marathon.info()
+        version = str(info["version"])
+        if minor_version(version) > (1, 1) and version != self.saved_version:  # `refusals` has the rules of 1.1
+            return f"Marathon {version} is not known to accept the saved definition"
+        if reasons := "; ".join(refusals(app.definition, None, info, self.marathon.apps)):
+            return f"Marathon would not create it as it was saved: {reasons}"
+        if withheld := self.marathon.withheld_dependencies(app.definition, None):
+            return f"it would lose its dependency on {', '.join(withheld)}"
+        return ""
+
+    def _refusal(self, app: SavedApp, current: App | None) -> str:
+        reasons = "; ".join(refusals(app.definition, current, self.marathon.info(), list))
+        hint = "get the definition with `runbook backup extract`, correct it, and deploy it"
+        return f"this Marathon would refuse it: {reasons}; {hint}" if reasons else ""
+
+
+class AppImages:
+    """Asks the site's registry for the images of apps. If it does not answer, it is not asked again."""
+
+    def __init__(self, site: Site) -> None:
+        self._site = site
+        self._answers = True
+
+    def is_missing(self, item: AppRestore) -> bool:
+        """Return whether a restore starts tasks with an image that the registry is known not to serve."""
+        image = image_of(item.app.definition)
+        if not (item.starts and self._answers and image.startswith(f"{self._site.registry_address}/")):
+            return False
+        name = ImageName.parse(image)
+        try:
+            with Registry.of(self._site) as registry:
+                manifests = manifest_tree(registry.manifest(*name), registry.manifest)
+                return not all(registry.has_blob(name.repository, blob) for blob in stored_blobs(manifests))
+        except (NotFound, DigestMismatch, RequestMalformed, UnexpectedAnswer):
+            return True
+        except (ServiceError, SecretError) as error:
+            self._answers = False
+            emit(event="note", text=f"the images of apps are not checked: {error.message}")
+            return False
