@@ -8,6 +8,7 @@ manifest     what one backup contains
 health       what one part of it holds and lacks
 format1      the same, derived from a manifest of format 1
 backup       read and check one backup
+directory    list the backups
 writer       write one backup
 store        the directory: open and lock it; begin, find and remove backups
 choosing     which backup is `last`

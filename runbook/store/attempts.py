@@ -4,16 +4,14 @@ from __future__ import annotations
 
 from datetime import datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import msgspec
 
 from runbook.errors import BackupError, RecordError
 from runbook.records import files
 from runbook.store.blobs import writing
-
-if TYPE_CHECKING:
-    from runbook.store.store import Store
+from runbook.store.directory import StoreDirectory
 
 
 class RestoreAttempt(msgspec.Struct, frozen=True):
@@ -29,11 +27,11 @@ class RestoreAttempt(msgspec.Struct, frozen=True):
     parts: dict[str, tuple[str, ...]]
     saved: tuple[str, ...] = ()
 
-    def path(self, store: Store) -> Path:
+    def path(self, store: StoreDirectory) -> Path:
         """Return its file."""
         return store.root / "restores" / f"{self.started:%Y%m%dT%H%M%S.%fZ}-{self.site}.json"
 
-    def keep(self, store: Store) -> None:
+    def keep(self, store: StoreDirectory) -> None:
         """Write its file, or remove it if no part is left. Raises BackupError and RecordError."""
         path = self.path(store)
         with writing(store.root):
@@ -45,7 +43,7 @@ class RestoreAttempt(msgspec.Struct, frozen=True):
                 path.unlink(missing_ok=True)
 
 
-def unfinished_restores(store: Store) -> list[RestoreAttempt]:
+def unfinished_restores(store: StoreDirectory) -> list[RestoreAttempt]:
     """Return the attempts of all sites, the oldest first. Raises BackupError if the file of one cannot be read."""
     attempts = []
     for path in sorted(store.root.glob("restores/[0-9]*Z-*.json")):

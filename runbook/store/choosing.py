@@ -37,8 +37,14 @@ def _serves(
     lacking = [item for item in health.lacks if selects is None or selects(item)]
     if not lacking:
         return True
-    copies = (other.health(part) for other in earlier)
-    return not any(copy.is_usable and any(map(copy.may_hold, lacking)) for copy in copies)
+    return not any(_may_hold_any(other, part, lacking) for other in earlier)
+
+
+def _may_hold_any(manifest: BackupManifest, part: str, items: Collection[str]) -> bool:
+    health = manifest.health(part)
+    # If the directories of an app cannot be determined, the part `data` lacks the app itself.
+    apps = {f"app {name}" for name in manifest.data_apps} if part == "data" else set()
+    return health.is_usable and any(health.may_hold(item) or item in apps for item in items)
 
 
 def passed_over(backups: Iterable[Backup], chosen: Backup, parts: Collection[str]) -> list[str]:

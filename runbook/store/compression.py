@@ -52,7 +52,7 @@ def decompressed(chunks: Iterable[bytes], size: int) -> Iterator[bytes]:
                     raise _damaged(f"it has more than {size:,} bytes")
                 yield piece
                 pending = decompressor.unconsumed_tail
-    except isal_zlib.error as error:
+    except isal_zlib.error as error:  # type: ignore[misc]  # its stub declares an instance
         raise _damaged(str(error)) from error
     if decompressor.unused_data:
         raise _damaged("bytes follow its end")

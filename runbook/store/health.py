@@ -60,4 +60,7 @@ class PartHealth(msgspec.Struct, frozen=True):
 
     def may_hold(self, item: str) -> bool:
         """Return whether it holds an item, or could hold it among those that the manifest does not name."""
+        kind, _, name = item.partition(" ")
+        if kind == "repository" and any(held.startswith(f"image {name}:") for held in self.holds):
+            return True  # a backup lacks a repository whose images could not be listed
         return item in self.holds or (bool(self.unlisted) and item not in self.lacks)

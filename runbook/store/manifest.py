@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from datetime import UTC, datetime, timedelta
 from typing import Annotated, Any, Literal
 
@@ -65,7 +66,8 @@ class BackupManifest(msgspec.Struct, frozen=True):
         if part in self.failures or part not in self.parts:
             return PartHealth(failure=self.failures.get(part) or "not saved")
         if self.format == 1:
-            return format1.health(self, part)
+            digests = {name: entry.sha256 for name, entry in self.entries.items() if entry.size}
+            return format1.health(part, self.parts[part], digests, self.uncovered)
         try:
             return msgspec.convert(self.parts[part], PartHealth)
         except msgspec.ValidationError as error:
@@ -125,7 +127,8 @@ class BackupManifest(msgspec.Struct, frozen=True):
 
     def serialize(self) -> bytes:
         """Return the content of manifest.json."""
-        return msgspec.json.format(msgspec.json.encode(self, order="deterministic"), indent=1) + b"\n"
+        text = json.dumps(msgspec.to_builtins(self, order="deterministic"), indent=1, ensure_ascii=False)
+        return text.encode(errors="replace") + b"\n"  # a reason may quote a name that is not UTF-8
 
     @classmethod
     def parse(cls, data: bytes, place: object) -> BackupManifest:

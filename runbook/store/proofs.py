@@ -5,15 +5,20 @@ from __future__ import annotations
 from collections.abc import Mapping
 from datetime import UTC, datetime
 from enum import StrEnum
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated, Any, Protocol
 
 import msgspec
 
-if TYPE_CHECKING:
-    from runbook.store.backup import Backup
-
 _NAME = "proof"
 _Time = Annotated[datetime, msgspec.Meta(tz=True)]
+
+
+class _Annotatable(Protocol):
+    """The methods of `Backup` that keep a note."""
+
+    def annotate(self, name: str, data: Any) -> None: ...
+
+    def annotation(self, name: str) -> Any: ...
 
 
 class ProofResult(StrEnum):
@@ -50,14 +55,14 @@ class RestoreProof(msgspec.Struct, frozen=True):
     results: dict[str, PartProof] = {}  # msgspec copies it
 
     @classmethod
-    def of(cls, backup: Backup) -> RestoreProof | None:
+    def of(cls, backup: _Annotatable) -> RestoreProof | None:
         """Return the note of a backup; None if there is none that can be read."""
         try:
             return msgspec.convert(backup.annotation(_NAME), cls)
         except msgspec.ValidationError:
             return None
 
-    def keep(self, backup: Backup) -> None:
+    def keep(self, backup: _Annotatable) -> None:
         """Write it beside a backup. Raises RecordError."""
         backup.annotate(_NAME, msgspec.to_builtins(self))
 
@@ -65,7 +70,7 @@ class RestoreProof(msgspec.Struct, frozen=True):
         return f"{'proved' if self.holds else 'proof failed'} {self.time:%Y-%m-%d}"
 
 
-def proofs_of(backup: Backup) -> dict[str, PartProof]:
+def proofs_of(backup: _Annotatable) -> dict[str, PartProof]:
     """Return the proof of each part that has one. A failure in a note of format 1 counts for all of its parts."""
     note = RestoreProof.of(backup)
     if note is None:
@@ -74,12 +79,12 @@ def proofs_of(backup: Backup) -> dict[str, PartProof]:
     return note.results or dict.fromkeys(note.parts, PartProof(result, note.time, note.record))
 
 
-def refuted(backup: Backup) -> set[str]:
+def refuted(backup: _Annotatable) -> set[str]:
     """Return the parts that differed when they were last loaded."""
     return {part for part, proof in proofs_of(backup).items() if proof.result is ProofResult.DIFFERS}
 
 
-def keep_proofs(backup: Backup, record: str, results: Mapping[str, ProofResult]) -> None:
+def keep_proofs(backup: _Annotatable, record: str, results: Mapping[str, ProofResult]) -> None:
     """Add the results of a run to the note of a backup. `NOT_TRIED` replaces no verdict. Raises RecordError."""
     now = datetime.now(UTC)
     proofs = proofs_of(backup)

@@ -3,28 +3,26 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
-from typing import TYPE_CHECKING
 
 from runbook.errors import BackupError
 from runbook.records import files
+from runbook.store.attempts import unfinished_restores
 from runbook.store.backup import Backup
 from runbook.store.blobs import writing
+from runbook.store.directory import StoreDirectory
 from runbook.store.layout import BACKUP_NAME, TIME
 from runbook.store.retention import Retention
 from runbook.wording import first
 
-if TYPE_CHECKING:
-    from runbook.store.store import Store
 
-
-def remove(store: Store, names: Collection[str], losing: Mapping[str, Collection[str]]) -> int:
+def remove(store: StoreDirectory, names: Collection[str], losing: Mapping[str, Collection[str]]) -> int:
     """Do what `Store.remove` describes, which holds the lock."""
     readable, damaged = store.backups()
     if unknown := set(names) - set(store.ids()):
         raise BackupError(f"{store.root}: no backup {min(unknown)}", "list the backups")
     if unreadable := damaged.keys() - set(names):
         raise BackupError(damaged[min(unreadable)].message, "remove it too: its files cannot be determined")
-    retention = store.retention(readable)
+    retention = Retention.of(readable, unfinished_restores(store))
     for name in names:
         _require_removable(name, retention, losing.get(name, ()))
     kept = [backup for backup in readable if backup.id not in names]
@@ -65,7 +63,7 @@ def _require_intact(backups: Sequence[Backup]) -> None:
         intact.update(unread)
 
 
-def _delete(store: Store, names: Collection[str], kept: Sequence[Backup]) -> int:
+def _delete(store: StoreDirectory, names: Collection[str], kept: Sequence[Backup]) -> int:
     blobs = store.blobs
     with writing(store.root):
         blobs.clear_temporary()

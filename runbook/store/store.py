@@ -6,7 +6,7 @@ import json
 import os
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from importlib.metadata import version
 from pathlib import Path
@@ -19,7 +19,8 @@ from runbook.records import files
 from runbook.store import choosing, removal
 from runbook.store.attempts import unfinished_restores
 from runbook.store.backup import Backup
-from runbook.store.blobs import Blobs, writing
+from runbook.store.blobs import writing
+from runbook.store.directory import StoreDirectory
 from runbook.store.encryption import Identities, Recipients
 from runbook.store.layout import BACKUP_NAME, LARGEST, MANIFEST, MARKER, STATEMENT, TIME, is_stray
 from runbook.store.manifest import CLOCK_SKEW, FORMAT, check_format
@@ -30,11 +31,8 @@ __all__ = ["MANIFEST", "MARKER", "STATEMENT", "Backup", "BackupWriter", "Store"]
 
 
 @dataclass(frozen=True)
-class Store:
+class Store(StoreDirectory):
     """A directory with the backups of any number of sites. Only its owner can enter it."""
-
-    root: Path
-    identities: Identities = field(default_factory=Identities)
 
     @classmethod
     def open(cls, root: Path, identities: Identities | None = None) -> Store:
@@ -60,11 +58,6 @@ class Store:
                 root.chmod(0o700)
                 _mark(root)
         return cls.open(root)
-
-    @property
-    def blobs(self) -> Blobs:
-        """Its files."""
-        return Blobs(self.root)
 
     @contextmanager
     def locked(self) -> Iterator[None]:
@@ -94,42 +87,6 @@ class Store:
                 if check_format(read_regular(self.root / MARKER, LARGEST), self.root / MARKER) < FORMAT:
                     _mark(self.root)  # an earlier version would take the new backups for damaged, and prune them
             yield BackupWriter(self, site, recipients, runbook=version("runbook"))
-
-    def ids(self) -> list[str]:
-        """Return the names of all backups, damaged ones too, sorted by the second in which they began.
-
-        Stray files are left out. A backup that was renamed is not: its files must not be taken for unused.
-        """
-        paths = self.root.glob("backups/*")
-        return sorted(
-            path.name for path in paths if BACKUP_NAME.fullmatch(path.name) or os.path.isfile(path / MANIFEST)
-        )
-
-    def backup(self, name: str) -> Backup:
-        """Return a backup by its name. Raises BackupError if its manifest is not the one that was written."""
-        return Backup.load(self.root / "backups" / name, self.blobs, self.identities)
-
-    def readable(self, site: str) -> Iterator[Backup]:
-        """Yield the backups of a site whose manifests can be read. Only one at a time is kept in memory."""
-        for name in self.ids():
-            if f"-{site}-" not in name:
-                continue
-            try:
-                backup = self.backup(name)
-            except BackupError:
-                continue
-            if backup.manifest.site == site:
-                yield backup
-
-    def backups(self) -> tuple[list[Backup], dict[str, BackupError]]:
-        """Return the backups, the oldest first, and the error of each whose manifest cannot be read."""
-        readable, damaged = [], {}
-        for name in self.ids():
-            try:
-                readable.append(self.backup(name))
-            except BackupError as error:
-                damaged[name] = error
-        return sorted(readable, key=lambda backup: backup.manifest.started), damaged
 
     def find(
         self,

@@ -8,7 +8,7 @@ import uuid
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import msgspec
 
@@ -16,13 +16,11 @@ from runbook.errors import BackupError
 from runbook.records import files, signatures
 from runbook.store.backup import Backup, statement_of
 from runbook.store.blobs import writing
+from runbook.store.directory import StoreDirectory
 from runbook.store.encryption import Recipients
 from runbook.store.health import PartHealth
 from runbook.store.layout import MANIFEST, STATEMENT, TIME
 from runbook.store.manifest import FORMAT, BackupManifest, Entry, check_name
-
-if TYPE_CHECKING:
-    from runbook.store.store import Store
 
 
 @dataclass
@@ -32,7 +30,7 @@ class BackupWriter:
     `new_bytes`: the size of new contents, before compression. The other fields become those of the manifest.
     """
 
-    store: Store
+    store: StoreDirectory
     site: str
     recipients: Recipients
     started: datetime = field(default_factory=lambda: datetime.now(UTC))

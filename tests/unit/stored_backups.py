@@ -25,7 +25,7 @@ def made(
         writer.started = datetime.now(UTC) - timedelta(days=days)
         writer.before_restore, writer.during_restore = before, during
         for part, summary in parts.items():
-            writer.add_json(f"{part}/content", days, identity="same")
+            writer.add_json(f"{part}/content", days, identity="same", parsed=True)
             if isinstance(summary, str):
                 writer.failures[part] = summary
             else:

@@ -59,6 +59,18 @@ def test_an_item_that_no_earlier_backup_holds_does_not_pin_last(store: Store) ->
     assert (store.find().id, newest.manifest.complete) == (newest.id, False)
 
 
+def test_a_backup_that_did_not_find_an_app_is_not_the_last_of_its_data(store: Store) -> None:
+    whole = made(store, 3, data={"holds": ["data node1:/srv/wiki"], "apps": ["/wiki"]})
+    made(store, 1, data={"lacks": {"app /wiki": "Marathon has no such app"}})
+    assert store.find(parts=["data"]).id == whole.id
+
+
+def test_a_repository_that_cannot_be_listed_stands_for_its_images(store: Store) -> None:
+    whole = made(store, 3, registry={"holds": ["image web:1"]})
+    made(store, 1, registry={"lacks": {"repository web": "a name that is not UTF-8: \udcb6"}})
+    assert store.find(parts=["registry"]).id == whole.id
+
+
 def test_a_damaged_backup_of_another_site_or_of_the_future_does_not_hide_last(store: Store) -> None:
     last = made(store, 3, apps={})
     for damaged in (made(store, 1, site="other", apps={}), made(store, -9, apps={})):

@@ -1,0 +1,63 @@
+"""List and read the backups in a directory."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from runbook.errors import BackupError
+from runbook.store.backup import Backup
+from runbook.store.blobs import Blobs
+from runbook.store.encryption import Identities
+from runbook.store.layout import BACKUP_NAME, MANIFEST
+
+
+@dataclass(frozen=True)
+class StoreDirectory:
+    """What a `Store` contains. Reading it needs no lock."""
+
+    root: Path
+    identities: Identities = field(default_factory=Identities)
+
+    @property
+    def blobs(self) -> Blobs:
+        """Its files."""
+        return Blobs(self.root)
+
+    def ids(self) -> list[str]:
+        """Return the names of all backups, damaged ones too, sorted by the second in which they began.
+
+        Stray files are left out. A backup that was renamed is not: its files must not be taken for unused.
+        """
+        paths = self.root.glob("backups/*")
+        return sorted(
+            path.name for path in paths if BACKUP_NAME.fullmatch(path.name) or os.path.isfile(path / MANIFEST)
+        )
+
+    def backup(self, name: str) -> Backup:
+        """Return a backup by its name. Raises BackupError if its manifest is not the one that was written."""
+        return Backup.load(self.root / "backups" / name, self.blobs, self.identities)
+
+    def readable(self, site: str) -> Iterator[Backup]:
+        """Yield the backups of a site whose manifests can be read. Only one at a time is kept in memory."""
+        for name in self.ids():
+            if f"-{site}-" not in name:
+                continue
+            try:
+                backup = self.backup(name)
+            except BackupError:
+                continue
+            if backup.manifest.site == site:
+                yield backup
+
+    def backups(self) -> tuple[list[Backup], dict[str, BackupError]]:
+        """Return the backups, the oldest first, and the error of each whose manifest cannot be read."""
+        readable, damaged = [], {}
+        for name in self.ids():
+            try:
+                readable.append(self.backup(name))
+            except BackupError as error:
+                damaged[name] = error
+        return sorted(readable, key=lambda backup: backup.manifest.started), damaged
