@@ -173,7 +173,10 @@ def test_host_that_cannot_be_read_is_lacking(
     assert not backup.names("configuration/")
 
 
-def test_dead_host_fails_alone(part: ConfigurationPart, etc: Path, tmp_path: Path) -> None:
+def test_dead_host_fails_alone(
+    part: ConfigurationPart, etc: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("runbook.remote.session.SHORTEST_RETRY", 3600)  # a lost host is not awaited
     (tmp_path / "pair").mkdir()
     with running(tmp_path / "pair", 2) as pair, pair.hosts() as hosts:
         site = hosts.site.model_copy(update={"zookeeper": part.site.zookeeper})

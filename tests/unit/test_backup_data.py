@@ -255,11 +255,8 @@ def test_files_that_tar_padded_or_lost_are_named(
     part: DataPart, directory: Path, server: SshServer, tmp_path: Path
 ) -> None:
     """While tar is within the first of two large files, both are emptied and removed."""
-    server.program("rotate", 'cd "$DATA" && : > twin && rm twin sub/file*')
-    server.program(
-        "tar",
-        f'DATA="{directory}" exec {TAR} --checkpoint=20 "--checkpoint-action=exec=[ \\$TAR_CHECKPOINT != 20 ] || rotate" --sort=name "$@"',
-    )
+    server.program("rotate", f'[ "$TAR_CHECKPOINT" = 20 ] || exit 0; cd "{directory}" && : > twin && rm twin sub/file*')
+    server.program("tar", f'exec {TAR} --checkpoint=20 --checkpoint-action=exec=rotate --sort=name "$@"')
     backup = saved(part, tmp_path / "store")
     (text,) = backup.manifest.uncovered
     assert r"./sub/file\nname: File shrank" in text
@@ -302,7 +299,10 @@ def test_target_that_cannot_be_read_is_moved_aside(
     assert list(summaries(restored(part, backup)).values()) == ["cannot be read: move aside and restore"]
 
 
-def test_dead_host_is_refused_by_the_plan(part: DataPart, second: Path, backup: Backup, fleet: Fleet) -> None:
+def test_dead_host_is_refused_by_the_plan(
+    part: DataPart, second: Path, backup: Backup, fleet: Fleet, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("runbook.remote.session.SHORTEST_RETRY", 3600)  # a lost host is not awaited
     fleet["node2"].stop()
     with pytest.raises(HostUnreachable, match="restore the rest: --data /wiki, then --without data"):
         part.plan(backup)

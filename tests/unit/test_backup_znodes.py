@@ -28,7 +28,7 @@ from test_backup_apps import saved
 
 from runbook.errors import BackupError, CheckFailed, ServiceError, StepFailed
 from runbook.operations.backup import znode_pipeline, znodes
-from runbook.operations.backup.part import RestorePlan
+from runbook.operations.backup.part import Difference, RestorePlan
 from runbook.operations.backup.selection import BackupSelection
 from runbook.operations.backup.znode_pipeline import ZnodePipeline
 from runbook.operations.backup.znode_tree import BATCH, SavedZnode, TreeChanged, ZnodeTree, parsed
@@ -201,7 +201,7 @@ def test_every_instance_must_be_stopped(
     if elects:
         zookeeper.create("/marathon/leader/member_", b"elsewhere:8080", ephemeral=True, sequence=True)
     backup = Store.open(FORMAT_1).find()
-    precondition, _ = part.preconditions(backup, RestorePlan(tuple(part.compare(backup))))
+    precondition, _ = part.preconditions(backup, RestorePlan((Difference("zookeeper", "znodes", "replace"),)))
     assert precondition.probe().holds is holds
 
 
@@ -453,7 +453,7 @@ def test_a_proof_has_three_results_and_the_limit_of_the_member(
         "myid": 1,
         "ssh": {"port": fleet["node1"].port},
     }
-    with fleet.hosts(hosts=[host]) as hosts:
+    with fleet.hosts(hosts=[host], zookeeper={"allow_even": True}) as hosts:
         part = MarathonZnodes(hosts, BackupSelection())
         with pytest.raises(StepFailed, match="its member of ZooKeeper does not run"):
             part.prove(backup_with("/large"))

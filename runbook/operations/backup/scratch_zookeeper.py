@@ -8,24 +8,26 @@ from __future__ import annotations
 
 import random
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from functools import partial
 
 from kazoo.exceptions import KazooException
 from kazoo.handlers.threading import KazooTimeoutError
 
+from runbook.concurrency import poll
 from runbook.errors import ServiceError, StepFailed
 from runbook.remote import routes
 from runbook.remote.hosts import Hosts
 from runbook.remote.routed_kazoo import KazooClient
 from runbook.remote.streams import serving
-from runbook.services.common.zookeeper_session import LOG, digests_of
+from runbook.services.common.zookeeper_session import ANSWER_TIMEOUT, LOG, digests_of
 from runbook.services.zookeeper import process
 from runbook.site import HostParameters, Site
 
 PORTS = range(20_000, 30_000)
 """Below the ports that Mesos offers by default, and those that Linux assigns."""
 SESSION = 30.0
+START = 120.0
 
 # It runs as the member's user, who chose the program and the classes. `exec` keeps the process id, so that the trap
 # ends the server and not only runuser.
@@ -70,7 +72,8 @@ def scratch_zookeeper(hosts: Hosts, host: HostParameters) -> Iterator[KazooClien
     port, label = random.choice(PORTS), "a scratch ZooKeeper"
     connect = partial(routes.open_on_loopback, host, port)
     with serving(hosts.session(host.name), server_script(hosts.site, port), label):
-        connect(SESSION).close()  # kazoo would hide why SSH does not forward
+        if not poll(partial(_serves, host, port), seconds=START):
+            raise StepFailed(f"{host.name}: {label} does not serve after {START:g} s", "check the load of the host")
         identities = {("digest", digest.reveal()) for digest in digests_of(hosts.site)}
         client = KazooClient(
             f"{host.address}:{port}", connect=connect, timeout=SESSION, auth_data=identities, logger=LOG
@@ -85,3 +88,17 @@ def scratch_zookeeper(hosts: Hosts, host: HostParameters) -> Iterator[KazooClien
         finally:
             client.stop()
             client.close()
+
+
+def _serves(host: HostParameters, port: int) -> bool:
+    """Return whether the server is ready. It listens earlier, and may never answer a session that comes in between.
+
+    Raises the error with which SSH refuses to forward, which kazoo would hide.
+    """
+    with closing(routes.open_on_loopback(host, port, SESSION)) as connection:
+        connection.settimeout(ANSWER_TIMEOUT)
+        try:
+            connection.sendall(b"srvr")
+            return connection.recv(1024).startswith(b"Zookeeper version")
+        except OSError:
+            return False
