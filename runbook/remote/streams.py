@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import select
 import time
-from collections.abc import Generator, Iterable, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 
@@ -138,6 +138,45 @@ def serving(session: SshSession, script: str, label: str, *, silence: float = SI
         raise StepFailed(f"{session.name}: {label}: the script ended before it was ready")
 
 
+class Dialogue:
+    """A running script that answers its input piece by piece. Methods raise what `read_stream` does.
+
+    `exclusive`: as in `write_stream`. A cut connection looks to the script like the end of its input.
+    """
+
+    def __init__(self, session: SshSession, script: str, label: str, *, silence: float, exclusive: bool) -> None:
+        self._stream = stream = _Stream(session, label, 0, silence)
+        self._printed = bytearray()
+        prologue = KEEP_INPUT + (exclusive_prologue(max(1, int(silence) - 2)) if exclusive else "")
+        self._channel = stream.start(f"{TAKE_INPUT}{script}", prologue)
+        while not (stream.has_begun or stream.has_ended):
+            self._printed += stream.receive(wait=True)
+
+    def announce(self, label: str) -> None:
+        """Name what is transferred from now on, for progress and errors."""
+        self._stream.relabel(label)
+
+    def send(self, data: bytes) -> bool:
+        """Send input, and return whether the script took it."""
+        is_taken = self._stream.write(data, self._printed.extend)
+        self._stream.count(len(data))
+        return is_taken
+
+    def receive(self) -> bytes:
+        """Wait for more output. A final line break is held back until more follows. Raises StepFailed at the end."""
+        chunk = bytes(self._printed) or next(self._stream.output(), b"")
+        self._printed.clear()
+        if not chunk:
+            self._stream.conclude()
+            raise StepFailed(f"{self._stream.place}: the script ended before it had answered")
+        self._stream.count(len(chunk))
+        return chunk
+
+    def close(self) -> None:
+        """End the script's input and output."""
+        self._channel.close()
+
+
 def with_input(script: str) -> str:
     """Return the sh text that runs `script` on the frames from descriptor 8."""
     return _WITH_INPUT.format(script=script.rstrip("\n"))
@@ -235,7 +274,7 @@ class _Stream:
             if wait and not self.has_ended:
                 self._poll.poll(1000)
         if idle > self._silence and not self.has_ended:
-            message = f"{self._place}: no progress for {duration(self._silence)} after {size(self._done)}"
+            message = f"{self.place}: no progress for {duration(self._silence)} after {size(self._done)}"
             raise HostTimeout(message, "check the host (load, disk, a hanging mount), then run again")
         return self._unframed(data)
 
@@ -266,13 +305,20 @@ class _Stream:
 
     def send(self, frame: bytes, printed: _Excerpt) -> bool:
         """Send a frame, and return whether the script took it. What it prints meanwhile is added to `printed`."""
+        if not self.write(frame, printed.add):
+            return False
+        self.count(len(frame) - frame.index(b"\n") - 1)
+        return True
+
+    def write(self, data: bytes, collect: Callable[[bytes], None]) -> bool:
+        """Send data, and return whether the script took it. `collect` is called with what it prints meanwhile."""
         self._active, sent = time.monotonic(), 0
-        while sent < len(frame):
-            printed.add(self.receive(wait=False))
+        while sent < len(data):
+            collect(self.receive(wait=False))
             if self.is_over:
                 return False
             try:
-                count = self._channel.send(frame[sent : sent + _KEPT])
+                count = self._channel.send(data[sent : sent + _KEPT])
             except TimeoutError:
                 continue
             except (EOFError, OSError, paramiko.SSHException) as error:
@@ -280,8 +326,12 @@ class _Stream:
                     return False
                 raise self._cut(reason_of(error)) from error
             self._active, sent = time.monotonic(), sent + count
-        self.count(len(frame) - frame.index(b"\n") - 1)
         return True
+
+    def relabel(self, label: str) -> None:
+        """Begin to count another transfer."""
+        self._label, self._done = label, 0
+        self.count(0)
 
     def count(self, more: int) -> None:
         """Add to the transferred bytes, and report them once a second."""
@@ -306,11 +356,11 @@ class _Stream:
             raise self._session.broken_off(self._channel.exit_status & 0xFF, transcript)
         if frame.status:
             message = mask(frame.err.strip())[-2000:] or "no message"
-            raise StepFailed(f"{self._place}: exit status {frame.status}: {message}")
+            raise StepFailed(f"{self.place}: exit status {frame.status}: {message}")
 
     @property
-    def _place(self) -> str:
+    def place(self) -> str:
         return f"{self._session.name}: {self._label}"
 
     def _cut(self, reason: str) -> HostUnreachable:
-        return HostUnreachable(f"{self._place}: connection lost after {size(self._done)} ({reason})", "run again")
+        return HostUnreachable(f"{self.place}: connection lost after {size(self._done)} ({reason})", "run again")

@@ -94,7 +94,9 @@ from runbook.services.mysql import diagnose as mysql_diagnose
 from runbook.services.mysql import host as mysql_host
 from runbook.services.mysql import scratch as mysql_scratch
 from runbook.services.mysql import steps as mysql_steps
-from runbook.services.mysql.dumps import ContainedServer, ServerTables
+from runbook.services.mysql.console import console_script
+from runbook.services.mysql.dumps import ContainedServer
+from runbook.services.mysql.items import SqlItem
 from runbook.services.mysql.places import DataPlaces
 from runbook.services.overview import host_report, leftovers
 from runbook.services.overview.chapter import Overview
@@ -532,11 +534,11 @@ def _streamed_data(site: Site) -> Mapping[str, str]:
     server = ContainedServer(cast(Any, None), ID, 3306, mysql_client.Account("root", Secret("secret")))
     directory = backup_data.AppDirectory("node1", "/opt/a b")
     return {
-        "query of MySQL": server.query_script("SELECT 1;"),
-        "dump": server.dump_script(ServerTables(("x",), ()), lock=False),
-        "load of a dump": server.load_script(),
+        "query of MySQL": server.ping_script(),
+        "dump": server.dump_script(SqlItem("table", "x", "y")),
+        "session of MySQL": console_script(server, "0", whole_requests=True),
         "scratch MySQL": mysql_scratch.serve_script(site, Secret("secret")),
-        "state of the scratch MySQL": mysql_scratch.STATE + mysql_scratch.FREE,
+        "state of the scratch MySQL": mysql_scratch.STATE + server.free_script("/var/lib/mysql"),
         "files of the registry": StorageDirectory(Hosts(site, ())).list_script(),
         "hashes of blobs": StorageDirectory(Hosts(site, ())).hash_script([f"sha256:{'a' * 64}"]),
         "repair of a blob": with_input(StorageDirectory(Hosts(site, ())).write_script(f"sha256:{'a' * 64}")),

@@ -29,6 +29,7 @@ from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.tables import STARTED, tasks_of
 from runbook.services.mysql.client import MySqlCatalog, MySqlServer, MySqlSession
 from runbook.services.mysql.host import DataHost
+from runbook.services.mysql.items import UNFINISHED
 from runbook.services.mysql.steps import data_host, mysql_app
 from runbook.site import Site
 from runbook.steps.container_drift import unrequested
@@ -233,6 +234,9 @@ def agreement(site: Site, clients: Sequence[ClientAnswer]) -> CheckOutcome:
         refused = any(isinstance(error, LoginRefused) for error in errors.values())
         return CheckOutcome(False, text, table, hint, final=refused, evaluated=len(silent) < len(clients))
     catalogs = [(client, client.answer) for client in clients if isinstance(client.answer, MySqlCatalog)]
+    if any(UNFINISHED in catalog.databases for _, catalog in catalogs):
+        text = f"MySQL is half restored: a restore has not finished the items in {UNFINISHED}.items"
+        return CheckOutcome(False, text, table, "run the same `runbook restore` again", final=True)
     if missing := [client.name for client, catalog in catalogs if database not in catalog.databases]:
         return CheckOutcome(
             False,

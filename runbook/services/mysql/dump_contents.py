@@ -1,133 +1,153 @@
-"""What a dump of mysqldump contains, read as a stream, so that two dumps can be compared table by table.
+"""The items in a dump of mysqldump, which backups of format 1 have. It is read as a stream.
 
 A dump consists of sections, each after a comment such as "Table structure for table `t`". MySQL writes many rows in a
 line, MariaDB one. Both escape line breaks in values; only the bodies of routines, events and triggers have them.
 
-Sources: dumps of MySQL 8.4 and MariaDB 10.11; client/mysqldump.c of MySQL 5.7.
+Sources: dumps of MySQL 5.7.20 and 8.4, and of MariaDB 10.11.
 """
 
 from __future__ import annotations
 
 import re
-from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
-from typing import NamedTuple
+from collections.abc import Iterable, Iterator
 
-_HEADING = re.compile(
-    rb"-- (?:Current (?P<database>Database):|(?P<table>Table|Sequence) structure for(?: table)?"
-    rb"|(?:Temporary \w+|Final view) structure for (?P<view>view)) `(?P<name>.*)`"
-    rb"|-- Dumping (?P<programs>events|routines) for database '.*'"
-)
-_VERSION = b"-- Server version"
-_INSERT = re.compile(rb"INSERT INTO `(?:[^`]|``)+` (?:\((?:`(?:[^`]|``)+`(?:, )?)+\) )?VALUES")
+from runbook.errors import BackupError
+from runbook.services.mysql.definitions import define, define_sequence
+from runbook.services.mysql.items import NAME, SEQUENCE, ItemState, ItemStates, RowSum, SqlItem, decoded, unquoted
+
+_INSERT = re.compile(rf"INSERT INTO {NAME} (?:\((?:{NAME}(?:, )?)*\) )?VALUES".encode())
 _ROW = re.compile(rb"\((?:[^'()]++|'(?:[^'\\]++|\\.)*+')*+\)", re.DOTALL)
-_SESSION = re.compile(rb"--|USE `|(?:/\*M?!\d+ +)?SET |/\*M?!999999|$")
-# MySQL 8 names the character set of a column after it was loaded from a dump that names only its collation.
-_UNSTEADY = re.compile(rb" CHARACTER SET \w+(?= COLLATE )")
+_SETTING = re.compile(
+    r"/\*!\d+ SET (sql_mode|time_zone|character_set_client|collation_connection) += '?([^@' ]*)'? \*/"
+)
+_ANY_NAME = rf'(?:{NAME}|"(?:[^"]|"")+"|[^\s.(`"]+)'
+_GAP = r"(?:\s|/\*.*?\*/|(?:-- |#)[^\n]*\n)*"
+_PROGRAM = re.compile(
+    rf"CREATE\b.*?\s(TRIGGER|EVENT|FUNCTION|PROCEDURE|PACKAGE){_GAP}(?:IF NOT EXISTS\s+)?"
+    rf"(?:{_ANY_NAME}\.)?({_ANY_NAME})"
+    rf"(?:{_GAP}(BEFORE|AFTER){_GAP}(\w+))?",
+    re.DOTALL | re.IGNORECASE,
+)
+_WRAPPED = re.compile(r"/\*!\d+ (CREATE.*?) ?\*/\s/\*!\d+ (DEFINER.*?) ?\*/\s/\*!\d+ (.*?)\s?\*/ ?", re.DOTALL)
 
 
-class DumpSection(NamedTuple):
-    """`kind`: `database`, `table` (with its triggers), `view`, or all `events` or `routines` of the database."""
-
-    database: str
-    kind: str
-    name: str = ""
-
-    def __str__(self) -> str:
-        if self.kind in ("events", "routines"):
-            return f"{self.kind} of {self.database}"
-        return f"{self.kind} {self.database}.{self.name}" if self.name else f"database {self.database}"
-
-
-@dataclass
-class SectionContent:
-    """The number of rows, a hash of them in any order, and one of the definition. Hashes hold within one process."""
-
-    rows: int = 0
-    values: int = 0
-    definition: int = 0
-
-
-@dataclass(frozen=True)
 class DumpContents:
-    """The `version` of the server that was dumped, the sections, and the bytes of the `longest` line."""
+    """The `version` of the server, the `items`, the `spans` of bytes with each table's rows, and the `longest` line.
 
-    version: str
-    sections: Mapping[DumpSection, SectionContent]
-    longest: int
+    Memory grows with the longest line and the number of items only. Checksums hold within one process.
+    Raises BackupError for a dump that it cannot understand.
+    """
 
-    @classmethod
-    def read(cls, chunks: Iterable[bytes]) -> DumpContents:
-        """Read a dump. Memory grows with its longest line and its number of tables only."""
-        sections: dict[DumpSection, SectionContent] = defaultdict(SectionContent)
-        section, version, longest = DumpSection("", "database"), "", 0
-        in_rows = in_program = False
-        for line in _lines(chunks):
-            longest = max(longest, len(line))
-            if in_rows:
-                in_rows = line != b"UNLOCK TABLES;"
-                if (insert := _INSERT.match(line)) or line.startswith(b"("):
-                    rows = _ROW.findall(line, insert.end() if insert else 0)
-                    sections[section].rows += len(rows)
-                    sections[section].values += sum(map(hash, rows))
-            elif in_program or line == b"DELIMITER ;;":
-                in_program = line != b"DELIMITER ;"
-                sections[section].definition = hash((sections[section].definition, line))
-            elif heading := _HEADING.fullmatch(line):
-                section = _section(heading, section.database)
-            elif line.startswith(b"LOCK TABLES `"):
-                in_rows = True
-            elif line.startswith(_VERSION):
-                version = line.removeprefix(_VERSION).decode(errors="replace").strip()
-            elif section.database and not _SESSION.match(line):
-                sections[section].definition = hash((sections[section].definition, _UNSTEADY.sub(b"", line)))
-        return cls(version, dict(sections), longest)
+    def __init__(self, chunks: Iterable[bytes], database: str = "") -> None:
+        self.version = ""
+        self.items: ItemStates = {}
+        self.spans: dict[SqlItem, range] = {}
+        self.uncovered: list[str] = []
+        self.longest = 0
+        self._offset = 0
+        self._database = database
+        self._table = ItemState(SqlItem("table", database))
+        self._settings: dict[str, str] = {}
+        self._collation = ""
+        self._lines = self._split(chunks)
+        for line in self._lines:
+            self._read(decoded(line))
 
-    @property
-    def databases(self) -> list[str]:
-        """The names of the databases, sorted."""
-        return sorted({section.database for section in self.sections})
+    def _split(self, chunks: Iterable[bytes]) -> Iterator[bytes]:
+        pending: list[bytes] = []
+        for chunk in chunks:
+            *ends, rest = chunk.split(b"\n")
+            for end in ends:
+                line = b"".join((*pending, end))
+                pending.clear()
+                self._offset += len(line) + 1
+                self.longest = max(self.longest, len(line))
+                yield line
+            pending.append(rest)
 
-    @property
-    def rows(self) -> int:
-        """The number of rows in all tables."""
-        return sum(content.rows for content in self.sections.values())
+    def _read(self, line: str) -> None:
+        if line.startswith("-- Server version"):
+            self.version = line.split()[3].partition("-")[0]
+        elif match := _SETTING.match(line):
+            self._settings[match[1]] = match[2]
+        elif match := re.match(r"ALTER DATABASE .* COLLATE (\w+) ;", line):
+            self._collation = "" if self._collation else match[1]  # two of them surround a stored program
+        elif match := re.fullmatch(rf"CREATE DATABASE /\*.*?\*/ ({NAME})(.*);", line):
+            self._database = unquoted(match[1])
+            self._add("database", "", f"CREATE DATABASE {match[1]}{match[2]}")
+        elif match := re.fullmatch(rf"USE ({NAME});", line):
+            self._database = unquoted(match[1])
+        elif match := re.match(rf"CREATE (TABLE|SEQUENCE) ({NAME})", line):
+            self._table = self._add("table", unquoted(match[2]), self._until(line, ";"))
+            engine = re.search(r"^\).*? ENGINE=(\w+)", self._table.statement, re.MULTILINE)
+            self._table.engine = engine[1] if engine else SEQUENCE
+            self._table.total = RowSum(0, "0", "0") if self._table.has_rows else None
+        elif match := re.fullmatch(rf"(?:DO|SELECT) SETVAL\({NAME}, (-?\d+), 0\);", line):
+            define_sequence(self._table, self._table.statement, match[1])
+        elif line.startswith("LOCK TABLES `"):
+            self._read_rows()
+        elif line.startswith("/*!50001 CREATE ALGORITHM"):
+            statement = _unwrapped(self._until(line, "*/;") + "*/")
+            view = self._add("view", unquoted(re.findall(rf" VIEW ({NAME})", statement)[0]), statement)
+            view.settings = {name: self._settings[name] for name in ("character_set_client", "collation_connection")}
+        elif re.match(r"(/\*!(50003|50106) )?CREATE\b", line):
+            self._read_program(line)
 
-    def differences(self, other: DumpContents, *, definitions: bool) -> dict[DumpSection, str]:
-        """Describe how each section of `other` differs from this dump.
+    def _add(self, kind: str, name: str, statement: str) -> ItemState:
+        state = ItemState(SqlItem(kind, self._database, name))
+        define(state, statement)
+        self.items[state.item] = state
+        return state
 
-        With `definitions`, these are compared too, unless the servers' versions differ: each prints them in its way.
-        """
-        differences = {}
-        for section in sorted({*self.sections, *other.sections}):
-            saved, current = self.sections.get(section), other.sections.get(section)
-            if saved is None or current is None:
-                differences[section] = "missing" if saved else "not in the backup"
-            elif saved.rows != current.rows:
-                differences[section] = f"number of rows is {current.rows:,}, in the backup {saved.rows:,}"
-            elif saved.values != current.values:
-                differences[section] = "rows have other values"
-            elif definitions and self.version == other.version and saved.definition != current.definition:
-                differences[section] = "definition differs"
-        return differences
+    def _until(self, text: str, end: str) -> str:
+        """Return `text` and the following lines, up to the line that ends with `end`."""
+        while not text.endswith(end):
+            line = next(self._lines, None)
+            if line is None:
+                raise self._unknown()
+            text += f"\n{decoded(line)}"
+        return text.removesuffix(end)
+
+    def _read_rows(self) -> None:
+        start, count, checksum = self._offset, 0, 0
+        for line in self._lines:
+            if line == b"UNLOCK TABLES;":
+                break
+            if (insert := _INSERT.match(line)) or line.startswith(b"("):
+                rows = _ROW.findall(line, insert.end() if insert else 0)
+                count += len(rows)
+                checksum += sum(map(hash, rows))
+        if self._table.has_rows:
+            self._table.total = RowSum(count, str(checksum), str(checksum))
+            self.spans[self._table.item] = range(start, self._offset)
+
+    def _read_program(self, line: str) -> None:
+        is_event = line.startswith("/*!50106")
+        text = self._until(line, " ;;" if is_event else ";;\nDELIMITER ;")
+        statement = _unwrapped(text).rstrip()
+        match = _PROGRAM.match(statement)
+        if match is None:
+            raise self._unknown()
+        kind, name = match[1].lower(), match[2]
+        if name[0] in '`"':
+            name = name[1:-1].replace(2 * name[0], name[0])
+        if kind == "package":
+            self.uncovered.append(f"packages of {self._database}: load them by hand from the extracted dump")
+            return
+        state = self._add(kind, name, statement)
+        state.settings = {name: value for name, value in self._settings.items() if is_event or name != "time_zone"}
+        state.collation = self._collation
+        if kind == "trigger":
+            state.table = self._table.item.name
+            state.moment = f"{match[3]} {match[4]}".upper()
+            state.position = len(self.items)
+
+    def _unknown(self) -> BackupError:
+        message = f"the dump of MySQL has an unknown statement in {self._database}, before byte {self._offset:,}"
+        return BackupError(message, "get the dump with `runbook backup extract`, and load it by hand")
 
 
-def _section(heading: re.Match[bytes], database: str) -> DumpSection:
-    if heading["programs"]:
-        return DumpSection(database, heading["programs"].decode())
-    name = heading["name"].replace(b"``", b"`").decode(errors="replace")
-    if heading["database"]:
-        return DumpSection(name, "database")
-    return DumpSection(database, "view" if heading["view"] else "table", name)
-
-
-def _lines(chunks: Iterable[bytes]) -> Iterator[bytes]:
-    begun: list[bytes] = []
-    for chunk in chunks:
-        *whole, rest = chunk.split(b"\n")
-        if whole:
-            whole[0], begun = b"".join([*begun, whole[0]]), []
-            yield from whole
-        begun.append(rest)
-    yield b"".join(begun)
+def _unwrapped(text: str) -> str:
+    """Return a statement without mysqldump's comments for old servers, which a body with `-- …` would leave open."""
+    match = _WRAPPED.fullmatch(text)
+    return " ".join(match.groups()) if match else text

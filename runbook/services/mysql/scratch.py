@@ -42,7 +42,6 @@ cat >/dev/null
 STATE = f"""\
 docker inspect --type container -f '{{{{.State.Running}}}}' {NAME} && docker logs --tail 5 {NAME} 2>&1
 """
-FREE = f"docker exec {NAME} df -Pk {DATA} | awk 'END {{ print $4 }}'\n"
 
 
 def serve_script(site: Site, password: Secret) -> str:
@@ -65,7 +64,7 @@ def scratch_server(hosts: Hosts, room: int) -> Iterator[ContainedServer]:
     with serving(session, serve_script(hosts.site, password), f"run {NAME}"):
         if problem := poll(lambda: _problem(server), until=lambda text: not text, seconds=START_TIMEOUT, interval=1):
             raise NotReady(f"{NAME} does not answer: {problem}", "check the load and the memory of the host")
-        free = int(_output(server, FREE) or 0) * 1024
+        free = server.free_bytes(DATA)
         if free < room:
             message = f"{host}: {NAME} may need {size(room)}, and Docker's disk has {size(free)} free"
             raise NotReady(message, "make room there")
@@ -75,7 +74,7 @@ def scratch_server(hosts: Hosts, room: int) -> Iterator[ContainedServer]:
 def _problem(server: ContainedServer) -> str:
     """Return why the server does not answer yet; empty if it does. Raises NotReady if its container has ended."""
     try:
-        server.rows("SELECT 1;")
+        server.ping()
     except StepFailed as error:
         running, _, log = _output(server, STATE).partition("\n")
         if running != "true":

@@ -21,8 +21,10 @@ SERIES = "8.4"
 _SMALL = ("--performance-schema=OFF", "--innodb-buffer-pool-size=16M")
 
 
-def installation() -> Path:
+def installation(series: str = SERIES) -> Path:
     """Return the directory of the programs. Install them into the user's cache once, or skip the test."""
+    if series == "5.7":
+        return conda_forge.programs("mysql-5.7", "mysql=5.7.20")
     if given := os.environ.get("RUNBOOK_CONTRACT_MYSQL"):
         return Path(given, "bin")
     return conda_forge.programs(f"mysql-{SERIES}", f"mysql-server={SERIES}", f"mysql-client={SERIES}")
@@ -54,16 +56,25 @@ class Mysqld:
         """Run a server that ends by itself."""
         return subprocess.run(self.command("--skip-networking", *options), capture_output=True, text=True, timeout=240)
 
-    def start(self) -> None:
+    def initialize(self, statements: str) -> None:
+        """Create the data directory with the accounts that `statements` create, one in each line, and no others."""
+        script = self.data.with_suffix(".sql")
+        script.write_text(f"{statements}DROP USER root@localhost;\n", encoding="utf-8")
+        done = self.run("--initialize-insecure", f"--init-file={script}")
+        assert done.returncode == 0, done.stderr
+
+    def start(self, *options: str) -> None:
         """Start the server, and wait until it accepts connections."""
         log = self.data.with_suffix(".log")
         for _ in range(5):  # another process may take the port before the server does
             with socket.create_server(("127.0.0.1", 0)) as free:
                 self.port = free.getsockname()[1]
             with log.open("w") as output:
-                self._process = subprocess.Popen(self.command(f"--port={self.port}"), stdout=output, stderr=output)
-            until(lambda: "ready for connections" in log.read_text() or not self._runs(), seconds=240)
-            if self._runs():
+                self._process = subprocess.Popen(
+                    self.command(f"--port={self.port}", *options), stdout=output, stderr=output
+                )
+            until(lambda: "ready for connections" in log.read_text() or not self.runs(), seconds=240)
+            if self.runs():
                 return
         raise AssertionError(log.read_text())
 
@@ -72,5 +83,5 @@ class Mysqld:
             self._process.kill()
             self._process.wait(60)
 
-    def _runs(self) -> bool:
+    def runs(self) -> bool:
         return self._process is not None and self._process.poll() is None

@@ -1,0 +1,201 @@
+"""One session of the `mysql` client in a server's container, which is asked statement after statement.
+
+The client ends at its first error, so nothing runs after a statement that failed. The next request starts another one.
+The password is the first line of its input.
+
+Sources: 'mysql Client Options' of MySQL 5.7 and 8.4, and of MariaDB 10.11.
+"""
+
+from __future__ import annotations
+
+import re
+import secrets
+from collections.abc import Callable, Iterable, Iterator
+
+from runbook.concurrency import poll
+from runbook.errors import NotReady, StepFailed
+from runbook.remote.streams import Dialogue
+from runbook.secrets import mask
+from runbook.services.mysql.client import CONNECT_TIMEOUT
+from runbook.services.mysql.dumps import CLIENT, ContainedServer
+from runbook.services.mysql.items import SETTINGS, decoded, encoded
+
+SILENCE = 3600.0
+"""Seconds for which a statement may print nothing, such as the checksum of a large table."""
+LOCK_WAIT = 60
+"""Seconds for which a statement waits for the transactions of others. The server's default is a year."""
+RESTART = 300.0
+"""Seconds in which a server must be back after it has crashed, as InnoDB does when it reads a corrupt page."""
+LOCKED = (1205, 1213)
+LOST = (2006, 2013)
+
+_OPTIONS = (
+    *("--batch", "--skip-column-names", "--quick", "--unbuffered", "--skip-reconnect"),
+    f"--connect-timeout={CONNECT_TIMEOUT}",
+    "--default-character-set=latin1",  # the client treats each byte by itself; `SETTINGS` has the one for the server
+    "--binary-mode",  # turns off the client's own commands, such as `system`
+    "--comments",  # keeps those in routines
+)
+_SESSION = """\
+SET autocommit = 1, sql_quote_show_create = 1, sql_select_limit = 18446744073709551615, sql_big_selects = 1,
+ sql_safe_updates = 0, net_write_timeout = 3600, net_read_timeout = 3600, wait_timeout = 28800, lock_wait_timeout = {}
+ /*!50708 , max_execution_time = 0 */ /*!80017 , print_identified_with_as_hex = ON */
+ /*M!100304 , max_statement_time = 0, system_versioning_alter_history = KEEP */;
+"""
+# Only the error is shown: MariaDB's client prints the whole statement too.
+_SCRIPT = """\
+{feed}{{
+  {{ output=$({client} 2>&1 >&5); }} 5>&1
+  error=$(printf '%s\\n' "$output" | grep -a '^ERROR [0-9]' || printf '%s\\n' "$output")
+  printf '%s!%s%s.' {marker} "$(printf '%s\\n' "$error" | tail -n 1 | cut -c 1-400)" {marker}
+}}
+"""
+# At the end of its input, the client executes what it has of a statement. `read` fails for a line that was cut.
+_WHOLE_REQUESTS = """while IFS= read -r request; do printf '%b' "$request"; done | """
+_ERROR = re.compile(r"ERROR (\d+)(?: \(\w+\))?(?: at line \d+)?: (.*)")
+_VALUES = re.compile(r" near .*|(?<=Duplicate entry) .*|(?<= value)[: ].*")
+
+
+class SqlFailed(StepFailed):
+    """A statement failed with the error `number`. `reason` quotes neither the statement nor a value."""
+
+    def __init__(self, place: str, number: int, text: str) -> None:
+        self.number = number
+        self.reason = f"{_VALUES.sub('', text)} (error {number})"
+        super().__init__(f"{place}: {self.reason}", "check MySQL's log and its open transactions, then run this again")
+
+
+def console_script(server: ContainedServer, marker: str, *, whole_requests: bool) -> str:
+    """Return the sh text that runs the client. When that ends, it prints `MARKER!`, the error, and `MARKER.`."""
+    feed = _WHOLE_REQUESTS if whole_requests else ""
+    return _SCRIPT.format(feed=feed, client=server.command(CLIENT, _OPTIONS), marker=marker)
+
+
+class SqlConsole:
+    """A session as a context manager. Methods raise SqlFailed, NotReady without a login, and what `Dialogue` does.
+
+    find: returns the server. It is called again after a crash, which gives the server another container.
+    changes: wait for other scripts that change the host, such as that of an interrupted run.
+    whole_requests: a request that arrives in part is not executed at all. Too slow for rows.
+    """
+
+    def __init__(
+        self, find: Callable[[], ContainedServer], *, changes: bool = False, whole_requests: bool = False
+    ) -> None:
+        self.server = find()
+        self._find = find
+        self._changes = changes
+        self._whole_requests = whole_requests
+        self._marker = secrets.token_hex(16)
+        self._label = "query MySQL"
+        self._dialogue: Dialogue | None = None
+        self._pending = bytearray()
+        self._is_lost = False
+
+    def __enter__(self) -> SqlConsole:
+        return self
+
+    def __exit__(self, *error: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """End the session, with its transaction and its locks."""
+        if self._dialogue is not None:
+            self._dialogue.close()
+        self._dialogue = None
+
+    def announce(self, label: str) -> None:
+        """Name the following requests, for progress and errors."""
+        self._label = label
+        if self._dialogue is not None:
+            self._dialogue.announce(label)
+
+    def rows(self, statements: str) -> list[list[str]]:
+        """Execute statements, each with its semicolon, and return their rows. NULL is returned as `NULL`."""
+        lines = decoded(b"".join(self.output([encoded(statements)]))).split("\n")[:-1]
+        return [[_unescaped(value) for value in line.split("\t")] for line in lines]
+
+    def attempt(self, statements: str) -> str:
+        """Execute statements, and return why one failed; empty if none did."""
+        try:
+            self.rows(statements)
+        except SqlFailed as error:
+            return error.reason
+        return ""
+
+    def output(self, statements: Iterable[bytes]) -> Iterator[bytes]:
+        """Execute statements, and yield what the client prints: a line for each row, with tabs between its values."""
+        if self._dialogue is None:
+            patience = RESTART if self._is_lost else 0
+            if problem := poll(self._connect, until=lambda text: not text, seconds=patience, interval=1):
+                raise NotReady(problem, "read the diagnosis of chapter 6")
+        yield from self._exchange(statements)
+
+    def _connect(self) -> str:
+        """Log in, and return why that failed; empty if it did not."""
+        try:
+            if self._is_lost:
+                self.server = self._find()
+            script = console_script(self.server, self._marker, whole_requests=self._whole_requests)
+            session = self.server.session
+            self._dialogue = Dialogue(session, script, self._label, silence=SILENCE, exclusive=self._changes)
+            self._pending = bytearray(b"\n")
+            login = f"{self.server.account.password.reveal()}\n{SETTINGS}{_SESSION.format(LOCK_WAIT)}"
+            list(self._exchange([encoded(login)]))
+        except (SqlFailed, NotReady) as error:
+            return error.message
+        self._is_lost = False
+        return ""
+
+    def _exchange(self, statements: Iterable[bytes]) -> Iterator[bytes]:
+        dialogue = self._dialogue
+        assert dialogue is not None
+        request = _with_end(statements, f"\nSELECT '{self._marker}.';\n".encode())
+        try:
+            if self._whole_requests:
+                dialogue.send(
+                    re.sub(rb"[^ -\[\]-~]", lambda match: b"\\0%03o" % match[0][0], b"".join(request)) + b"\n"
+                )
+            else:
+                all(map(dialogue.send, request))  # if the client has ended, the answer has its error
+            yield from self._answer(dialogue)
+        except BaseException:
+            self.close()
+            raise
+
+    def _answer(self, dialogue: Dialogue) -> Iterator[bytes]:
+        marker, pending = self._marker.encode(), self._pending
+        pending += dialogue.receive()
+        del pending[:1]  # the line break after the previous answer
+        while (end := pending.find(marker)) < 0:
+            yield bytes(pending[: -len(marker)])
+            del pending[: -len(marker)]
+            pending += dialogue.receive()
+        while marker + b"." not in pending:
+            pending += dialogue.receive()
+        answer, _, self._pending = pending.partition(marker + b".")
+        if len(answer) > end:
+            raise self._failure(mask(answer[end + len(marker) + 1 :].decode(errors="replace")))
+        yield bytes(answer)
+
+    def _failure(self, text: str) -> SqlFailed:
+        match = _ERROR.match(text)
+        # A server that crashes ends its container, and so the client, which may print nothing.
+        number, message = (int(match[1]), match[2]) if match else (LOST[-1], text or "the client has ended")
+        self._is_lost |= number in LOST
+        return SqlFailed(f"{self.server.session.name}: {self._label}", number, message)
+
+
+def _with_end(chunks: Iterable[bytes], end: bytes) -> Iterator[bytes]:
+    """Yield the chunks, the last one joined with `end`: a second small packet would wait for an acknowledgement."""
+    held = b""
+    for chunk in chunks:
+        if held:
+            yield held
+        held = chunk
+    yield held + end
+
+
+def _unescaped(value: str) -> str:
+    """Return a value that the client printed with `--batch`."""
+    return re.sub(r"\\(.)", lambda match: {"n": "\n", "t": "\t", "0": "\0"}.get(match[1], match[1]), value)

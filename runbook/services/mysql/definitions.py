@@ -1,0 +1,105 @@
+"""Read the statement that creates an item, and repair what SHOW CREATE prints inexactly.
+
+SHOW CREATE TABLE and information_schema round a default of FLOAT, and print `?` for what three bytes of UTF-8 cannot
+express in a default or in a member of ENUM or SET (seen with MySQL 5.7.20). A temporary copy of the column has the
+real values.
+"""
+
+from __future__ import annotations
+
+import re
+
+from runbook.services.mysql.console import SqlConsole, SqlFailed
+from runbook.services.mysql.items import NAME, SEQUENCE, ItemState, digest_of, identifier, unquoted
+
+_CLIENT = ("character_set_client", "collation_connection")
+_SHOWN = {
+    "database": ("statement",),
+    "table": ("statement",),
+    "view": ("statement", *_CLIENT),
+    "event": ("sql_mode", "time_zone", "statement", *_CLIENT, "collation"),
+    **dict.fromkeys(("function", "procedure", "trigger"), ("sql_mode", "statement", *_CLIENT, "collation")),
+}
+"""The columns of SHOW CREATE after the name."""
+_TEXT = r"'(?:[^'\\]|''|\\.)*'"
+_COLUMN = re.compile(
+    rf"^  (?P<name>{NAME}) (?P<type>\w+)(?:\((?P<members>{_TEXT}(?:,{_TEXT})*)\))?"
+    rf"(?:[^'`\n]*? DEFAULT (?P<default>{_TEXT}|0x[0-9A-F]+|-?[0-9][0-9.e+-]*)(?=[ ,\n]))?",
+    re.MULTILINE,
+)
+_PLACE = re.compile(
+    rf"(?P<quoted>{NAME}|{_TEXT})| /\*!50100 TABLESPACE (?!`innodb_){NAME} \*/| TABLESPACE = (?!`innodb_){NAME}"
+    rf"| (?:DATA|INDEX) DIRECTORY ?= ?{_TEXT}"
+)
+# MySQL 8 names the character set of a column after it was created with only its collation.
+_UNSTEADY = re.compile(r" CHARACTER SET \w+(?= COLLATE )| AUTO_INCREMENT=\d+|,$", re.MULTILINE)
+_COPY = "runbook_column"
+
+
+def read_definition(console: SqlConsole, state: ItemState) -> None:
+    """Fill in the statement of an item and its settings. Call it outside a transaction. Raises SqlFailed."""
+    item = state.item
+    [row] = console.rows(f"USE {identifier(item.database)};\nSHOW CREATE {item.kind.upper()} {item.sql};")
+    shown = dict(zip(_SHOWN[item.kind], row[1:], strict=False))
+    state.collation = shown.pop("collation", state.collation)
+    define(state, shown.pop("statement"))
+    state.settings = shown
+    if state.engine == SEQUENCE:
+        [_, statement], [value, *_] = console.rows(f"SHOW CREATE SEQUENCE {item.sql};\nSELECT * FROM {item.sql};")
+        define_sequence(state, statement, value)
+    elif item.kind == "table" and not state.is_remote:
+        console.rows(f"SELECT 1 FROM {item.sql} LIMIT 1;")
+        state.statement = _COLUMN.sub(lambda column: _exact(console, state, column), state.statement)
+
+
+def define(state: ItemState, statement: str) -> None:
+    """Set the statement of an item from what SHOW CREATE has printed."""
+    if state.item.kind != "table":
+        state.statement = statement
+        state.printed = digest_of(statement.strip())
+        return
+    state.statement = _PLACE.sub(lambda match: match["quoted"] or "", statement)
+    if state.statement != statement:
+        state.uncovered.append("its tablespace or directory; it is restored into the data directory")
+    state.printed = digest_of(sorted(_UNSTEADY.sub("", state.statement).split("\n")))
+
+
+def define_sequence(state: ItemState, statement: str, value: str) -> None:
+    """Set the statement of a sequence that continues with `value`."""
+    define(state, f"{statement};\nDO SETVAL({identifier(state.item.name)}, {value}, 0)")
+
+
+def _exact(console: SqlConsole, state: ItemState, column: re.Match[str]) -> str:
+    """Return the beginning of a column's definition with its real members and default."""
+    members, default = column["members"] or "", column["default"] or ""
+    is_inexact = column["type"] in ("float", "binary", "varbinary") and default.strip("'") not in ("", "0")
+    if not (is_inexact or "?" in members + default or default.startswith("0x")):
+        return column[0]
+    try:
+        real_default, *real_members = _real_values(console, state, column)
+    except SqlFailed as error:
+        state.uncovered.append(f"the exact default and members of column {unquoted(column['name'])}: {error.reason}")
+        return column[0]
+    text = column[0]
+    if default:
+        text = text.removesuffix(default) + real_default
+    if members:
+        text = text.replace(f"({members})", f"({','.join(real_members)})", 1)
+    state.described = digest_of([state.described, real_default, real_members])
+    return text
+
+
+def _real_values(console: SqlConsole, state: ItemState, column: re.Match[str]) -> list[str]:
+    """Return literals for the default of a column and for each of its members."""
+    name, kind = column["name"], column["type"]
+    count = len(re.findall(_TEXT, column["members"] or ""))
+    numbers = "".join(f", ({1 << index if kind == 'set' else index + 1})" for index in range(count))
+    copy = f"{identifier(state.item.database)}.{_COPY}"
+    rows = console.rows(
+        "SET sql_log_bin = 0;\n"
+        f"CREATE TEMPORARY TABLE {copy} ENGINE = InnoDB SELECT {name} FROM {state.item.sql} LIMIT 0;\n"
+        f"INSERT INTO {copy} ({name}) VALUES (DEFAULT){numbers};\n"
+        f"SELECT {f'{name} * 1e0' if kind == 'float' else f'HEX({name})'} FROM {copy};\n"
+        f"DROP TEMPORARY TABLE {copy};\nSET sql_log_bin = 1;"
+    )
+    return [f"'{value}'" if kind == "float" else f"x'{value}'" for (value,) in rows]

@@ -1,0 +1,54 @@
+"""What a restore keeps in the server while it runs: staging databases, and the list of the items that it replaces."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Collection
+from dataclasses import dataclass
+
+from runbook.services.mysql.console import SqlConsole
+from runbook.services.mysql.items import STAGING, UNFINISHED, SqlItem, digest_of
+
+_LIST = f"{UNFINISHED}.items"
+
+
+@dataclass(frozen=True)
+class RestoreLeftovers:
+    """The `staging` databases, whether the database `UNFINISHED` exists, and the items that it lists."""
+
+    staging: tuple[str, ...] = ()
+    is_marked: bool = False
+    items: frozenset[SqlItem] = frozenset()
+
+    @classmethod
+    def read(cls, console: SqlConsole) -> RestoreLeftovers:
+        """Ask the server."""
+        databases = [name for (name,) in console.rows("SHOW DATABASES;")]
+        has_list = UNFINISHED in databases and console.rows(f"SHOW TABLES FROM {UNFINISHED};")
+        rows = console.rows(f"SELECT item FROM {_LIST};") if has_list else []
+        items = frozenset(SqlItem(*json.loads(text)) for (text,) in rows)
+        return cls(tuple(name for name in databases if name.startswith(STAGING)), UNFINISHED in databases, items)
+
+
+def staged(table: SqlItem) -> SqlItem:
+    """Return the place into which a table is loaded."""
+    return table._replace(database=STAGING + digest_of(table.database)[:12])
+
+
+def drop_staging(console: SqlConsole) -> None:
+    """Drop all staging databases."""
+    for name in RestoreLeftovers.read(console).staging:
+        console.rows(SqlItem("database", name).drop)
+
+
+def mark_unfinished(console: SqlConsole, items: Collection[SqlItem]) -> None:
+    """List exactly these items as half restored. Without any, remove the mark."""
+    if not items:
+        console.rows(SqlItem("database", UNFINISHED).drop)
+        return
+    inserts = "".join(f"INSERT INTO {_LIST} VALUES (x'{json.dumps(item).encode().hex()}');\n" for item in items)
+    console.rows(
+        f"CREATE DATABASE IF NOT EXISTS {UNFINISHED};\n"
+        f"CREATE TABLE IF NOT EXISTS {_LIST} (item BLOB) ENGINE = InnoDB;\n"
+        f"BEGIN;\nDELETE FROM {_LIST};\n{inserts}COMMIT;"
+    )

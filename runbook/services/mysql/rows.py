@@ -1,0 +1,112 @@
+"""The rows of a table as exact INSERT statements, and the server's own checksum of them.
+
+mysqldump rounds FLOAT to six digits, and converts text to one character set. Here FLOAT is read as DOUBLE, text as
+the bytes that are stored, and ENUM, SET and BIT as numbers. No function of the server builds a long value: above
+`max_allowed_packet` it would return NULL.
+
+CHECKSUM TABLE is not used, because it depends on the row format and on the server's version.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator, Sequence
+
+from runbook.services.mysql.console import SqlConsole
+from runbook.services.mysql.items import RowSum, SqlItem, encoded, identifier
+
+Columns = Sequence[tuple[str, str]]
+
+LARGEST_PACKET = 1 << 30
+_STATEMENT = 1 << 19
+"""A statement ends with the first row that ends after this many bytes."""
+_NUMBER = re.compile(r"(tiny|small|medium|big)?int|decimal|year|enum|set|bit")
+_PRINTED = re.compile(r"float|double|date|time|datetime|timestamp|inet4|inet6|uuid")
+
+
+def row_sum(console: SqlConsole, table: SqlItem, columns: Columns) -> RowSum:
+    """Let the server count the rows and sum their hashes. Raises SqlFailed."""
+    values = [(_value(name, kind), kind) for name, kind in columns]
+    terms = ["COUNT(*)", _sum(values)]
+    if documents := [value for value, kind in values if kind == "json"]:
+        terms.append(_sum([(_parsed(value) if kind == "json" else value, kind) for value, kind in values]))
+        changes = (f"{value} <> {_parsed(value)} OR MD5({value}) <> MD5({_parsed(value)})" for value in documents)
+        terms.append(f"IFNULL(SUM({' OR '.join(changes)}), 0)")
+    [[count, checksum, *of_json]] = console.rows(f"SELECT {', '.join(terms)} FROM {table.sql} USE INDEX ();")
+    reloaded, inexact = of_json or (checksum, "0")
+    return RowSum(int(count), checksum, reloaded, int(inexact))
+
+
+def _value(name: str, kind: str) -> str:
+    if kind in ("float", "double"):
+        return f"{identifier(name)} * 1e0"  # a sum would lose the sign of -0
+    if kind in ("enum", "set", "bit"):
+        return f"CAST({identifier(name)} AS UNSIGNED)"
+    return identifier(name)
+
+
+def _parsed(value: str) -> str:
+    return f"CAST(CONVERT({value} USING utf8mb4) AS JSON)"
+
+
+def _sum(values: Columns) -> str:
+    texts = ["''"]
+    for value, kind in values:
+        function = "CONCAT" if _NUMBER.fullmatch(kind) or _PRINTED.fullmatch(kind) else "MD5"
+        texts.append(f"IFNULL({function}({value}), 'N')")
+    return f"IFNULL(SUM(CAST(CONV(LEFT(MD5(CONCAT_WS(',', {', '.join(texts)})), 15), 16, 10) AS UNSIGNED)), 0)"
+
+
+class RowDump:
+    """Yields the INSERT statements of a table, and counts its `rows` and the bytes of the `longest` statement.
+
+    The query returns SQL and quoted values in turn. The client escapes the values and puts tabs around them, which
+    become the quotes. So no row is handled by itself.
+    """
+
+    def __init__(self, console: SqlConsole, table: SqlItem, columns: Columns) -> None:
+        self.rows = 0
+        self.longest = 0
+        names = ", ".join(identifier(name) for name, _ in columns)
+        self._insert = encoded(f"INSERT INTO {identifier(table.name)} ({names}) VALUES\n")
+        # Without an index, the order of the rows does not depend on statistics.
+        self._output = console.output([encoded(f"SELECT {_select_list(columns)} FROM {table.sql} USE INDEX ();")])
+
+    def __iter__(self) -> Iterator[bytes]:
+        for lines in _batches(self._output):
+            self.rows += lines.count(b"\n") + 1
+            values = lines.replace(b"'", b"\\'").replace(b"NULL\tNULL\t", b"NULL").replace(b"\t", b"'")
+            statement = b"".join((self._insert, values.replace(b"\n", b",\n"), b";\n"))
+            self.longest = max(self.longest, len(statement))
+            yield statement
+
+
+def _select_list(columns: Columns) -> str:
+    fields: list[str] = []
+    between = ["'('"]
+    for position, (name, kind) in enumerate(columns):
+        value = _value(name, kind)
+        if position:
+            between.append("','")
+        if _NUMBER.fullmatch(kind):
+            between.append(f"IFNULL(CONCAT({value}), 'NULL')")
+            continue
+        introducer = "" if kind == "json" or _PRINTED.fullmatch(kind) else "_binary"
+        between.append(f"IF(ISNULL({value}), 'NULL', '{introducer}')")
+        fields += [f"CONCAT({', '.join(between)})", value]
+        between = []
+    return ", ".join([*fields, f"CONCAT({', '.join([*between, repr(')')])})"])
+
+
+def _batches(chunks: Iterable[bytes]) -> Iterator[bytearray]:
+    """Yield whole lines without the last line break. Where a batch ends does not depend on the chunks."""
+    pending = bytearray()
+    for chunk in chunks:
+        start = max(len(pending), _STATEMENT)
+        pending += chunk
+        while (end := pending.find(b"\n", start)) >= 0:
+            yield pending[:end]
+            del pending[: end + 1]
+            start = _STATEMENT
+    if pending:
+        yield pending[:-1]
