@@ -10,7 +10,7 @@ from typing import Any
 
 import pandas as pd
 
-from runbook.errors import BackupError, ServiceError
+from runbook.errors import BackupError, EndpointTimeout, EndpointUnreachable, ServiceError
 from runbook.events import emit
 from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
 from runbook.operations.backup.registry_drift import ImageDrift, RegistryComparison
@@ -107,7 +107,7 @@ class RegistryPart(RestorablePart):
     def plan(self, backup: Backup) -> RegistryPlan:
         saved, images = SavedRegistry(backup), self._images(backup)
         with Registry.of(self.site) as registry:
-            registry.ping()  # another program at its port would seem to have no tags
+            _require_running(registry)
             state = RegistryComparison(registry, self._directory, saved, images)
         feasible = [image for image in state.drift if not self._obstacle(image)]
         unavailable = state.files.unavailable
@@ -208,6 +208,16 @@ class RegistryPart(RestorablePart):
             writer.uncovered.append("images without a tag that apps use: Marathon does not answer")
             return set()
         return {ImageName.parse(image) for image in images if image.startswith(f"{self.site.registry_address}/")}
+
+
+def _require_running(registry: Registry) -> None:
+    """Raise ServiceError unless a registry answers. Another program at its port would seem to have no tags."""
+    try:
+        registry.ping()
+    except (EndpointUnreachable, EndpointTimeout) as error:
+        way_out = "chapter 7 of the rollout starts the registry, and move_registry replaces a host that is lost"
+        error.hint = f"{error.hint or 'check its host'}; {way_out}"
+        raise
 
 
 def _by_item(reasons: Mapping[ImageName, str]) -> dict[str, str]:

@@ -27,7 +27,7 @@ from registry_daemon import (
     running,
 )
 
-from runbook.errors import BackupError, StepFailed
+from runbook.errors import BackupError, EndpointUnreachable, StepFailed
 from runbook.operations.backup.registry import RegistryPart, SavedRegistry
 from runbook.operations.backup.selection import BackupSelection
 from runbook.operations.move_registry.steps import all_tags, tags_of
@@ -366,3 +366,19 @@ def test_read_only_registry_is_known_before_any_change(daemon: Daemon, tmp_path:
     daemon.program("docker", f"[ $1 != inspect ] || echo '{json.dumps(container)}'")
     (condition,) = restoring.preconditions(backup, restoring.plan(backup))
     assert not condition.probe().holds
+
+
+def test_restart_that_failed_after_the_repair_is_still_planned(daemon: Daemon, tmp_path: Path) -> None:
+    backup = saved(part(daemon), tmp_path / "store")
+    DAMAGE["cut blob"][0](daemon)
+    daemon.restart()
+    pulled(daemon)
+    daemon.program("docker", "exit 1")
+    with pytest.raises(StepFailed, match="restart the registry"):
+        restored(part(daemon), backup)
+    assert daemon.file(digest(OWN)).read_bytes() == OWN
+    assert [request.name for request in part(daemon).plan(backup).requests] == ["recreate-container"]
+    daemon.running.process.kill()
+    daemon.running.process.wait()
+    with pytest.raises(EndpointUnreachable, match="chapter 7"):
+        part(daemon).plan(backup)
