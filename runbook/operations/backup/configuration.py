@@ -21,7 +21,7 @@ from runbook.operations.backup.identity import HostIdentity
 from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
 from runbook.remote.diff import before_after, compare_values, unified_diff
 from runbook.remote.gate_request import GateRequest
-from runbook.remote.results import BAD
+from runbook.remote.results import BAD, ApplyResult
 from runbook.remote.shell import quote
 from runbook.remote.streams import read_stream
 from runbook.secrets import SECRET_WORDS
@@ -143,6 +143,7 @@ class ConfigurationPart(RestorablePart):
         try:
             self.hosts.only(*plan.steps).apply(lambda host: plan.steps[host.name], name="configuration")
         except ApplyFailed as error:
+            assert isinstance(error.result, ApplyResult)
             # The first result of a host has the cause.
             return {_item(result.host): result.summary for result in reversed(error.result.having(*BAD))}
         return {}
