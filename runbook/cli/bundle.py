@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import sys
 from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -11,6 +12,7 @@ import click
 
 from runbook.cli.backup import backup_option, identity_option
 from runbook.cli.common import DIRECTORY, FILE, echo, showing_progress
+from runbook.stdio import VISIBLE
 
 if TYPE_CHECKING:
     from runbook.operations.bundle.contents import BundleContents
@@ -33,6 +35,11 @@ def _part_size(_context: click.Context, _option: click.Parameter, text: str | No
     return count
 
 
+def _note(text: str) -> None:
+    """Print a line above the progress, which replaces `sys.stderr`. With `err=True`, click would write past it."""
+    click.echo(text.translate(VISIBLE), file=sys.stderr)
+
+
 def _find(directory: Path, backup: str | None, identities: Sequence[Path]) -> Backup:
     from runbook.store import Identities, Store
 
@@ -40,7 +47,7 @@ def _find(directory: Path, backup: str | None, identities: Sequence[Path]) -> Ba
     chosen = store.find(backup or "last", parts=["software"])
     if backup in (None, "last"):
         for line in store.passed_over(chosen, ["software"]):
-            echo(line, err=True)
+            _note(line)
     return chosen
 
 
@@ -98,7 +105,7 @@ def bundle_make(
             repository=not no_repository,
             since=SoftwareBundle.open(since).contents if since else None,
             part_size=part_size,
-            note=lambda text: echo(text, err=True),
+            note=_note,
         )
     _name_lacks(contents)
     for part in parts:

@@ -12,7 +12,8 @@ from pathlib import Path
 import msgspec
 
 from runbook.hashing import sha256
-from runbook.site.software import SavedFile, SavedImageArchive, SavedPackage, SoftwareContents
+from runbook.site.software import SavedFile, SavedImageArchive, SavedPackage, Software, SoftwareContents
+from runbook.steps.rpm_header import CONFIG, GHOST, MAGIC, RpmHeader, Tag, header_in
 from runbook.store import Backup, Recipients, Store
 
 RPMS = Path(__file__).parents[1] / "payloads" / "rpm"
@@ -88,6 +89,21 @@ def write_software(directory: Path, *tags: str) -> Path:
         (directory / name).parent.mkdir(parents=True, exist_ok=True)
         (directory / name).write_bytes(content)
     return directory
+
+
+def write_demanding_package(directory: Path) -> Software:
+    """Let `subversion` in a directory of software require `lib = 2.1-19`, and leave out its settings."""
+    original = header_in(io.BytesIO(SAMPLE.read_bytes()))
+    header = RpmHeader.parse(original)
+    header.set_strings(Tag.REQUIRENAME, [b"lib"])
+    header.set_numbers(Tag.REQUIREFLAGS, [8])
+    header.set_strings(Tag.REQUIREVERSION, [b"2.1-19"])
+    header.set_numbers(
+        Tag.FILEFLAGS, [flags | GHOST if flags & CONFIG else flags for flags in header.numbers(Tag.FILEFLAGS)]
+    )
+    content = SAMPLE.read_bytes().replace(MAGIC + original, header.serialize())
+    (directory / "packages/subversion.rpm").write_bytes(content)
+    return Software.read(directory)
 
 
 def back_up(

@@ -25,7 +25,7 @@ from unittest.mock import patch
 import pandas as pd
 import paramiko
 import pytest
-from saved_software import write_software
+from saved_software import write_demanding_package, write_software
 
 import runbook
 from runbook._released import docker as released_docker
@@ -124,6 +124,7 @@ from runbook.steps import files as steps
 from runbook.steps.containers import Container
 from runbook.steps.images import Image
 from runbook.steps.labels import ContainerDirectory
+from runbook.steps.saved import Dependencies
 from runbook.steps.units import ReportOnlyStep, SafePaths
 
 PACKAGE = Path(runbook.__file__).parent
@@ -527,6 +528,11 @@ def _of_software() -> Iterator[tuple[str, str]]:
     for step in saved_steps():
         yield f"software: probe of {step.label}", question(step.probe())
         yield f"software: change of {step.label}", step.script(Change("", actions=("load",), uploads=(upload,)))
+    with TemporaryDirectory() as directory:
+        software = write_demanding_package(write_software(Path(directory)))
+        demanding = Dependencies("mesos", software, ("packages/subversion.rpm",))
+        yield "software: probe of exact requirements", question(demanding.probe())
+        yield "software: change with omitted settings", demanding.script(demanding.plan("") or Change(""))
 
 
 def _streamed_data(site: Site) -> Mapping[str, str]:

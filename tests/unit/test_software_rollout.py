@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import io
 import json
 from collections.abc import Callable
 from pathlib import Path
@@ -10,7 +9,7 @@ from typing import Any
 
 import pytest
 from local_host import LocalHost
-from saved_software import DOCKER, LIBRARY, MESOS, tar, write_software
+from saved_software import DOCKER, MESOS, tar, write_demanding_package, write_software
 
 from runbook.errors import ParameterError, StepFailed
 from runbook.findings import Finding, Severity
@@ -25,7 +24,6 @@ from runbook.services.versions import review
 from runbook.services.zookeeper.install import installation
 from runbook.site import Site
 from runbook.steps import saved
-from runbook.steps.rpm_header import MAGIC, RpmHeader, Tag, header_in
 
 ROLES = ["zookeeper", "mesos_master", "mesos_slave", "marathon", "docker"]
 GONE = {"file": "gone", "sha256": "0" * 64}
@@ -194,13 +192,7 @@ def preflight(site: Site, state: str) -> Finding:
     ],
 )
 def test_another_update_level_is_found_by_check_and_plan(load: Load, tmp_path: Path, state: str, fits: bool) -> None:
-    original = header_in(io.BytesIO(LIBRARY.read_bytes()))
-    header = RpmHeader.parse(original)
-    header.set_strings(Tag.REQUIRENAME, [b"lib"])
-    header.set_numbers(Tag.REQUIREFLAGS, [8])
-    header.set_strings(Tag.REQUIREVERSION, [b"2.1-19"])
-    exact = LIBRARY.read_bytes().replace(MAGIC + original, header.serialize())
-    (tmp_path / "software/packages/subversion.rpm").write_bytes(exact)
+    write_demanding_package(tmp_path / "software")
     site = load()
     assert "--whatprovides lib " in question(site, site.hosts[0])
     assert preflight(site, state).severity is (Severity.OK if fits else Severity.PROBLEM)
