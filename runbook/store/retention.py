@@ -67,10 +67,11 @@ class _SiteHistory:
     def last_copies(self, part: str) -> Iterator[tuple[str, list[str]]]:
         """Yield each backup that has items of a part which no later routine backup has, with these items.
 
-        A copy whose proof failed replaces only others whose proof failed.
+        A copy whose proof failed replaces only others whose proof failed. What a restore has saved counts as older than
+        all routine backups: the operator chose to replace it.
         """
         in_any, in_trusted = _HeldItems(), _HeldItems()
-        for backup, health in self._copies(part):
+        for backup, health in sorted(self._copies(part), key=lambda copy: bool(copy[0].manifest.before_restore)):
             is_refuted = part in self._refuted[backup.id]
             later = in_any if is_refuted else in_trusted
             if items := later.missing(part, health):

@@ -119,6 +119,12 @@ def test_a_damaged_last_copy_replaces_none(store: Store) -> None:
         store.remove([old.id])
 
 
+def test_what_a_restore_saved_is_a_last_copy_only_of_items_that_no_other_backup_has(store: Store) -> None:
+    source = made(store, 3, database=DROPPED)
+    undo = made(store, 2, database=WHOLE, before=source.id)
+    assert store.retention([source, undo]).last_copies[undo.id] == [f"database: {ORDERS}"]
+
+
 def test_the_backups_of_an_unfinished_restore_stay(store: Store) -> None:
     source = made(store, 3, database=WHOLE)
     undo, last = made(store, 2, database=WHOLE, before=source.id), made(store, 1, database=WHOLE)
