@@ -31,6 +31,7 @@ ORDER = (
     *("test_tutorial", "test_benchmarks_nodes"),
     "test_backup_nodes",
     "test_backup_parts_nodes",
+    "test_damage",
     "test_export_nodes",
     "test_zookeeper_archive",
     "test_software_nodes",
