@@ -164,8 +164,11 @@ class Dialogue:
 
     def receive(self) -> bytes:
         """Wait for more output. A final line break is held back until more follows. Raises StepFailed at the end."""
-        chunk = bytes(self._printed) or next(self._stream.output(), b"")
+        chunk = bytes(self._printed)
         self._printed.clear()
+        while not (chunk or self._stream.has_ended):
+            self._stream.count(0)
+            chunk = self._stream.receive(wait=True)
         if not chunk:
             self._stream.conclude()
             raise StepFailed(f"{self._stream.place}: the script ended before it had answered")

@@ -155,6 +155,13 @@ def clients(
     ]
 
 
+def test_half_restored_server_is_reported() -> None:
+    marked = MySqlCatalog(ALL.version, (*ALL.databases, "runbook_restore_unfinished"), ALL.tables)
+    outcome = agreement(site(), clients(inside=marked))
+    assert not outcome.holds
+    assert "half restored" in outcome.text
+
+
 def test_clients_that_see_the_same_agree() -> None:
     outcome = agreement(site(), clients())
     assert outcome.holds

@@ -154,6 +154,8 @@ class DatabaseComparison:
             return "missing"
         if current.problem:
             return "invalid" if current.problem == INVALID else f"unreadable: {current.problem}"
+        if state.item.kind in ("function", "procedure") and state.item in self._leftovers.items:
+            return "half restored"  # it may lack its grants
         is_same_version = self._version == self._saved.catalog.version
         if self._saved.is_exact and is_same_version and state.described != current.described:
             return "definition differs"

@@ -17,6 +17,7 @@ from runbook.operations.backup.database_saved import SavedDatabase
 from runbook.services.mysql.accounts import grant, grants_on, read_accounts
 from runbook.services.mysql.catalog import list_items, referring_keys
 from runbook.services.mysql.console import LOCKED, SqlConsole, SqlFailed
+from runbook.services.mysql.definitions import float_defaults
 from runbook.services.mysql.dumps import ContainedServer
 from runbook.services.mysql.items import (
     SEQUENCE,
@@ -140,7 +141,8 @@ class DatabaseRestore:
         for item in sorted(self._placed):
             console.announce(f"add the foreign keys of {item}")
             for clause in self._tables[item].foreign_keys:
-                if reason := console.attempt(f"USE {identifier(item.database)};\nALTER TABLE {item.sql} ADD {clause};"):
+                clauses = ", ".join([f"ADD {clause}", *float_defaults(self._tables[item])])
+                if reason := console.attempt(f"USE {identifier(item.database)};\nALTER TABLE {item.sql} {clauses};"):
                     self._note(item, f"its rows are restored, but a foreign key is not: {reason}")
 
     def _drop_extra_tables(self) -> None:
@@ -212,7 +214,8 @@ class DatabaseRestore:
 
         def create(item: SqlItem) -> str:
             reason = self._replace(item)
-            refused = grant(console, grants_on(item, existing if item in plan.current else saved))
+            had_grants = item in plan.current and item not in plan.marked
+            refused = grant(console, grants_on(item, existing if had_grants else saved))
             return reason or refused
 
         for item in programs:

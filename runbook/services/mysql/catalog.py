@@ -51,8 +51,8 @@ _SOURCES = {
     "views": ("'view'", "table_schema", "table_name", f"check_option, security_type, {_CLIENT}"),
     "columns": (
         *_TABLE,
-        "ordinal_position, column_name, data_type, extra, column_type, is_nullable, column_default, collation_name,"
-        " column_comment",
+        "ordinal_position, column_name, data_type, extra, column_type, is_nullable, collation_name, column_comment,"
+        " IF(data_type = 'timestamp', '', column_default)",  # MySQL 8 keeps it in the time zone of its creator
     ),
     "statistics": (*_TABLE, "index_name, seq_in_index, column_name, non_unique, sub_part, index_type"),
     "partitions": (*_TABLE, "partition_name, subpartition_name, partition_method, partition_description"),

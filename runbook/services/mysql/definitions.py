@@ -1,13 +1,14 @@
 """Read the statement that creates an item, and repair what SHOW CREATE prints inexactly.
 
 SHOW CREATE TABLE and information_schema round a default of FLOAT, and print `?` for what three bytes of UTF-8 cannot
-express in a default or in a member of ENUM or SET (seen with MySQL 5.7.20). A temporary copy of the column has the
-real values.
+express in a default or in a member of ENUM or SET (seen with MySQL 5.7.20). DEFAULT() returns the real
+number, and a temporary copy of the column has the real texts.
 """
 
 from __future__ import annotations
 
 import re
+import struct
 
 from runbook.services.mysql.console import SqlConsole, SqlFailed
 from runbook.services.mysql.items import NAME, SEQUENCE, ItemState, digest_of, identifier, unquoted
@@ -31,8 +32,11 @@ _PLACE = re.compile(
     rf"(?P<quoted>{NAME}|{_TEXT})| /\*!50100 TABLESPACE (?!`innodb_){NAME} \*/| TABLESPACE = (?!`innodb_){NAME}"
     rf"| (?:DATA|INDEX) DIRECTORY ?= ?{_TEXT}"
 )
-# MySQL 8 names the character set of a column after it was created with only its collation.
-_UNSTEADY = re.compile(r" CHARACTER SET \w+(?= COLLATE )| AUTO_INCREMENT=\d+|,$", re.MULTILINE)
+# MySQL 8 names the character set of a column after it was created with only its collation, and an ALTER TABLE
+# changes that of the strings in expressions.
+_UNSTEADY = re.compile(
+    r" CHARACTER SET \w+(?= COLLATE )| AUTO_INCREMENT=\d+|,$|(?<=[ (,])_[a-z0-9]+(?='[ -&(-~]*')", re.MULTILINE
+)
 _COPY = "runbook_column"
 
 
@@ -72,8 +76,10 @@ def define_sequence(state: ItemState, statement: str, value: str) -> None:
 def _exact(console: SqlConsole, state: ItemState, column: re.Match[str]) -> str:
     """Return the beginning of a column's definition with its real members and default."""
     members, default = column["members"] or "", column["default"] or ""
-    is_inexact = column["type"] in ("float", "binary", "varbinary") and default.strip("'") not in ("", "0")
-    if not (is_inexact or "?" in members + default or default.startswith("0x")):
+    if _has_float_default(column):
+        return column[0].removesuffix(default) + _float_default(console, state, column)
+    is_binary = column["type"] in ("binary", "varbinary") and default.strip("'")
+    if not (is_binary or "?" in members + default or default.startswith("0x")):
         return column[0]
     try:
         real_default, *real_members = _real_values(console, state, column)
@@ -89,6 +95,30 @@ def _exact(console: SqlConsole, state: ItemState, column: re.Match[str]) -> str:
     return text
 
 
+def float_defaults(state: ItemState) -> list[str]:
+    """Return the clauses with which an ALTER TABLE keeps the defaults of FLOAT, which it would otherwise round."""
+    columns = filter(_has_float_default, _COLUMN.finditer(state.statement))
+    return [f"ALTER COLUMN {column['name']} SET DEFAULT {column['default']}" for column in columns]
+
+
+def _has_float_default(column: re.Match[str]) -> bool:
+    is_float = column[0].startswith(f"  {column['name']} float ")  # FLOAT(M, D) is printed with all its digits
+    return is_float and (column["default"] or "0").strip("'") != "0"
+
+
+def _float_default(console: SqlConsole, state: ItemState, column: re.Match[str]) -> str:
+    name, printed = column["name"], column["default"]
+    source = f"(SELECT 1) one LEFT JOIN {state.item.sql} t ON TRUE"
+    [[value]] = console.rows(f"SELECT DEFAULT(t.{name}) * 1e0 FROM {source} LIMIT 1;")
+    if value == "NULL":  # for NOT NULL, the server needs a row
+        state.uncovered.append(f"more than six digits of the default of column {unquoted(name)}, while it has no rows")
+        return printed
+    if struct.pack("f", float(value)) == struct.pack("f", float(printed.strip("'"))):
+        return printed
+    state.described = digest_of([state.described, value])
+    return f"'{value}'"
+
+
 def _real_values(console: SqlConsole, state: ItemState, column: re.Match[str]) -> list[str]:
     """Return literals for the default of a column and for each of its members."""
     name, kind = column["name"], column["type"]
@@ -99,7 +129,7 @@ def _real_values(console: SqlConsole, state: ItemState, column: re.Match[str]) -
         "SET sql_log_bin = 0;\n"
         f"CREATE TEMPORARY TABLE {copy} ENGINE = InnoDB SELECT {name} FROM {state.item.sql} LIMIT 0;\n"
         f"INSERT INTO {copy} ({name}) VALUES (DEFAULT){numbers};\n"
-        f"SELECT {f'{name} * 1e0' if kind == 'float' else f'HEX({name})'} FROM {copy};\n"
+        f"SELECT HEX({name}) FROM {copy};\n"
         f"DROP TEMPORARY TABLE {copy};\nSET sql_log_bin = 1;"
     )
-    return [f"'{value}'" if kind == "float" else f"x'{value}'" for (value,) in rows]
+    return [f"x'{value}'" for (value,) in rows]

@@ -15,6 +15,7 @@ from backup_parts import saved
 from real_mysql import Mysqld
 from sshserver import SshServer
 
+from rehearsal.waiting import until
 from runbook.operations.backup.database import DatabasePart
 from runbook.operations.backup.selection import BackupSelection
 from runbook.remote.hosts import Hosts
@@ -89,6 +90,16 @@ class Bench:
             *(f"DROP DATABASE {quoted(name)}" for name in self.databases()),
             *(f"DROP USER '{user}'@'{host}'" if host else f"DROP ROLE '{user}'" for user, host in users),
         )
+
+    def shut_down(self) -> None:
+        """Stop the server with all pages written. The part's next search for it starts it again."""
+        self.sql("SET GLOBAL innodb_fast_shutdown = 0, GLOBAL innodb_buffer_pool_dump_at_shutdown = 0", "SHUTDOWN")
+        until(lambda: not self.mysqld.runs(), seconds=240)
+
+    def changed_since(self, before: dict[Any, Any]) -> dict[Any, Any]:
+        """Return the earlier and the present value of what differs from these `contents`."""
+        now = self.contents()
+        return {key: (before.get(key), now.get(key)) for key in {*before, *now} if before.get(key) != now.get(key)}
 
     def contents(self) -> dict[Any, Any]:
         """Return all that the server has, through PyMySQL and statements that the product does not use for rows.

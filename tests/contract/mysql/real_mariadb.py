@@ -61,7 +61,7 @@ class Mariadbd(Mysqld):
         fixed = ("--no-defaults", f"--user={getpass.getuser()}", f"--datadir={self.data}", f"--basedir={self._base}")
         network = ("--bind-address=127.0.0.1", "--socket=", "--skip-name-resolve")
         small = ("--innodb-buffer-pool-size=32M", "--innodb-log-file-size=16M", "--innodb-use-native-aio=0")
-        return [str(self.programs / "mysqld"), *fixed, *network, *small, *options]
+        return [str(self.programs / "mysqld"), *fixed, self.tmpdir, *network, *small, *options]
 
     def initialize(self, statements: str) -> None:
         [tables] = self._base.glob("share/*/m*_system_tables.sql")

@@ -43,6 +43,11 @@ class Mysqld:
     def is_5_7(self) -> bool:
         return " Ver 5.7." in subprocess.check_output([self.programs / "mysqld", "--version"], text=True)
 
+    @property
+    def tmpdir(self) -> str:
+        """The option for temporary files. A server that starts deletes those of others in the same directory."""
+        return f"--tmpdir={self.data.parent}"
+
     def command(self, *options: str) -> list[str]:
         fixed = ("--no-defaults", f"--user={getpass.getuser()}", f"--datadir={self.data}", "--skip-log-bin")
         network = ("--bind-address=127.0.0.1", "--socket=", "--skip-name-resolve")
@@ -50,7 +55,7 @@ class Mysqld:
             by_version = ("--innodb-log-file-size=4M", f"--lc-messages-dir={self.programs.parent}/share/mysql")
         else:
             by_version = ("--innodb-redo-log-capacity=8M", "--mysqlx=OFF")
-        return [str(self.programs / "mysqld"), *fixed, *network, *_SMALL, *by_version, *options]
+        return [str(self.programs / "mysqld"), *fixed, self.tmpdir, *network, *_SMALL, *by_version, *options]
 
     def run(self, *options: str) -> subprocess.CompletedProcess[str]:
         """Run a server that ends by itself."""

@@ -1,27 +1,37 @@
 """The part `database` against MySQL 5.7.20 and 8.4 and MariaDB, with their own programs.
 
-RUNBOOK_CONTRACT_SEEDS=N draws N schemas for each server instead of one.
+RUNBOOK_CONTRACT_SEEDS=N draws N schemas for each server instead of one. It also runs on all servers the tests that
+otherwise run on 5.7 alone, and one that crashes the server.
 """
 
 from __future__ import annotations
 
 import json
+import os
 import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 import pytest
 import real_mariadb
-from backup_parts import restored, summaries
+from backup_parts import restored, saved, summaries
+from drawn_schemas import DrawnSchema
 from fleet import keep_state_at_home, running
 from mysql_bench import ROOT, Bench
 from real_mysql import Mysqld, installation
 
-from runbook.operations.backup import database
+from runbook.errors import BackupError, HostUnreachable, NotReady
+from runbook.operations.backup import database, database_saving
 from runbook.remote.hosts import Hosts
+from runbook.remote.streams import Dialogue
+from runbook.secrets import Secret
+from runbook.services.mysql import console, rows
+from runbook.services.mysql.client import Account
 from runbook.services.mysql.dumps import ContainedServer
-from runbook.store import Recipients, Store
+from runbook.store import Identities, Recipients, Store
 
 pytestmark = pytest.mark.timeout(600, func_only=True)  # the download has a limit of its own
 
@@ -43,15 +53,23 @@ SHOP = (
     "CREATE DEFINER = reader VIEW names AS SELECT name FROM item",
     "CREATE DATABASE `-empty`",
 )
-_FAST = ("--innodb-flush-log-at-trx-commit=2", "--innodb-flush-method=nosync", "--sync-binlog=0")
+_FAST = (
+    "--innodb-flush-log-at-trx-commit=2",
+    "--innodb-flush-method=nosync",
+    "--sync-binlog=0",
+    "--skip-innodb-doublewrite",
+    "--skip-innodb-buffer-pool-load-at-startup",
+)
 _OPTIONS = {
     "5.7": (*_FAST, "--log-bin=log", "--server-id=1", "--gtid-mode=ON", "--enforce-gtid-consistency", "--federated"),
     "8.4": _FAST,
     "mariadb": _FAST,
 }
+SEEDS = int(os.environ.get("RUNBOOK_CONTRACT_SEEDS", "0"))
+on_5_7 = pytest.mark.parametrize("flavor", list(_OPTIONS) if SEEDS else ["5.7"], indirect=True)
 
 
-@pytest.fixture(scope="module", params=_OPTIONS)
+@pytest.fixture(scope="module", params=list(_OPTIONS))
 def flavor(request: pytest.FixtureRequest) -> str:
     return str(request.param)
 
@@ -91,6 +109,7 @@ def empty(flavor: str, mysqld: Mysqld, tmp_path: Path, monkeypatch: pytest.Monke
         yield find(hosts)
 
     keep_state_at_home(monkeypatch)
+    monkeypatch.setattr(console, "SILENCE", 240.0)
     monkeypatch.setattr(ContainedServer, "of", find)
     monkeypatch.setattr(database, "scratch_server", emptied)
     with running(tmp_path, 1) as fleet, fleet.hosts() as hosts:
@@ -181,3 +200,283 @@ def test_format_1_restores_by_item_and_names_its_limits(bench: Bench) -> None:
     assert outcome.holds, outcome.text
     assert "FLOAT" in outcome.text
     assert "equal" not in outcome.text
+
+
+def test_backup_that_c3f020c_wrote_restores(empty: Bench, tmp_path: Path) -> None:
+    """It is one of MariaDB. MySQL refuses its account or its modes, which fail alone."""
+    fixture = shutil.copytree(Path(__file__).parents[2] / "payloads/backups/c3f020c", tmp_path / "fixture")
+    store = Store.open(fixture / "store", Identities.of([fixture / "identity.txt"]))
+    backup = store.backup(store.ids()[0])
+    if empty.flavor == "mariadb":
+        restored(empty.part(), backup)
+        assert empty.sql("SELECT fixture.twice(2)") == [(4,)]
+        assert empty.sql("SELECT 1", user="fixture", password="fixture-password")
+    else:
+        empty.restore(backup)
+    assert (1, "plain", 1.5, b"\x00\xff") in empty.sql("SELECT * FROM fixture.orders")
+
+
+@pytest.mark.parametrize("seed", range(SEEDS or 1))
+def test_drawn_schema_comes_back_bit_for_bit(empty: Bench, seed: int) -> None:
+    schema = DrawnSchema(seed, empty.flavor)
+    empty.sql(*schema.statements())
+    before, backup = empty.contents(), empty.save()
+    summary = backup.manifest.parts["database"]
+    assert (summary["lacks"], backup.manifest.uncovered) == ({}, ())
+    empty.sql(*schema.damage())
+    assert empty.restore(backup) == {}
+    assert empty.changed_since(before) == {}
+    assert empty.part().compare(backup) == ()
+
+    empty.clear()
+    by_hand = b"".join(map(backup.read, summary["joined"]["dump.sql"]))
+    empty.program("mysql", "--binary-mode", "--comments", given=by_hand)
+    assert empty.changed_since(before) == {}
+
+
+def test_definitions_that_the_server_prints_inexactly(empty: Bench) -> None:
+    empty.sql(
+        "CREATE DATABASE d CHARSET utf8mb4",
+        "USE d",
+        "CREATE TABLE t (a CHAR(1) DEFAULT '🦆', b BINARY(2) DEFAULT x'ff80', c FLOAT DEFAULT 1234567,"
+        " d INT UNIQUE, e INT, FOREIGN KEY (e) REFERENCES t (d))",
+        "CREATE TABLE `end\\` (`new\nline` SET('🦆', 'b') DEFAULT '🦆,b', KEY (`new\nline`))",
+        "CREATE FUNCTION duck() RETURNS TEXT NO SQL RETURN '🦆'",
+        "CREATE VIEW v AS SELECT '🦆' AS a",
+        "CREATE TABLE g (a INT, b CHAR(5) AS (CONCAT(a, '🦆')))",
+        "INSERT INTO g (a) VALUES (1)",
+        "SET NAMES gbk",
+        b"CREATE FUNCTION old() RETURNS TEXT NO SQL RETURN HEX('\x95\x5c')",
+    )
+    outcome = empty.part().prove(empty.save())
+    assert outcome.holds, outcome.text
+    empty.sql("INSERT INTO d.t VALUES ()", "INSERT INTO d.`end\\` VALUES ()")
+    found = empty.sql("SELECT a, b, c = 1234567, `new\nline`, d.duck(), d.old() FROM d.t, d.`end\\`")
+    assert found == [("🦆", b"\xff\x80", 1, "🦆,b", "🦆", "955C")]
+    assert empty.sql("SELECT a FROM d.v") == [("🦆",)] or "view d.v" in outcome.text
+    assert empty.sql("SELECT b FROM d.g") == [("1🦆",)] or "table d.g" in outcome.text
+
+
+def test_schema_with_a_history_shows_no_drift_after_a_restore(empty: Bench) -> None:
+    empty.sql(
+        "SET NAMES latin1, time_zone = '+08:00'",
+        "CREATE DATABASE d",
+        "USE d",
+        "CREATE TABLE a (id INT PRIMARY KEY, b INT, t TEXT, at TIMESTAMP DEFAULT NOW() ON UPDATE NOW(), FULLTEXT (t))",
+        "CREATE TABLE b (id INT PRIMARY KEY, a INT, c CHAR(3) COMMENT 'é', FOREIGN KEY (a) REFERENCES a (id))",
+        "ALTER TABLE a ADD FOREIGN KEY (b) REFERENCES b (id) ON DELETE SET NULL, ADD UNIQUE (t(5)), ADD z INT FIRST",
+        "ALTER TABLE b ADD CONSTRAINT known CHECK (c <> 'x'), ROW_FORMAT = COMPRESSED",
+        "CREATE TABLE old (a DATE, b DOUBLE DEFAULT 0.1) PARTITION BY RANGE COLUMNS (a)"
+        " (PARTITION p VALUES LESS THAN ('2020-01-01'), PARTITION q VALUES LESS THAN (MAXVALUE))",
+        "create trigger d.t after delete on d.old for each row begin delete from b where c = 'é'; end",
+        "RENAME TABLE old TO log",
+        "CREATE VIEW u AS SELECT id, 'é' AS e FROM a UNION SELECT COUNT(*), MAX(c) FROM b JOIN log GROUP BY b.a",
+        "CREATE EVENT e ON SCHEDULE EVERY 1 DAY STARTS '2037-01-01' DO BEGIN DELETE FROM log; END",
+        "INSERT INTO a (id, t) VALUES (1, 'one word')",
+    )
+    view = empty.sql("SELECT * FROM d.u")
+    for backup in (empty.save_format_1(), empty.save()):
+        empty.clear()
+        restored(empty.part(), backup)
+        assert empty.sql("SELECT * FROM d.u") == view
+        assert summaries(empty.part().plan(backup)) == {}
+
+
+def test_what_is_not_carried_is_named(bench: Bench) -> None:
+    tablespace = ("CREATE TABLESPACE space ADD DATAFILE 'space.ibd'", "CREATE TABLE placed (a INT) TABLESPACE space")
+    special = {
+        "5.7": {
+            "table shop.placed": tablespace,
+            "table shop.far": (
+                f"CREATE TABLE far (id INT) ENGINE = FEDERATED CONNECTION 'mysql://x@127.0.0.1:{bench.mysqld.port}/a/b'",
+            ),
+        },
+        "8.4": {"table shop.placed": tablespace},
+        "mariadb": {
+            "table shop.past": ("CREATE TABLE past (a INT) WITH SYSTEM VERSIONING", "INSERT INTO past VALUES (1)"),
+            "package shop.p": ("SET sql_mode = ORACLE", "CREATE PACKAGE p AS PROCEDURE a; END"),
+        },
+    }[bench.flavor]
+    special["account 'reader'@'%'"] = ("GRANT PROXY ON root TO reader",)
+    special["view shop.v"] = ("CREATE TABLE gone (a INT)", "CREATE VIEW v AS SELECT a FROM gone", "DROP TABLE gone")
+    if bench.flavor != "mariadb":
+        special["table shop.dated"] = ("CREATE TABLE dated (a JSON)", "INSERT INTO dated VALUES (JSON_ARRAY(NOW()))")
+    for statements in special.values():
+        bench.sql("USE shop", *statements)
+    bench.sql(
+        "USE shop",
+        "SET innodb_strict_mode = 0",
+        "CREATE TABLE fixed (a INT) ROW_FORMAT = FIXED",
+        "CREATE TABLE piece (a INT) ENGINE = MyISAM",
+        "CREATE TABLE merged (a INT) ENGINE = MERGE UNION = (piece) INSERT_METHOD = LAST",
+        "CREATE TABLE listed (a INT NOT NULL) ENGINE = CSV",
+        "CREATE TABLE fleeting (a INT) ENGINE = MEMORY",
+        *(f"INSERT INTO {table} VALUES (1)" for table in ("merged", "listed", "fleeting")),
+    )
+    if bench.flavor != "5.7":
+        default = f"SET DEFAULT ROLE staff {'FOR' if bench.flavor == 'mariadb' else 'TO'} reader"
+        bench.sql("CREATE ROLE staff", "GRANT SELECT ON shop.sale TO staff", "GRANT staff TO reader", default)
+    if bench.flavor == "mariadb":
+        bench.sql("USE shop", "CREATE SEQUENCE s", "CREATE TABLE n (a INT DEFAULT NEXTVAL(s))", "INSERT n VALUES ()")
+    with pytest.raises(BackupError, match=r"not InnoDB: .*shop\.piece \(MyISAM\)"):
+        saved(bench.part(), bench.store)
+
+    backup = bench.save()
+    plan, outcome = bench.part().plan(backup), bench.part().prove(backup)
+    assert (backup.manifest.parts["database"]["lacks"], plan.differences) == ({}, ())
+    assert outcome.holds, outcome.text
+    for text in (" ".join(backup.manifest.uncovered), " ".join(plan.notes), outcome.text):
+        assert [item for item in special if f"{item}:" not in text] == []
+    assert bench.sql("SELECT * FROM shop.merged, shop.listed, shop.fleeting") == [(1, 1, 1)]
+    if bench.flavor != "5.7":
+        assert bench.sql("SELECT item FROM shop.sale", user="reader", password="otter") == [(1,)]
+    if bench.flavor == "mariadb":
+        assert bench.sql("SELECT NEXTVAL(shop.s) > 1") == [(1,)]
+
+
+@on_5_7
+def test_stale_trigger_fails_alone(bench: Bench) -> None:
+    bench.sql("ALTER TABLE shop.`odd ``name` CHANGE a c INT")
+    for backup in (bench.save_format_1(), bench.save()):
+        bench.sql("DELETE FROM shop.`odd ``name`", "DROP EVENT shop.tidy")
+        assert bench.restore(backup) == {
+            "trigger shop.doubled": "it cannot be created: Unknown column 'a' in 'NEW' (error 1054)"
+        }
+        assert summaries(bench.part().plan(backup)) == {"trigger shop.doubled": "missing"}
+        assert bench.sql("SELECT c FROM shop.`odd ``name`") == [(1,), (1,)]
+
+
+@on_5_7
+def test_damaged_files_fail_alone_and_are_restored(bench: Bench) -> None:
+    bench.sql("CREATE TABLE shop.old (a INT, KEY (a)) ENGINE = MyISAM", "INSERT INTO shop.old VALUES (1)")
+    before, backup = bench.contents(), bench.save()
+    bench.shut_down()
+    (bench.mysqld.data / "shop/old.MYI").write_bytes(b"x" * 1024)
+    (bench.mysqld.data / "shop/item.ibd").unlink()
+
+    partial = bench.save()
+    summary = partial.manifest.parts["database"]
+    assert summary["lacks"].keys() - {"view shop.names"} == {"table shop.item", "table shop.old"}
+    assert "table shop.sale" in summary["holds"]
+    plan = restored(bench.part(), backup)
+    assert [item.subject for item in plan.differences if item.unreadable] == sorted(summary["lacks"])
+    assert bench.changed_since(before) == {}
+    assert bench.part().compare(partial) == ()
+
+
+@pytest.mark.skipif(not SEEDS, reason="MySQL takes half a minute to crash; set RUNBOOK_CONTRACT_SEEDS")
+def test_corrupt_page_is_restored_even_if_it_crashes_the_server(empty: Bench) -> None:
+    values = ", ".join(f"({number}, REPEAT('x', 1000))" for number in range(200))
+    empty.sql("CREATE DATABASE d", "CREATE TABLE d.t (a INT PRIMARY KEY, b TEXT)", f"INSERT INTO d.t VALUES {values}")
+    before, backup = empty.contents(), empty.save()
+    empty.shut_down()
+    with (empty.mysqld.data / "d/t.ibd").open("r+b") as file:
+        file.seek(10 * 16384 + 5000)
+        file.write(b"damage")
+    assert [item.unreadable for item in restored(empty.part(), backup).differences] == [True]
+    assert empty.changed_since(before) == {}
+
+
+@on_5_7
+def test_table_that_loads_wrongly_or_is_locked_stays(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The backup is made to round a FLOAT, as mysqldump does."""
+    select_list = rows._select_list
+    monkeypatch.setattr(rows, "_select_list", lambda columns: select_list(columns).replace(" * 1e0", ""))
+    backup = bench.save()
+    bench.sql("USE shop", "UPDATE sale SET price = 2", "UPDATE item SET name = 'new'", "DELETE FROM `odd ``name`")
+    with bench.connect() as other, monkeypatch.context() as patch:
+        patch.setattr(console, "LOCK_WAIT", 3)
+        other.begin()
+        other.query("SELECT * FROM shop.item")
+        failures = bench.restore(backup)
+    assert sorted(failures) == ["table shop.item", "table shop.sale"]
+    assert "end the transactions" in failures["table shop.item"]
+    assert bench.sql("SELECT DISTINCT price, name, a FROM shop.sale, shop.item, shop.`odd ``name`") == [(2, "new", 1)]
+    assert bench.databases() == ["-empty", "shop"]
+    outcome = bench.part().prove(backup)
+    assert not outcome.holds
+    assert "table shop.sale" in outcome.text
+
+
+@on_5_7
+def test_migration_of_a_foreign_key_is_undone_only_for_both_tables(bench: Bench) -> None:
+    before, backup = bench.contents(), bench.save()
+    bench.sql(
+        "USE shop",
+        "ALTER TABLE sale DROP FOREIGN KEY sale_ibfk_1",
+        "ALTER TABLE item MODIFY id BIGINT",
+        "ALTER TABLE sale MODIFY item BIGINT, ADD FOREIGN KEY (item) REFERENCES item (id)",
+    )
+    migrated = bench.contents()
+    assert "restore both" in bench.restore(backup, tables=("shop.item",))["table shop.item"]
+    assert bench.changed_since(migrated) == {}
+    restored(bench.part(databases=("shop",)), backup)
+    assert bench.changed_since(before) == {}
+    with pytest.raises(BackupError, match=r"has no table shop\.items"):
+        bench.part(tables=("shop.items",)).needs(backup)
+
+
+@on_5_7
+def test_restore_that_is_cut_is_continued(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Each run loses its connection in the middle of a later request."""
+    before, backup, send = bench.contents(), bench.save(), Dialogue.send
+    grants = bench.sql("SHOW GRANTS FOR reader")
+    bench.sql("DELETE FROM shop.item", "DELETE FROM shop.`odd ``name`", "DROP USER reader")
+    last = b"DROP DATABASE IF EXISTS `runbook_restore_unfinished"
+    for place in (b"(2,_binary", b"RENAME", b"ADD CONSTRAINT", b" IDENTIFIED", b"GRANT SELECT", b" * 2", last):
+
+        def cut(self: Dialogue, data: bytes, place: bytes = place) -> bool:
+            if place in data:
+                send(self, data.partition(place)[0])
+                raise HostUnreachable("cut")
+            return send(self, data)
+
+        with monkeypatch.context() as patch:
+            patch.setattr(Dialogue, "send", cut)
+            with pytest.raises(HostUnreachable):
+                bench.restore(backup)
+        assert len(bench.sql("SHOW TABLES FROM shop")) == 4
+        if place == b"RENAME":
+            summary = bench.save().manifest.parts["database"]
+            assert (summary["unfinished"], summary["databases"]) == (True, ["-empty", "shop"])
+            assert "table shop.item" in bench.part().half_restored(backup)
+    restored(bench.part(), backup)
+    assert bench.changed_since(before) == {}
+    assert bench.sql("SHOW GRANTS FOR reader") == grants
+    assert bench.sql("SELECT 1", user="reader", password="otter")
+
+
+@on_5_7
+def test_backup_is_one_snapshot_and_stores_only_changed_tables(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
+    earlier = bench.save()
+    meanwhile = ["UPDATE shop.sale SET price = 5"]
+
+    def row_sum(*arguments: Any) -> Any:
+        if meanwhile:
+            bench.sql(meanwhile.pop())
+        return rows.row_sum(*arguments)
+
+    def new_entries() -> list[str]:
+        entries = bench.save().manifest.entries
+        return sorted(name for name, entry in entries.items() if entry.sha256 != earlier.entry(name).sha256)
+
+    monkeypatch.setattr(database_saving, "row_sum", row_sum)
+    assert new_entries() == []
+    meanwhile.append("ALTER TABLE shop.sale ADD more INT DEFAULT 7")
+    assert new_entries() == ["database/catalog.json", "database/shop/tables/sale.sql"]
+
+
+@on_5_7
+def test_refusals_name_their_cause_and_no_value(bench: Bench) -> None:
+    server = ContainedServer.of(bench.hosts)
+    with console.SqlConsole(lambda: server) as session:
+        assert "private" not in session.attempt("NOT SQL 'private';")
+        assert session.attempt("INSERT INTO shop.item (id) VALUES (1);") == "Duplicate entry (error 1062)"
+    with pytest.raises(NotReady, match="Access denied"):
+        console.SqlConsole(lambda: replace(server, account=Account("root", Secret("wrong one")))).rows("SELECT 1;")
+
+    backup = bench.save()
+    bench.sql("DELETE FROM shop.sale")
+    bench.host.program("df", "echo disk 9 9 0")
+    [room] = bench.part().preconditions(backup, bench.part().plan(backup))
+    assert not room.probe().holds
