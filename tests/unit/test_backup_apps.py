@@ -92,6 +92,19 @@ def test_apps_return_in_the_order_of_their_dependencies(apps: Apps, monkeypatch:
     assert list(apps.fake.apps) == ["/z", "/shop/db", "/shop/api", "/a"]
 
 
+@pytest.mark.parametrize(("deployed", "holds"), [("/web", False), ("/same", True)])
+def test_deployment_that_locks_an_app_is_found_before_any_change(
+    apps: Apps, monkeypatch: pytest.MonkeyPatch, deployed: str, holds: bool
+) -> None:
+    apps.put("/same")
+    apps.put("/web")
+    backup = apps.save()
+    apps.put("/web", cmd="fail")
+    (condition,) = apps.part().preconditions(backup, apps.part().plan(backup))
+    monkeypatch.setattr(Marathon, "deployments", lambda _: [{"id": "stuck", "affectedApps": [deployed]}])
+    assert condition.probe().holds is holds
+
+
 def test_only_changed_apps_are_sent_and_each_task_is_named_without_secrets(apps: Apps) -> None:
     apps.put("/same")
     apps.put("/web", instances=2, env={"DB": "saved-value"})

@@ -28,7 +28,7 @@ from runbook.operations.backup import service_ports
 from runbook.operations.backup.addresses import MovedAddresses
 from runbook.operations.backup.app_restore import AppImages, AppPlanner, AppRestore, SavedApp
 from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
-from runbook.remote.checks import Precondition, require
+from runbook.remote.checks import CheckOutcome, Precondition, require
 from runbook.remote.gate_request import GateRequest
 from runbook.remote.step import Change
 from runbook.secrets import mask
@@ -185,6 +185,23 @@ class AppDefinitions(RestorablePart):
                     yield f"the backup does not have {text}"
             if groups := [group for group in content["groups"] if _is_in(name, group)]:
                 yield f"{name}: the dependencies of {', '.join(groups)} set the order, but are not sent to Marathon"
+
+    def preconditions(self, backup: Backup, plan: RestorePlan) -> Sequence[Precondition]:
+        assert isinstance(plan, _AppsPlan)
+        names = [item.app.id for item in plan.restores if item.sends and not item.obstacle]
+        claim = "no deployment locks an app that is restored"
+        return [Precondition(claim, partial(self._are_unlocked, names), patience=20.0)] if names else []
+
+    def _are_unlocked(self, names: Sequence[str]) -> CheckOutcome:
+        """Marathon refuses to change an app during its deployment, and that of a bad release never ends."""
+        with Marathon.of(self.site) as marathon:
+            deployments = marathon.deployments()
+        locks = [f"{item['id']} locks {name}" for item in deployments for name in item["affectedApps"] if name in names]
+        hint = (
+            "wait until the deployment ends, or cancel it in Marathon: DELETE /v2/deployments/ID?force=true; "
+            "or restore the rest: --without apps, and other apps with --apps"
+        )
+        return CheckOutcome(not locks, first(locks, NAMED) or "none is being deployed", hint=hint)
 
     def restore(self, backup: Backup, plan: RestorePlan) -> dict[str, str]:
         """An app that fails, or cannot be created, stops those that depend on it; the others continue."""
