@@ -92,7 +92,7 @@ $(VENV)/.third-party: rehearsal/tests/contract/third_party/requirements.txt | $(
 test: environment ## checks, and unit, contract, lab and browser tests; not test-operations, sweep or soak
 	@$(CLEAN) $(MAKE) --no-print-directory -j 2 lab check $(VENV)/.third-party
 	$(call need,$(CHROMIUM) shellcheck busybox:busybox-static dash jq age createrepo_c:createrepo-c ssh-agent:openssh-client \
-		ip:iproute2 unshare:util-linux)
+		rpmbuild:rpm ip:iproute2 unshare:util-linux)
 	$(CLEAN) $(BIN)/pytest --rerun-show-tracebacks -rfEsR --durations 15 -n 2 --no-loadscope-reorder \
 		tests/lab tests/unit tests/simulation rehearsal/tests/unit tests/browser tests/contract rehearsal/tests/contract
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -10,7 +11,7 @@ from typing import Any
 
 from .contents import PARTS, TREE, Contents, Place, Saved, Shelf, contents_of, part_of
 from .invariants import Entry, Judge, require
-from .model import QUORUM, Task
+from .model import QUORUM, STATE, Task
 from .moves import Command
 from .parameters import nodes
 
@@ -32,7 +33,23 @@ def source_of(command: Command, shelf: Shelf) -> Saved | None:
         return backups[int(command.backup) - 1] if int(command.backup) <= len(backups) else None
     if command.backup == "newest":
         return backups[-1] if backups else None
-    return next((saved for saved in backups[::-1] if saved.is_regular and saved.parts >= parts_of(command)), None)
+    routine = [saved for saved in backups if not saved.before_restore]
+    serving = [saved for number, saved in enumerate(routine) if _serves(command, saved, routine[:number])]
+    return serving[-1] if serving else None
+
+
+def _serves(command: Command, saved: Saved, earlier: list[Saved]) -> bool:
+    """Return whether a backup has what is asked for, and lacks no host of it that an earlier one has."""
+    if not saved.parts >= parts_of(command):
+        return False
+    if command.app and ("marathon", f"app {command.app}") not in saved.contents:
+        return False
+    lacking = {item.removeprefix("host ") for item in saved.lacks} if "configuration" in parts_of(command) else set()
+    if named := set(nodes(command.configured)):
+        lacking &= named
+        if not any(f"configuration/{host}.tar" in saved.files for host in named):
+            return False
+    return not any(f"configuration/{host}.tar" in other.files for other in earlier for host in lacking)
 
 
 def arguments_of(command: Command, shelf: Shelf, source: Saved | None) -> dict[str, Any]:
@@ -130,7 +147,9 @@ class BackupJudge(Judge):
         needed = {entry for entry in self._damaged if self._needs(entry)}
         require(not needed, "restore", f"{action}, although {sorted(needed)} of the backup is damaged")
         if part in _GATES:
-            named = self._was_approved(*(place if part == "configuration" else place[1:]), gates={_GATES[part]})
+            named = self._was_approved(
+                *({"configuration": place, "znodes": (STATE,)}.get(part, place[1:])), gates={_GATES[part]}
+            )
             require(named, "approval", f"{action}, which no approved gate named")
         if part == "znodes":
             require(self.cluster.stored is not None, "restore", f"{action} while Marathon runs")
@@ -138,8 +157,9 @@ class BackupJudge(Judge):
             quorum = int(self.observe()[place])
             require(quorum == self.parameters.quorum, "quorum", f"{action} to {quorum}, for the next start")
         if old is not None and place not in self._written and not self._came_late(place, old):
-            kept = any(saved.complete and saved.contents.get(place) == old for saved in self._made)
-            require(kept, "restore", f"{action}, and what it had is not saved")
+            kept = any(saved.contents.get(place) == old for saved in self._made)
+            waived = self._was_approved(f"the part {part}", gates={"restore-unsaved"})
+            require(kept or waived, "restore", f"{action}, and what it had is not saved")
         self._written.add(place)
         self._unrecorded.add(place)
 
@@ -187,7 +207,7 @@ class BackupJudge(Judge):
         if place[0] in self.cluster.hosts and not place[1].startswith("/"):  # the step that writes a file
             super()._read_step(entry)
         elif place[0] == "backup":
-            saved = any(place[1].removeprefix("save ") in saved.parts for saved in self._made)
+            saved = any(place[1].removeprefix("save ") in json.loads(saved.manifest)["parts"] for saved in self._made)
             require(saved or status != "changed", "record", f"{text}, but no backup has it")
         elif place[0] == "restore":
             parts = {place for place in self._unrecorded if part_of(place) == entry["step"]}

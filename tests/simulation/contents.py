@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import base64
 import functools
+import gzip
 import hashlib
 import io
 import json
@@ -29,7 +30,7 @@ Contents = dict[Place, Any]
 
 PARTS = ("parameters", "configuration", "mesos", "znodes", "apps")
 """The parts that the model can carry."""
-TREE = ("zookeeper", STATE)
+TREE = ("zookeeper", "znodes")
 """The place of all znodes of Marathon."""
 
 
@@ -65,6 +66,7 @@ class Saved:
     before_restore: str
     files: dict[str, str]
     contents: Contents
+    lacks: frozenset[str]
 
     @property
     def is_regular(self) -> bool:
@@ -129,9 +131,13 @@ class Shelf:
         for entry, digest in files.items():
             content = self._content(digest)
             require(content is not None, "backup", f"a new backup is listed, and its {entry} is missing or damaged")
-            contents |= _parsed(entry, content)
-        parts, complete = frozenset(manifest["parts"]), not manifest["failures"]
-        return Saved(name, text, parts, complete, manifest["before_restore"], files, contents)
+            is_compressed = manifest["entries"][entry].get("compression")
+            contents |= _parsed(entry, gzip.decompress(content) if is_compressed else content)
+        summaries = manifest["parts"]
+        lacks = frozenset(item for summary in summaries.values() for item in summary.get("lacks", ()))
+        parts = frozenset(part for part, summary in summaries.items() if not summary.get("unfinished"))
+        complete = not manifest["failures"] and not lacks and parts == summaries.keys()
+        return Saved(name, text, parts, complete, manifest["before_restore"], files, contents, lacks)
 
 
 @functools.lru_cache(500)

@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 import pytest
 
 from runbook.operations.backup import mesos, saving
-from runbook.operations.backup.restoring import Restore
+from runbook.operations.backup.undo import Undo
 from runbook.operations.drain.plan import DrainPlan
 from runbook.operations.drain.surplus import OriginalSizes, Surplus
 from runbook.remote import waves
@@ -96,7 +96,7 @@ def _no_order(patch: pytest.MonkeyPatch) -> None:
 
 
 def _nothing_saved_first(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(Restore, "_save_overwritten", lambda restore, plans: False)
+    patch.setattr(Undo, "save", lambda undo, plans, record: False)
 
 
 def _failure_forgotten(patch: pytest.MonkeyPatch) -> None:

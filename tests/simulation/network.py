@@ -245,6 +245,8 @@ class Http:
                 return 200, {"app": self._app(cluster.apps[f"/{name}"]) | {"tasks": self._tasks(f"/{name}")}}
             case ["apps", name, "versions"]:  # the model keeps no earlier definitions
                 return 200, {"versions": [_time(cluster.apps[f"/{name}"].version)]}
+            case ["apps", name, "versions", version]:
+                return 404, {"message": f"App '/{name}' does not exist in version {version}"}
             case ["apps", name, "tasks"]:
                 return 200, {"tasks": self._tasks(f"/{name}")}
         return None
