@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -22,7 +24,7 @@ from runbook.cli.common import (
 )
 from runbook.cli.operate import validated_parameters
 from runbook.cli.running import Invocation, given_options, record_options
-from runbook.errors import BackupError
+from runbook.errors import COMMAND_LINE, BackupError, ParameterError, Problem
 from runbook.wording import plural, size
 
 if TYPE_CHECKING:
@@ -84,8 +86,28 @@ def run_operation(ctx: click.Context, name: str, site: Path, mode: str, options:
     texts = texts_of(ctx, name)
     invocation = Invocation.of(ctx, options.keys() - _arguments(name))
     is_planned = "plan" in invocation.given and not texts  # the parameters are then those of the plan
-    values = {} if is_planned else validated_parameters(name, site, options["notebooks"] or Path("notebooks"), texts)
+    with _as_options(ctx):
+        notebooks = options["notebooks"] or Path("notebooks")
+        values = {} if is_planned else validated_parameters(name, site, notebooks, texts)
     ctx.exit(invocation.run(site, operation=name, parameters=values, mode=mode))
+
+
+@contextmanager
+def _as_options(ctx: click.Context) -> Iterator[None]:
+    """Report the problems of a notebook's parameters under the names that they have on the command line."""
+    from runbook.site.arguments import NOTEBOOK
+
+    names = {item.name: item.opts[-1] for item in ctx.command.params}
+
+    def renamed(problem: Problem) -> Problem:
+        if problem.file != NOTEBOOK or problem.field not in names:
+            return problem
+        return replace(problem, file=COMMAND_LINE, field=names[problem.field])
+
+    try:
+        yield
+    except ParameterError as error:
+        raise ParameterError(map(renamed, error.problems)) from error
 
 
 class _BackupCommands(click.Group):

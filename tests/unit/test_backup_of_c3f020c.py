@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
+from fake_marathon import parameters
 
 from runbook.cli import main
 from runbook.hashing import file_sha256
@@ -95,3 +96,10 @@ def test_only_the_archive_that_rpm_checked_is_reused() -> None:
         for name in backup.names("software/"):
             harvest.reuse(name.removeprefix("software/"), backup.entry(name).facts.get("identity", ""))
         assert list(writer.entries) == ["software/packages/runbook-sample-library-1.0-1.noarch.rpm"]
+
+
+def test_a_missing_key_is_named_by_its_option() -> None:
+    Path("site.yml").write_text(parameters(5))
+    words = ["restore", "site.yml", "--from", "store", "--backup", NAME, "--of-site", "lab"]
+    result = CliRunner().invoke(main, [*words, "--notebooks", str(Path(__file__).parents[2] / "notebooks")])
+    assert (result.exit_code, "command line: --identity: " in result.output) == (2, True), result.output

@@ -44,7 +44,7 @@ class Thresholds(OperationArguments):
     backups: Annotated[str, Metavar("DIR")] = ""
     """The directory of the backups; without it, they are not examined."""
     backup_hours: NotNegative = 26
-    """Age of the last complete backup."""
+    """Age of the last whole backup of each part."""
     proof_days: NotNegative = 31
     """Age of the last proved restore."""
 
