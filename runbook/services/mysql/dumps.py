@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from runbook.errors import NotReady
+from runbook.errors import HostUnreachable, NotReady
 from runbook.remote.hosts import Hosts
 from runbook.remote.session import SshSession
 from runbook.remote.shell import heredoc, quote
@@ -48,6 +48,9 @@ class ContainedServer:
         """Return the server of the site, without asking Marathon. Raises NotReady, SecretError and HostUnreachable."""
         site, name = hosts.site, data_host(hosts.site).name
         host = DataHost.ask(hosts)
+        if isinstance(host.problem, HostUnreachable):
+            way_out = f"if {name} is lost, set mysql.host to another host, roll out chapter 6, and restore the database"
+            host.problem.hint = f"{host.problem.hint or 'bring it back'}; {way_out} (docs/how-to/move-mysql.md)"
         if host.problem:
             raise host.problem
         running = [container for container in host.of_app(site) if container.running]
