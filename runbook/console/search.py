@@ -116,7 +116,7 @@ class CatalogIndex:
         self._replace(replace(self.state, reading=True, error=None))
         names: set[str] = set()
         try:
-            for page in self.registry.catalog():
+            for page in self.registry.growing_pages():
                 token.check()
                 names.update(page)
                 if len(names) > NAMES:

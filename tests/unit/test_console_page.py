@@ -145,7 +145,7 @@ def test_a_search_among_ten_thousand_repositories_needs_no_request(many: FakeReg
     assert len(search(page, "shop")) == 20
     assert "100 repositories match." in page._state.value
     assert "1–20 of 100" in page._results.position.value
-    assert many.requests == {"catalog": 10}
+    assert many.requests == {"catalog": 3}  # pages for 1,000, 10,000 and 100,000 names
 
 
 def test_only_visible_rows_are_sent_to_the_browser(many: FakeRegistry, open_page: Open) -> None:
@@ -178,7 +178,7 @@ def test_quick_key_presses_are_one_search(
 def test_a_search_for_a_tag_reads_matching_repositories_once(many: FakeRegistry, open_page: Open) -> None:
     page = open_page()
     assert search(page, "shop:1.2")[0] == "shop0/service-01400:1.2"
-    assert many.requests == {"catalog": 10, "tags": 100}
+    assert many.requests == {"catalog": 3, "tags": 100}
     assert "33 tags found." in page._state.value
     search(page, "shop:1.1")
     assert many.requests["tags"] == 100
@@ -205,17 +205,17 @@ def test_a_replaced_search_sends_no_more_requests(many: FakeRegistry, open_page:
 
 
 def test_names_are_shown_while_the_catalog_is_read(many: FakeRegistry, open_page: Open) -> None:
-    third, resume = threading.Event(), threading.Event()
+    second, resume = threading.Event(), threading.Event()
 
     def before(request: str) -> None:
-        if many.requests["catalog"] == 3:
-            third.set()
+        if many.requests["catalog"] == 2:
+            second.set()
             assert resume.wait(10)
 
     many.before = before
     page = open_page(wait=False)
-    assert third.wait(10)
-    until(lambda: "2,000 repositories so far" in page._state.value)
+    assert second.wait(10)
+    until(lambda: "1,000 repositories so far" in page._state.value)
     assert page._results.select.options[0] == "shop0/service-00000"
     resume.set()
     assert page.wait_idle()
@@ -224,13 +224,13 @@ def test_names_are_shown_while_the_catalog_is_read(many: FakeRegistry, open_page
 
 def test_a_partly_read_catalog_can_be_searched_and_read_again(many: FakeRegistry, open_page: Open) -> None:
     def before(request: str) -> None:
-        if many.requests["catalog"] == 4:
+        if many.requests["catalog"] == 2:
             raise EndpointUnreachable("registry: connection refused", "start it")
 
     many.before = before
     page = open_page()
     assert "connection refused" in page._error.value
-    assert "3,000 repositories known" in page._state.value
+    assert "1,000 repositories known" in page._state.value
     assert len(search(page, "shop")) == 20
     many.before = lambda request: None
     press(page._reload)

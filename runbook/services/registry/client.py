@@ -166,17 +166,18 @@ class Registry(HttpClient):
             yield _names(answer, "repositories")
 
     def repositories(self, size: int = PAGE) -> Iterator[str]:
-        """Yield the name of each repository in the catalog once. `inventory.py` finds those that it omits.
+        """Yield the name of each repository in the catalog once. `inventory.py` finds those that it omits."""
+        seen: set[str] = set()
+        for names in self.growing_pages(size):
+            yield from (name for name in names if name not in seen)
+            seen.update(names)
+
+    def growing_pages(self, size: int = PAGE) -> Iterator[list[str]]:
+        """Yield pages of the catalog that may overlap, and together skip no name.
 
         2.3 walks `shop/api` before `shop-web`, but begins a page by the order of text, so its pages skip and repeat
         names. Therefore the first page is enlarged for as long as the registry allows it.
         """
-        seen: set[str] = set()
-        for names in self._growing_pages(size):
-            yield from (name for name in names if name not in seen)
-            seen.update(names)
-
-    def _growing_pages(self, size: int) -> Iterator[list[str]]:
         pages = self.catalog(size)
         names = next(pages)
         yield names
