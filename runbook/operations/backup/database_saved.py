@@ -42,10 +42,12 @@ class SavedCatalog:
 
 def entry_of(item: SqlItem) -> str:
     """Return the entry of a database or a table. Characters other than letters, digits, `_` and `-` become `%XX`."""
-    database, name = (
-        re.sub(r"[^\w-]", lambda match: "%" + encoded(match[0]).hex("%").upper(), text) for text in item[1:]
-    )
+    database, name = _file_name(item.database), _file_name(item.name)
     return f"database/{database}/tables/{name}.sql" if name else f"database/{database}/database.sql"
+
+
+def _file_name(name: str) -> str:
+    return re.sub(r"[^\w-]", lambda match: "%" + encoded(match[0]).hex("%").upper(), name)
 
 
 class SavedDatabase:

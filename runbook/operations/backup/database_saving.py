@@ -38,7 +38,8 @@ _RETRIES = 2
 """How often a backup begins again because of something that may not happen twice."""
 _TRANSIENT = (1054, 1146, 1412, *LOST)
 """The errors for a table that was altered, dropped or truncated, and for a session that has ended."""
-_LOCK = "FLUSH LOCAL TABLES;\nFLUSH TABLES WITH READ LOCK;\n"
+# If this machine falls silent, the server ends the session, so that writers do not wait for hours.
+_LOCK = "SET net_write_timeout = 120, wait_timeout = 120;\nFLUSH LOCAL TABLES;\nFLUSH TABLES WITH READ LOCK;\n"
 _SNAPSHOT = """\
 SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ;
 START TRANSACTION WITH CONSISTENT SNAPSHOT;
