@@ -68,7 +68,7 @@ class DatabasePart(RestorablePart):
 
             with SqlConsole(find) as console:
                 plan = DatabaseComparison(console, ItemReader(), saved, everything).plan()
-                failures = DatabaseRestore(find, saved, plan).run()
+                failures = DatabaseRestore(find, saved, plan).carry_out()
             with SqlConsole(find) as console:
                 comparison = DatabaseComparison(console, ItemReader(), saved, everything, plan.created)
         left = comparison.plan()
@@ -118,7 +118,7 @@ class DatabasePart(RestorablePart):
 
     def restore(self, backup: Backup, plan: RestorePlan) -> Mapping[str, str]:
         assert isinstance(plan, DatabasePlan)
-        failures = DatabaseRestore(self._server, self._saved(backup), plan).run()
+        failures = DatabaseRestore(self._server, self._saved(backup), plan).carry_out()
         self._fresh[backup.id] = plan.created.keys() - failures.keys()
         for item in self._fresh[backup.id]:
             self._reader.fatal.pop(item, None)

@@ -45,7 +45,7 @@ class DatabaseRestore:
         self._placed: set[SqlItem] = set()
         self._stranded: set[SqlItem] = set()  # dropped, while the loaded table is still aside
 
-    def run(self) -> dict[SqlItem, str]:
+    def carry_out(self) -> dict[SqlItem, str]:
         """Return the reason for each item that failed. Raises what `SqlConsole` does."""
         plan = self._plan
         with self._console as console, self._lifted_limits():

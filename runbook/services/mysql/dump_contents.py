@@ -15,6 +15,7 @@ from runbook.errors import BackupError
 from runbook.services.mysql.definitions import define, define_sequence
 from runbook.services.mysql.items import NAME, SEQUENCE, ItemState, ItemStates, RowSum, SqlItem, decoded, unquoted
 
+_DELIMITER = ";;"
 _INSERT = re.compile(rf"INSERT INTO {NAME} (?:\((?:{NAME}(?:, )?)*\) )?VALUES".encode())
 _ROW = re.compile(rb"\((?:[^'()]++|'(?:[^'\\]++|\\.)*+')*+\)", re.DOTALL)
 _SETTING = re.compile(
@@ -123,7 +124,7 @@ class DumpContents:
 
     def _read_program(self, line: str) -> None:
         is_event = line.startswith("/*!50106")
-        text = self._until(line, " ;;" if is_event else ";;\nDELIMITER ;")
+        text = self._until(line, f" {_DELIMITER}" if is_event else f"{_DELIMITER}\nDELIMITER ;")
         statement = _unwrapped(text).rstrip()
         match = _PROGRAM.match(statement)
         if match is None:
