@@ -113,6 +113,10 @@ NAMES: dict[str, dict[str, str]] = {
 """The old names of each module, which calls `released_names`."""
 
 MEMBERS: dict[str, dict[str, str]] = {
+    "BackupManifest": {
+        "missed_images": "health by .store:missed_images",
+        "missed_software": "health by .store:missed_software",
+    },
     "Chapter": {"folder": "directory"},
     "KnownFailure": {"remedy": "hint"},
     "Finding": {"remedy": "hint"},

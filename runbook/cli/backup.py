@@ -248,6 +248,9 @@ def backup_verify(ctx: click.Context, /, site: Path | None, **options: Any) -> N
     store = _open(options["directory"], options["identities"])
     signers = AllowedSigners.load(options["signers"]) if options["signers"] else None
     backups, errors = ([store.find(options["backup"])], {}) if options["backup"] else store.backups()
+    if options["backup"] == "last":
+        for line in store.passed_over(backups[0]):
+            echo(line, err=True)
     intact: set[str] = set()  # backups share most of their files
     for item in backups:
         files = {entry.stored: name for name, entry in item.manifest.entries.items() if entry.stored not in intact}

@@ -12,6 +12,7 @@ directory    list the backups
 writer       write one backup
 store        the directory: open and lock it; begin, find and remove backups
 choosing     which backup is `last`
+losses       whether a backup was made after a loss
 retention    which backups must stay
 removal      remove backups and their files
 proofs       the results of loading a backup into scratch servers

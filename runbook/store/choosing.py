@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
 from runbook.store.backup import Backup
+from runbook.store.losses import losses
 from runbook.store.manifest import BackupManifest
 from runbook.wording import first
 
@@ -14,7 +15,9 @@ WantedItems = Mapping[str, Callable[[str], bool]]
 
 def last(backups: Sequence[Backup], parts: Collection[str], wanted: WantedItems) -> Backup | None:
     """Return the newest of `backups` (the oldest first) that serves for `parts`; without any, for all of its own."""
-    routine = [backup for backup in backups if backup.manifest.is_routine]
+    scheduled = [backup for backup in backups if not backup.manifest.before_restore]
+    # If all are dated in the future, the clock of this machine is the likelier one to be wrong.
+    routine = [backup for backup in scheduled if not backup.manifest.is_future] or scheduled
     while routine:
         backup = routine.pop()
         manifest = backup.manifest
@@ -57,8 +60,21 @@ def passed_over(backups: Iterable[Backup], chosen: Backup, parts: Collection[str
     ]
 
 
+def doubts(backups: Sequence[Backup], chosen: Backup, parts: Collection[str]) -> list[str]:
+    """Return a warning for each sign that `chosen` is not the one of `backups` that the operator wants."""
+    manifests = [backup.manifest for backup in backups]
+    lines = [
+        f"warning: {loss}; if that is a loss, use --backup {loss.earlier.id}"
+        for part in sorted(parts or chosen.manifest.parts)
+        for loss in losses(manifests, chosen.manifest, part)
+    ]
+    if chosen.manifest.is_future:
+        lines.append(f"warning: {chosen.id} is dated in the future; check the clock of this machine")
+    return lines
+
+
 def _reason(other: BackupManifest, chosen: BackupManifest, parts: Collection[str]) -> str:
-    if other.is_future:
+    if other.is_future and not chosen.is_future:
         return "it is dated in the future"
     if other.before_restore:
         return f"it has only what the restore of {other.before_restore} overwrote"

@@ -6,6 +6,9 @@ import msgspec
 
 from runbook.wording import first
 
+_NO_CONTENT = ("database ", "account ", "view ", "trigger ", "procedure ", "function ", "event ", "maintenance ")
+"""The kinds of items that are created again on a server that has lost its data, or that end by themselves."""
+
 
 class PartHealth(msgspec.Struct, frozen=True):
     """The state of one part of a backup. An item is named by its kind and its name, such as `table shop.orders`.
@@ -41,9 +44,14 @@ class PartHealth(msgspec.Struct, frozen=True):
         return self.holds - self.empty
 
     @property
+    def content(self) -> frozenset[str]:
+        """The filled items that a server would not have after the loss of its data."""
+        return frozenset(item for item in self.filled if not item.startswith(_NO_CONTENT))
+
+    @property
     def has_content(self) -> bool:
-        """Whether it has more than a server that has lost its data, which creates databases and accounts again."""
-        return bool(self.unlisted) or any(not item.startswith(("database ", "account ")) for item in self.filled)
+        """Whether it has more than a server that has lost its data."""
+        return bool(self.unlisted or self.content)
 
     @property
     def shortcoming(self) -> str:

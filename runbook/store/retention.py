@@ -67,24 +67,24 @@ class _SiteHistory:
     def last_copies(self, part: str) -> Iterator[tuple[str, list[str]]]:
         """Yield each backup that has items of a part which no later routine backup has, with these items.
 
-        A copy whose proof failed replaces only others whose proof failed. What a restore has saved counts as older than
-        all routine backups: the operator chose to replace it.
+        A copy whose proof failed, or that is unfinished, replaces only other such copies. What a restore has saved
+        counts as older than all routine backups: the operator chose to replace it.
         """
         in_any, in_trusted = _HeldItems(), _HeldItems()
         for backup, health in sorted(self._copies(part), key=lambda copy: bool(copy[0].manifest.before_restore)):
-            is_refuted = part in self._refuted[backup.id]
-            later = in_any if is_refuted else in_trusted
+            is_doubtful = health.unfinished or part in self._refuted[backup.id]
+            later = in_any if is_doubtful else in_trusted
             if items := later.missing(part, health):
                 yield backup.id, items
             if backup.manifest.is_routine:
                 in_any.add(health)
-                if not is_refuted:
+                if not is_doubtful:
                     in_trusted.add(health)
 
     def _copies(self, part: str) -> Iterator[tuple[Backup, PartHealth]]:
-        """Yield the usable copies of a part, the newest first."""
+        """Yield the copies of a part, unfinished ones too, the newest first."""
         for backup in reversed(self._backups):
-            if (health := backup.manifest.health(part)).is_usable:
+            if not (health := backup.manifest.health(part)).failure:
                 yield backup, health
 
     def _newest_copies(self, part: str) -> dict[str, str]:
@@ -92,7 +92,7 @@ class _SiteHistory:
         found: set[str] = set()
         newest = {}
         for backup, health in self._copies(part):
-            if not backup.manifest.is_routine:
+            if not (backup.manifest.is_routine and health.is_usable):
                 continue
             is_trusted = part not in self._refuted[backup.id]
             is_filled = is_trusted and health.has_content

@@ -97,9 +97,9 @@ class Store(StoreDirectory):
     ) -> Backup:
         """Return a backup by the beginning of its name, or for `last` the newest of `site` in which `parts` are whole.
 
-        `last` is never made by a restore, nor dated in the future. Without `parts`, all of its own parts count. It may
-        lack an item that no earlier backup holds. Of a part in `wanted`, only the selected items count, and it must
-        hold one of them.
+        `last` is never made by a restore, nor dated in the future unless all are. Without `parts`, all of its own
+        parts count. It may lack an item that no earlier backup holds. Of a part in `wanted`, only the selected items
+        count, and it must hold one of them.
 
         Raises BackupError if there is none or several. `last` does not pass over a newer backup that is damaged.
         """
@@ -123,8 +123,12 @@ class Store(StoreDirectory):
         raise BackupError(f"{self.root}: no complete backup{owner}{having}", hint)
 
     def passed_over(self, backup: Backup, parts: Collection[str] = ()) -> list[str]:
-        """Return a line with the reason for each backup of the same site that has a later date and one of `parts`."""
-        return choosing.passed_over(self.readable(backup.manifest.site), backup, parts)
+        """Return a line with the reason for each backup of the same site that has a later date and one of `parts`.
+
+        Warnings follow, such as for an earlier backup with content that this one has lost.
+        """
+        backups = list(self.readable(backup.manifest.site))
+        return choosing.passed_over(backups, backup, parts) + choosing.doubts(backups, backup, parts)
 
     def retention(self, backups: Sequence[Backup]) -> Retention:
         """Return what the removal of each of its readable `backups` would cost. Raises BackupError."""
@@ -157,4 +161,6 @@ def _may_be_newer(name: str, site: str | None, last: Backup | None) -> bool:
     if not match or site not in (None, match["site"]):
         return False
     since = f"{last.manifest.started:{TIME}}" if last else ""
+    if last and last.manifest.is_future:
+        return since <= match["time"]
     return since <= match["time"] <= f"{datetime.now(UTC) + CLOCK_SKEW:{TIME}}"

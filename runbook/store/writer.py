@@ -40,9 +40,9 @@ class BackupWriter:
     uncovered: list[str] = field(default_factory=list)
     before_restore: str = ""
     new_bytes: int = 0
+    _counting: threading.Lock = field(default_factory=threading.Lock)
     during_restore: str = ""
     runbook: str = ""
-    _counting: threading.Lock = field(default_factory=threading.Lock)
 
     def previous(self, part: str) -> PartHealth | None:
         """Return the health of a part in the site's newest earlier routine backup that has it; None without one."""

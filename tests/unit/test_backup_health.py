@@ -162,3 +162,61 @@ def test_the_daily_check_gives_the_proof_of_each_part(store: Store) -> None:
     keep_proofs(last, "record", {"database": ProofResult.DIFFERS})
     keep_proofs(older, "record", {"database": ProofResult.EQUAL})
     assert checked(store, "database")[-1] == "the last proof of a restore failed"
+
+
+@pytest.mark.usefixtures("with_mysql")
+@pytest.mark.parametrize(
+    ("part", "before", "after"),
+    [
+        ("database", WHOLE, {"holds": ["account app", "database shop"]}),
+        ("database", WHOLE, {"holds": [ORDERS, USERS, "view shop.a", "view shop.b"], "empty": [ORDERS, USERS]}),
+        ("apps", {"holds": ["app /mysql", "app /web"]}, {"holds": ["app /mysql"]}),
+        ("znodes", {"holds": ["znodes"]}, {"holds": ["znodes"], "empty": ["znodes"]}),
+    ],
+    ids=["new server", "new schema", "only MySQL", "no state"],
+)
+def test_a_backup_of_a_server_that_lost_its_data_is_not_taken_silently(
+    store: Store, part: str, before: dict[str, Any], after: dict[str, Any]
+) -> None:
+    history = (4, before), (3, before), (2, after), (0.1, after)
+    _, good, _, last = (made(store, days, **{part: summary}) for days, summary in history)
+    (warning,) = store.passed_over(last, [part])
+    assert f"--backup {good.id}" in warning
+    assert "the last backup has lost content" in checked(store, part)
+    assert "the last backup has lost content" not in checked(store, part, 8)
+
+
+@pytest.mark.usefixtures("with_mysql")
+def test_an_emptied_table_is_named_once_and_ordinary_changes_are_not(store: Store) -> None:
+    tables = {"holds": [ORDERS, USERS, "table shop.items"]}
+    for days in (3, 2):
+        good = made(store, days, database=tables, registry={"holds": ["image web:1"]}, data={"holds": ["data a:/b"]})
+    last = made(store, 1, database=tables | {"empty": [ORDERS]}, registry={"holds": ["image web:2"]}, data={})
+    (warning,) = store.passed_over(last)
+    assert f"but not in {good.id}: {ORDERS};" in warning
+    assert "the last backup has lost content" not in checked(store, "database")
+
+
+def test_a_machine_whose_clock_is_before_all_backups_finds_the_last(store: Store) -> None:
+    _, last = made(store, -8, apps={}), made(store, -9, apps={})
+    assert store.find().id == last.id
+    assert "check the clock" in store.passed_over(last)[0]
+    (last.directory / "manifest.json").unlink()
+    with pytest.raises(BackupError, match="is damaged"):
+        store.find()
+
+
+def test_verify_names_the_backups_that_are_newer_than_last(store: Store) -> None:
+    _, newer = made(store, 40, database=WHOLE), made(store, 1, database=CORRUPT)
+    assert f"passed over the newer backup {newer.id}" in command("verify", store, "--backup", "last").stderr
+
+
+def test_the_released_members_name_what_a_backup_missed(store: Store) -> None:
+    with store.writer("test", Recipients()) as writer:
+        writer.add_json("registry/images.json", {})
+        writer.parts["registry"] = {"lacks": {"image web:1": "a blob is lost"}}
+        writer.uncovered.append("node1: package mesos, which is not installed")
+        manifest: Any = writer.finish().manifest
+    with pytest.warns(DeprecationWarning, match="use health"):
+        missed = manifest.missed_images, manifest.missed_software
+    assert missed == ({"image web:1: a blob is lost"}, {"package mesos, which is not installed"})

@@ -48,11 +48,12 @@ def test_while_a_host_is_dead_the_newest_whole_copy_of_each_part_stays(store: St
         {"database": WHOLE | {"unfinished": True}},
         {"database": WHOLE | {"empty": [ORDERS, USERS]}},
         {"database": {"holds": ["account app", "database shop"]}},
+        {"database": {"holds": [ORDERS, "view shop.sums"], "empty": [ORDERS]}},
         {"database": WHOLE, "days": -400},
         {"database": WHOLE, "before": "another"},
         {"database": WHOLE, "site": "other"},
     ],
-    ids=["lacking", "unfinished", "truncated", "new server", "future", "undo", "other site"],
+    ids=["lacking", "unfinished", "truncated", "new server", "new schema", "future", "undo", "other site"],
 )
 def test_copies_that_replace_none(store: Store, later: dict[str, Any]) -> None:
     _, good = (made(store, days, database=WHOLE) for days in (10, 9))
@@ -110,6 +111,19 @@ def test_a_copy_that_becomes_the_last_during_the_question_stays(store: Store, mo
     result = command("prune", store, "--keep", "12h", "--last-copies")
     assert f"{old.id} has the last copy of database: {ORDERS}" in result.output
     assert (result.exit_code, len(store.ids())) == (1, 3)
+
+
+def test_a_table_that_was_saved_only_during_an_unfinished_restore_is_a_last_copy(store: Store) -> None:
+    _, only = (made(store, days, database=WHOLE | {"unfinished": True}) for days in (3, 2))
+    last = made(store, 1, database=DROPPED)
+    assert f"{only.id} has the last copy of:\n  database: {ORDERS}" in prune(store, "--yes")
+    assert store.ids() == [only.id, last.id]
+
+
+def test_a_maintenance_that_has_ended_does_not_keep_a_backup_for_ever(store: Store) -> None:
+    _, last = made(store, 400, mesos={"holds": ["maintenance of node1"]}), made(store, 1, mesos={})
+    prune(store, "--yes", "--last-copies")
+    assert store.ids() == [last.id]
 
 
 def test_a_damaged_last_copy_replaces_none(store: Store) -> None:
