@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from itertools import repeat
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from fake_marathon import FakeMarathon, parameters
@@ -14,7 +15,7 @@ from loopback import Loopback, Piece, Request, answer
 from marathon_answers import task
 from test_backup import FORMAT_1
 
-from runbook.errors import BackupError, NoLeader
+from runbook.errors import AppInvalid, BackupError, EndpointUnreachable, NoLeader
 from runbook.operations.backup.addresses import save_addresses
 from runbook.operations.backup.apps import AppDefinitions
 from runbook.operations.backup.mesos import MesosSettings
@@ -22,6 +23,7 @@ from runbook.operations.backup.part import Part
 from runbook.operations.backup.selection import BackupSelection
 from runbook.remote.hosts import Hosts
 from runbook.services.marathon.client import Marathon
+from runbook.services.marathon.deployments import DeployedApp
 from runbook.services.registry import Registry
 from runbook.site import Site
 from runbook.store import Backup, Recipients, Store
@@ -73,7 +75,9 @@ class Apps:
 
 
 @pytest.fixture
-def apps(tmp_path: Path) -> Iterator[Apps]:
+def apps(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Apps]:
+    """The registry does not answer, whatever listens at its address on this machine."""
+    monkeypatch.setattr(Registry, "of", Mock(side_effect=EndpointUnreachable("connection refused")))
     fake = FakeMarathon()
     with Loopback(fake.reply) as server:
         yield Apps(fake, server.port, tmp_path)
@@ -278,6 +282,28 @@ def test_no_task_is_started_or_replaced_without_its_image(apps: Apps) -> None:
     assert "/gained" in apps.fake.apps
 
 
+def test_no_app_is_deleted_while_the_registry_does_not_answer(apps: Apps) -> None:
+    container = {"type": "DOCKER", "docker": {"image": f"{apps.part().site.registry_address}/web:1"}}
+    for name in ("/absent", "/gained"):
+        apps.put(name, container=container)
+    backup = apps.save()
+    apps.fake.apps.clear()
+    apps.put("/gained", container=container, user="nobody")
+    failures = apps.part().restore(backup, apps.part().plan(backup))
+    assert list(failures) == ["app /gained"]
+    assert "start the registry" in failures["app /gained"]
+    assert apps.fake.apps["/gained"]["user"] == "nobody"
+
+
+def test_a_failure_after_the_deletion_of_an_app_names_it(apps: Apps, monkeypatch: pytest.MonkeyPatch) -> None:
+    apps.put("/web")
+    backup = apps.save()
+    apps.put("/web", user="nobody")
+    monkeypatch.setattr(DeployedApp, "apply", Mock(side_effect=AppInvalid("refused by a plugin")))
+    failures = apps.part().restore(backup, apps.part().plan(backup))
+    assert failures["app /web"].startswith("/web is deleted, and its creation failed: refused by a plugin")
+
+
 # Mesos
 
 
@@ -362,6 +388,8 @@ def test_a_quota_that_is_refused_fails_alone(tmp_path: Path) -> None:
         backup = saved(part, tmp_path)
         master.quotas = {}
         assert list(part.restore(backup, part.plan(backup))) == ["quota of refused"]
+        master.quotas |= quota("refused", 3)
+        assert "is removed" in part.restore(backup, part.plan(backup))["quota of refused"]
     assert backup.manifest.health("mesos").holds == {"quota of refused", "quota of web"}
     assert list(master.quotas) == ["web"]
 

@@ -21,8 +21,8 @@ from runbook.operations.backup.selection import BackupSelection
 from runbook.operations.backup.software.archives import save_zookeeper, zookeeper_file
 from runbook.operations.backup.software.coverage import rebuildable
 from runbook.operations.backup.software.harvest import Harvest, entry_name
-from runbook.operations.backup.software.inventory import UsedImage
-from runbook.operations.backup.software.part import SoftwarePart
+from runbook.operations.backup.software.inventory import HostSoftware, UsedImage
+from runbook.operations.backup.software.part import ClusterSoftware, SoftwarePart
 from runbook.operations.backup.software.rebuilding import REBUILT, Rebuild, build_of
 from runbook.remote.hosts import Hosts
 from runbook.site import zookeeper_archive
@@ -239,6 +239,12 @@ def test_a_package_that_all_hosts_have_lost_is_lacking(hosts: Hosts, fleet: Flee
         server.program("rpm", "echo it is not installed")
     assert list(back_up(hosts, tmp_path)[0].manifest.health("software").lacks) == ["package docker-engine"]
     assert Store.open(tmp_path / "backups").find(parts=["software"]).id == complete.id
+
+
+@pytest.mark.parametrize(("path", "absent"), [("/opt/jdk/bin/java", set()), ("", {"Java"})])
+def test_a_java_without_a_package_is_not_lost(hosts: Hosts, path: str, absent: set[str]) -> None:
+    software = HostSoftware.read(hosts.site, hosts.site.hosts[0], f"java={path}\n")
+    assert ClusterSoftware({"node1": software}).absent({"Java"}) == absent
 
 
 def test_zookeepers_directory_is_saved_as_a_release_without_data_and_settings(fleet: Fleet, tmp_path: Path) -> None:

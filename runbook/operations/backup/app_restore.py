@@ -11,6 +11,7 @@ from runbook.errors import (
     RequestMalformed,
     SecretError,
     ServiceError,
+    StepFailed,
     UnexpectedAnswer,
 )
 from runbook.events import emit
@@ -159,12 +160,24 @@ class AppImages:
         self._site = site
         self._answers = True
 
+    def require(self, item: AppRestore) -> None:
+        """Raise StepFailed if the image is missing, or if that is unknown and the app would be deleted first."""
+        image = ImageName.parse(image_of(item.app.definition))
+        if self.is_missing(item):
+            hint = f"push it, or restore it with --images {image}; then restore the app again"
+            raise StepFailed(f"not changed, because the registry does not serve its image {image}", hint)
+        if item.deletes and self._pulls(item) and not self._answers:
+            hint = "start the registry, and restore the app again"
+            raise StepFailed(f"not deleted, because the registry cannot be asked for its image {image}", hint)
+
+    def _pulls(self, item: AppRestore) -> bool:
+        return item.starts and image_of(item.app.definition).startswith(f"{self._site.registry_address}/")
+
     def is_missing(self, item: AppRestore) -> bool:
         """Return whether a restore starts tasks with an image that the registry is known not to serve."""
-        image = image_of(item.app.definition)
-        if not (item.starts and self._answers and image.startswith(f"{self._site.registry_address}/")):
+        if not (self._answers and self._pulls(item)):
             return False
-        name = ImageName.parse(image)
+        name = ImageName.parse(image_of(item.app.definition))
         try:
             with Registry.of(self._site) as registry:
                 manifests = manifest_tree(registry.manifest(*name), registry.manifest)

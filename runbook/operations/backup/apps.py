@@ -41,14 +41,12 @@ from runbook.services.marathon.apps import (
     docker_of,
     field_values,
     hosts_of,
-    image_of,
     without_fields,
 )
 from runbook.services.marathon.client import Json, Marathon
 from runbook.services.marathon.completeness import is_complete, with_known_health
 from runbook.services.marathon.deployments import AbsentApp, DeployedApp
 from runbook.services.marathon.own_apps import NAMED, dependency_runs
-from runbook.services.registry.names import ImageName
 from runbook.steps.api import SILENT
 from runbook.store import Backup, BackupWriter
 from runbook.wording import first, plural
@@ -237,10 +235,7 @@ class AppDefinitions(RestorablePart):
             members = [other for name, other in saved.items() if _is_in(name, need)]
             if members and all(other.ran for other in members):  # what did not run then is not needed now
                 require([Precondition(f"{need} runs before {app.id}", partial(dependency_runs, marathon, need))])
-        if images.is_missing(item):
-            image = ImageName.parse(image_of(app.definition))
-            hint = f"push it, or restore it with --images {image}; then restore the app again"
-            raise StepFailed(f"not changed, because the registry does not serve its image {image}", hint)
+        images.require(item)
         now = planner.plan(app, marathon.find(app.id))  # the earlier apps may have taken minutes
         if now is None:
             return
@@ -249,7 +244,12 @@ class AppDefinitions(RestorablePart):
         if now.deletes:
             deletion = AbsentApp(self.site, app.id)
             deletion.verify(marathon, None, deletion.apply(marathon, deletion.foreseen()))
-        applied = step.apply(marathon, Change(now.summary)) if now.sends else None
+        try:
+            applied = step.apply(marathon, Change(now.summary)) if now.sends else None
+        except (ServiceError, StepFailed) as error:
+            if now.deletes:
+                error.message = f"{app.id} is deleted, and its creation failed: {error.message}"
+            raise
         if app.ran:
             step.verify(marathon, None, applied)
 

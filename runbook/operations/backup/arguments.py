@@ -87,6 +87,11 @@ class BackupSource(OperationArguments):
             backup.require([])
         return backup
 
+    def history(self, site: Site) -> list[Backup]:
+        """Return the readable backups among which `last` is chosen, the oldest first. Raises ParameterError."""
+        readable, _ = self.store().backups()
+        return [backup for backup in readable if backup.manifest.site == (self.of_site or site.name)]
+
     def passed_over(self, backup: Backup, parts: Collection[str]) -> list[str]:
         """Return a line for each newer backup with one of `parts` that was not taken as `last`."""
         return self.store().passed_over(backup, parts) if self.backup == "last" else []

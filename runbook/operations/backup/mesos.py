@@ -188,4 +188,9 @@ def _set_quota(leader: MesosMaster, role: str, quota: Json, *, exists: bool) -> 
     if exists:
         leader.endpoint.request("DELETE", f"{QUOTA}/{quote(role)}")
     guarantee = [{"name": name, "type": "SCALAR", "scalar": value} for name, value in quota["guarantees"].items()]
-    leader.endpoint.request("POST", QUOTA, body={"role": role, "guarantee": guarantee, "force": True})
+    try:
+        leader.endpoint.request("POST", QUOTA, body={"role": role, "guarantee": guarantee, "force": True})
+    except ServiceError as error:
+        if exists:
+            error.message = f"the quota of {role} is removed, and setting the saved one failed: {error.message}"
+        raise

@@ -82,6 +82,10 @@ class RegistryPart(RestorablePart):
         if files.unavailable:
             writer.uncovered.append(f"repositories that the registry's catalog may omit: {files.unavailable}")
         absent = expected - inventory.images
+        if files.errors:  # a deletion leaves the directory of the repository
+            hidden = {name for name in absent if name.repository not in files.repositories}
+            failures |= dict.fromkeys(hidden, "its repository may be in a directory that cannot be listed")
+            absent -= hidden
         writer.uncovered += [
             f"image {name}: an app uses it, but the registry lacks it" for name in sorted(absent & used)
         ]

@@ -16,7 +16,7 @@ from runbook.remote.checks import NOT_ANSWERING
 from runbook.secrets import mask
 from runbook.services.registry.client import Registry
 from runbook.services.registry.directory import StoredFiles
-from runbook.services.registry.names import ImageName
+from runbook.services.registry.names import ImageName, is_repository
 from runbook.wording import first
 
 
@@ -51,7 +51,7 @@ class RegistryInventory:
         images = {name for names in registry.map(tags, sorted(repositories | catalog)) for name in names}
         if files.unavailable and (hidden := {name.repository for name in images} - catalog):
             unlisted.setdefault("catalog", f"it omits {first(sorted(hidden), 3)}, and perhaps other repositories")
-        images |= {ImageName(*tag) for tag in files.tags}
+        images |= {ImageName(repository, tag) for repository, tag in files.tags if is_repository(repository)}
         images |= {name for name in expected if name.is_pinned and _exists(registry, files, name)}
         return cls(frozenset(images), unlisted)
 

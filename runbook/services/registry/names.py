@@ -20,7 +20,7 @@ _DIGEST = re.compile(r"sha256:[0-9a-f]{64}|sha384:[0-9a-f]{96}|sha512:[0-9a-f]{1
 
 def repository_name(text: str) -> str:
     """Return `text` if it is a valid repository name (`library/ubuntu`). Raises NameInvalid."""
-    if not _REPOSITORY.fullmatch(text) or len(text) > _REPOSITORY_LENGTH:
+    if not is_repository(text):
         raise NameInvalid(
             f"{text!r} is not a valid repository name",
             "use lower-case letters, digits and single separators (. _ - /), without the address of the registry",
@@ -48,6 +48,11 @@ def digest_name(text: str) -> str:
 def reference_name(text: str) -> str:
     """Return `text` if it is a valid tag or digest. Raises NameInvalid or DigestInvalid."""
     return digest_name(text) if ":" in text else tag_name(text)
+
+
+def is_repository(text: str) -> bool:
+    """Return whether `text` is a valid repository name."""
+    return _REPOSITORY.fullmatch(text) is not None and len(text) <= _REPOSITORY_LENGTH
 
 
 def is_digest(text: str) -> bool:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import json
 import shutil
+import socket
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing
 from http.client import HTTPConnection
@@ -64,9 +65,16 @@ class Daemon:
         path.write_text(f"#!/bin/sh\n{text}\n")
         path.chmod(0o755)
 
-    def restart(self) -> None:
+    def stop(self) -> None:
+        """Kill the registry, and keep its port from being given to another test."""
         self.running.process.kill()
         self.running.process.wait()
+        placeholder = self.stack.enter_context(socket.socket())
+        placeholder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        placeholder.bind(("127.0.0.1", int(self.url.rpartition(":")[2])))
+
+    def restart(self) -> None:
+        self.stop()
         http = {"addr": self.url.removeprefix("http://")}
         self.running = self.stack.enter_context(running(self.binary, self.directory, http=http, **SETTINGS))
 
@@ -303,6 +311,26 @@ def test_dangling_link_hides_no_repository_from_a_backup_or_a_move(daemon: Daemo
         all_tags(registry, StorageDirectory(part(daemon).hosts), ())
 
 
+def test_images_behind_a_dangling_link_are_lacking_and_not_deleted(daemon: Daemon, tmp_path: Path) -> None:
+    whole = saved(part(daemon), tmp_path / "store")
+    with Registry(daemon.url) as registry:
+        registry.delete("a", tags(daemon)["a:1"])
+    shutil.rmtree(daemon.storage / "repositories/team")
+    (daemon.storage / "repositories/team").symlink_to("unmounted")
+    health = saved(part(daemon), tmp_path / "store").manifest.health("registry")
+    assert Store.open(tmp_path / "store").find("last", parts=["registry"]).id == whole.id
+    assert health.lacks.keys() == {"directory repositories", "image team/b:all"}
+
+
+def test_directory_with_an_invalid_name_is_no_repository(daemon: Daemon, tmp_path: Path) -> None:
+    before = tags(daemon)
+    shutil.copytree(daemon.storage / "repositories/a", daemon.storage / "repositories/.snapshot/a")
+    health = saved(part(daemon), tmp_path / "store").manifest.health("registry")
+    assert (health.holds, health.lacks) == (ALL, {})
+    with Registry(daemon.url) as registry:
+        assert all_tags(registry, StorageDirectory(part(daemon).hosts), ()) == before
+
+
 def test_repository_that_the_catalog_omits_is_saved_and_moved(daemon: Daemon, tmp_path: Path) -> None:
     before = tags(daemon)
     shutil.rmtree(daemon.storage / "repositories/a/_layers")
@@ -378,7 +406,6 @@ def test_restart_that_failed_after_the_repair_is_still_planned(daemon: Daemon, t
         restored(part(daemon), backup)
     assert daemon.file(digest(OWN)).read_bytes() == OWN
     assert [request.name for request in part(daemon).plan(backup).requests] == ["recreate-container"]
-    daemon.running.process.kill()
-    daemon.running.process.wait()
+    daemon.stop()
     with pytest.raises(EndpointUnreachable, match="chapter 7"):
         part(daemon).plan(backup)

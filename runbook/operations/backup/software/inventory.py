@@ -62,6 +62,7 @@ closure $(providers $basics | grep -v ' '); minimal=$all
 
 _JAVA = r"""
 java=$(command -v java) && java=$(readlink -f "$java")
+echo "java=$java"
 owners=$(rpm -qf --qf "$full" "${java:-/usr/bin/java}" 2>/dev/null | grep -v ' ')
 [ -n "$owners" ] || owners=$(providers java-headless jre-headless jre | grep -v ' ')
 [ -n "$owners" ] || echo "lacks=Java, which belongs to no package (${java:-it is not in PATH})"
@@ -159,6 +160,7 @@ class HostSoftware:
     needs: for the package of each role, and for `JAVA`: that package, followed by its dependencies.
     zookeeper: its version; `unknown` without a jar; empty if the host has none.
     lacks: what a new host needs and no backup can have. failure: why the rest is incomplete.
+    has_java: whether a Java is in PATH, from a package or not.
     """
 
     needs: Mapping[str, tuple[InstalledPackage, ...]]
@@ -166,6 +168,7 @@ class HostSoftware:
     images: frozenset[UsedImage] = frozenset()
     lacks: tuple[str, ...] = ()
     failure: str = ""
+    has_java: bool = False
 
     @classmethod
     def read(cls, site: Site, host: HostParameters, output: str) -> HostSoftware:
@@ -181,7 +184,8 @@ class HostSoftware:
             lacks.append(f"ZooKeeper's {'jar' if zookeeper else 'zkServer.sh'}, which is not in {site.zookeeper.home}")
         silent = facts(output).get("silent") if site.docker.package in needs else None
         images = frozenset(map(UsedImage.of, values(output, "image")))
-        return cls(needs, zookeeper, images, tuple(lacks), f"Docker does not answer: {silent}" if silent else "")
+        failure = f"Docker does not answer: {silent}" if silent else ""
+        return cls(needs, zookeeper, images, tuple(lacks), failure, any(values(output, "java")))
 
     @property
     def packages(self) -> frozenset[InstalledPackage]:

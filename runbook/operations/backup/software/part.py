@@ -73,6 +73,11 @@ class ClusterSoftware:
             items.add(_JAVA_ITEM)
         return items
 
+    def absent(self, items: set[str]) -> set[str]:
+        """Return those of `items` that no host has. A Java without a package cannot be saved, but is not absent."""
+        has_java = any(software.has_java for software in self.hosts.values())
+        return items - self.items - ({_JAVA_ITEM} if has_java else set())
+
 
 class SoftwarePart(Part):
     """Each package, ZooKeeper and each image in use, once, from a host that has it."""
@@ -92,7 +97,7 @@ class SoftwarePart(Part):
             harvest.take(_ZOOKEEPER_ITEM, holders, partial(save_zookeeper, harvest, self.hosts, version=version))
         for image, holders in cluster.images.items():
             harvest.take(image.item, holders, partial(save_image, harvest, self.hosts, image=image))
-        lost = (_needed(self.site) & harvest.held_before) - cluster.items  # such as after a disk was replaced
+        lost = cluster.absent(_needed(self.site) & harvest.held_before)  # such as after a disk was replaced
         lacks = dict.fromkeys(lost, "found on no host; an earlier backup has it") | cluster.unread | harvest.lacks
         contents = _contents(cluster, writer, lacks)
         writer.add_json(entry_name(CONTENTS), msgspec.to_builtins(contents))
