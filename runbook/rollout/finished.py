@@ -49,13 +49,16 @@ class Finished:
         counts = ", ".join(f"{count} {name.replace('_', ' ')}" for name, count in history.counts.items())
         printed = [row for result in self.results for row in result.get("rows", ())]
         gates = gate_lines(self.directory, history, printed) if history.mode is Mode.PLAN else ()
-        found = [*self._result_lines(width), *self._further_differences(), *self._failures()]
+        failures = [f"{chapter.number} {chapter.outcome}: {reason}" for chapter, reason in self._failures()]
+        found = [*self._result_lines(width), *self._further_differences(), *failures]
         return [*found, *self._limits(), *gates, f"{history.outcome}: {counts}", str(self.directory)]
 
     def data(self) -> dict[str, Any]:
         """Return the same as JSON values. docs/reference/commands.md describes the keys."""
         history = self.history
         gate_keys = ("name", "chapter", "section", "question", "outage", "hosts", "table")
+        failures = history.failures
+        failures += [failure for failure in self._failures() if failure not in failures]
         return {
             "record": str(self.directory),
             "site": history.opened["site"],
@@ -70,7 +73,7 @@ class Finished:
             ],
             "results": self.results,
             "differences": history.differences,
-            "failures": [{"chapter": chapter.number, "reason": reason} for chapter, reason in history.failures],
+            "failures": [{"chapter": chapter.number, "reason": reason} for chapter, reason in failures],
             "limits": self._limits(),
             "notes": history.notes,
             "gates": [{key: gate.get(key) for key in gate_keys} for gate in expected_gates(history.sections)],
@@ -80,13 +83,13 @@ class Finished:
     def _is_operation(self) -> bool:
         return bool((self.history.inputs.get("options") or {}).get("operation"))
 
-    def _failures(self) -> list[str]:
+    def _failures(self) -> list[tuple[ChapterHistory, str]]:
         """Return why the run failed. The progress of an operation has left out all messages, so each is here once."""
         history = self.history
         if not self._is_operation:
-            return [f"{chapter.number} {chapter.outcome}: {reason}" for chapter, reason in history.failures]
+            return history.failures
         return [
-            f"{chapter.number} {chapter.outcome}: {message}"
+            (chapter, message)
             for chapter in history.last_runs
             if chapter.outcome.is_failure
             for message in _messages(chapter, history.hosts)

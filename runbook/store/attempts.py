@@ -19,6 +19,7 @@ class RestoreAttempt(msgspec.Struct, frozen=True):
 
     parts: those that it has begun, each with the names to which it was limited, if any.
     saved: the backups that it made of what it overwrites, the oldest first.
+    ended: those of `parts` that it or a later run has brought to their end.
     """
 
     site: Annotated[str, msgspec.Meta(pattern=r"\A[^/\x00]+\Z")]
@@ -26,6 +27,7 @@ class RestoreAttempt(msgspec.Struct, frozen=True):
     started: Annotated[datetime, msgspec.Meta(tz=True)]
     parts: dict[str, tuple[str, ...]]
     saved: tuple[str, ...] = ()
+    ended: tuple[str, ...] = ()
 
     def path(self, store: StoreDirectory) -> Path:
         """Return its file."""

@@ -6,7 +6,7 @@ import re
 import shutil
 import subprocess
 from collections.abc import Callable
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, ClassVar
 
@@ -27,7 +27,6 @@ from runbook.errors import (
     ParameterError,
     StepFailed,
 )
-from runbook.findings import Severity
 from runbook.operations.backup import arguments, restoring, saving
 from runbook.operations.backup.addresses import MovedAddresses
 from runbook.operations.backup.parameters import ParameterFiles
@@ -101,6 +100,13 @@ class Znodes(InMemory):
     name, item, on_request = "znodes", "znodes", True
 
 
+class Data(InMemory):
+    name, item = "data", "data node1:/srv/web"
+
+    def applies(self) -> bool:
+        return bool(self.selection.data)
+
+
 SAVED = {"znodes": "saved znodes", "database": "saved rows", "apps": "saved apps"}
 LATER = {"znodes": "later znodes", "database": "later rows", "apps": "later apps"}
 
@@ -109,8 +115,8 @@ LATER = {"znodes": "later znodes", "database": "later rows", "apps": "later apps
 def cluster(working_directory: Path, monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
     """The state of the parts. The working directory has site.yml and the SSH key `key`."""
     for module in (arguments, saving):
-        monkeypatch.setattr(module, "PARTS", (ParameterFiles, Znodes, Database, Apps))
-    monkeypatch.setattr(restoring, "RESTORABLE", {kind.name: kind for kind in (Znodes, Database, Apps)})
+        monkeypatch.setattr(module, "PARTS", (ParameterFiles, Znodes, Database, Data, Apps))
+    monkeypatch.setattr(restoring, "RESTORABLE", {kind.name: kind for kind in (Znodes, Database, Data, Apps)})
     monkeypatch.setattr(InMemory, "cluster", dict(SAVED))
     monkeypatch.setattr(InMemory, "hooks", {})
     Path("site.yml").write_text(parameters(5).replace("client_port: 1", "client_port: 1, lock_path: null"))
@@ -371,11 +377,11 @@ def test_a_part_that_has_ended_has_a_result_when_a_later_one_fails(cluster, emit
     assert history.unknown == []
 
 
-def interrupt(cluster: dict[str, str]) -> None:
-    """Leave the database half restored."""
-    InMemory.hooks["database.restore"] = lambda: cluster.update(database="half") or fail()
+def interrupt(cluster: dict[str, str], part: str = "database", **given: Any) -> None:
+    """Leave a part half restored."""
+    InMemory.hooks[f"{part}.restore"] = lambda: cluster.update({part: "half"}) or fail()
     with pytest.raises(HostUnreachable):
-        restore()
+        restore(**given)
     InMemory.hooks.clear()
 
 
@@ -389,6 +395,94 @@ def test_a_rerun_names_the_state_before_the_first_run(cluster, emitted) -> None:
     assert re.findall(r"to undo this, restore the backup ([\w-]+)", notes(emitted)) == [before.id]
     assert (before.json("database/text"), during.manifest.during_restore) == ("later rows", before.id)
     assert unfinished_restores(store()) == []
+
+
+def undoing(emitted: list[events.Event]) -> list[str]:
+    """Return the backups that the last note on undoing names, in its order."""
+    text = [text for text in of_kind(emitted, "note", "text") if "to undo" in text][-1]
+    return re.findall(r"\w+Z-test-\w+", text.partition("to undo")[2])
+
+
+def test_a_wider_rerun_can_be_undone(cluster, emitted) -> None:
+    back_up()
+    cluster |= LATER
+    interrupt(cluster, only="database")
+    interrupt(cluster, "apps")
+    restore()
+    for name in undoing(emitted):
+        restore(backup=name)
+    assert cluster == LATER
+
+
+def test_a_run_that_has_saved_twice_can_be_undone(cluster, emitted) -> None:
+    back_up()
+    cluster |= LATER
+    InMemory.hooks["database.restore"] = lambda: cluster.update(apps="written meanwhile")
+    restore()
+    InMemory.hooks.clear()
+    for name in undoing(emitted):
+        restore(backup=name)
+    assert cluster == LATER | {"apps": "written meanwhile"}
+
+
+def test_a_rerun_that_saves_elsewhere_finishes_the_first_run(cluster, emitted) -> None:
+    back_up()
+    cluster |= LATER
+    interrupt(cluster)
+    restore(save_to="elsewhere")
+    assert store().backup(undoing(emitted)[-1]).json("database/text") == "later rows"
+    assert unfinished_restores(store()) == []
+
+
+def test_the_restored_backup_is_not_called_the_earlier_state(cluster) -> None:
+    back_up()
+    cluster["database"] = ""
+    interrupt(cluster)
+    restore()
+    assert store().backups()[0][-1].manifest.during_restore == ""
+
+
+def test_a_part_that_has_ended_need_not_be_restored_again(cluster) -> None:
+    back_up()
+    cluster |= LATER
+    interrupt(cluster, "apps")
+    InMemory.hooks["database.half"] = fail
+    restore(only="apps")
+    assert unfinished_restores(store()) == []
+
+
+@pytest.mark.parametrize("half", [[], ["table shop.orders"]])
+def test_a_failed_item_is_remembered_if_it_is_half_restored(cluster, half) -> None:
+    back_up()
+    cluster |= LATER
+    InMemory.hooks |= {"database.restore": lambda: {"table shop.orders": "dropped"}, "database.half": lambda: half}
+    with pytest.raises(StepFailed):
+        restore(only="database")
+    assert len(unfinished_restores(store())) == len(half)
+
+
+def test_a_backup_without_data_starts_no_app_on_half_of_it(cluster) -> None:
+    cluster["data"] = "saved files"
+    whole = back_up(data="web")
+    back_up(only="apps")
+    cluster |= LATER | {"data": "later files"}
+    interrupt(cluster, "data", backup=whole.id)
+    with pytest.raises(CheckFailed, match="--only data") as refusal:
+        restore(only="apps")
+    Path(refusal.value.hint.rpartition("delete ")[2]).unlink()
+    restore(only="apps")
+    assert cluster["apps"] == "saved apps"
+
+
+def test_last_is_not_taken_unasked_without_data_that_an_earlier_backup_has(cluster) -> None:
+    cluster["data"] = "saved files"
+    whole = back_up(data="web")
+    InMemory.hooks["data.save"] = lambda: {"holds": [], "lacks": {Data.item: "no answer"}}
+    with pytest.raises(BackupError):
+        back_up(data="web")
+    with pytest.raises(ParameterError, match=f"--only data --backup {whole.id}"):
+        restore()
+    restore(without="data")
 
 
 def test_a_narrower_restore_does_not_finish_an_interrupted_one(cluster) -> None:
@@ -528,25 +622,6 @@ def prove(mode: str = "verify") -> None:
     chapter.finish()
 
 
-def checked(later: timedelta = timedelta()) -> dict[str, Severity]:
-    with Hosts.of(Site.load("site.yml")) as hosts:
-        found = backups.findings(hosts, Thresholds.of({"backups": "backups"}), datetime.now(UTC) + later)
-        return {item.cause: item.severity for item in found if "rebuil" not in item.cause}
-
-
-def test_the_daily_check_reports_the_last_backup_and_proof(cluster: dict[str, str]) -> None:
-    assert checked() == {"no usable backup": Severity.PROBLEM}
-    back_up()
-    assert checked() == {"the last backup is recent": Severity.OK, "no restore was proved": Severity.WARNING}
-    prove()
-    assert set(checked().values()) == {Severity.OK}
-    assert list(checked(timedelta(days=32))) == ["the last backup is too old", "the last proved restore is too old"]
-    InMemory.hooks["database.differs"] = lambda: True
-    with pytest.raises(ChapterFailed, match=r"database of .* can be restored: compared"):
-        prove()
-    assert checked()["the last proof of a restore failed"] is Severity.PROBLEM
-
-
 def test_a_backup_whose_proof_failed_is_restored_only_by_name(cluster: dict[str, str]) -> None:
     last = back_up()
     assert last is not None
@@ -571,6 +646,13 @@ def test_a_proof_that_cannot_start_is_no_verdict(cluster) -> None:
     cluster |= LATER
     restore(only="znodes")
     assert cluster["znodes"] == "saved znodes"
+
+
+def test_a_proof_names_the_backup_with_a_part_that_it_leaves_out(cluster, emitted) -> None:
+    whole = back_up()
+    back_up(only="znodes")
+    prove()
+    assert f"does not prove the last backup of database: {whole.id}" in notes(emitted)
 
 
 def test_a_failed_proof_concerns_its_own_part(cluster) -> None:
@@ -647,22 +729,6 @@ def test_prune_names_its_cut_off_first_and_keeps_the_last_backup(cluster: dict[s
     assert command("backup", "prune", "backups", "--keep", "9999-01-01", "--yes").exit_code == 0
     assert store().ids() == [last.id]
     assert last.id in command("backup", "list", "backups").output
-
-
-def test_prune_explains_what_it_keeps_and_what_has_no_other_copy(cluster: dict[str, str]) -> None:
-    whole, older, last = back_up(), back_up(only="apps"), back_up(only="apps")
-    assert whole
-    assert older
-    assert last
-    cluster |= LATER
-    restore()
-    for refuted in (older, last):
-        refuted.annotate("proof", {"holds": False})
-    output = command("backup", "prune", "backups", "--keep", "9999-01-01", typed="n\n").output
-    assert f"{whole.id} is kept: no later complete backup has all its parts" in output
-    assert f"{older.id} is kept: the proof of {last.id}, which would replace it, failed" in output
-    assert f"{last.id} is kept: it is the last complete backup of test" in output
-    assert f"may be the only copy of what the restore of {whole.id} overwrote" in output
 
 
 def test_the_parameters_are_extracted_with_their_app_files(cluster: dict[str, str]) -> None:

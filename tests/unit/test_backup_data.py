@@ -344,6 +344,10 @@ def test_rerun_continues_after_each_script(
     assert sorted(path.name[:11] for path in second.parent.iterdir()) == ["data", "data.before", "shop", "shop.before"]
 
 
+def test_the_plan_says_how_data_is_undone(part: DataPart, backup: Backup) -> None:
+    assert "move DIRECTORY.before-restore-TIME back" in part.plan(backup).notes[-1]
+
+
 def test_half_a_switch_is_no_backup(part: DataPart, second: Path, backup: Backup, fleet: Fleet, tmp_path: Path) -> None:
     (second / "orders").write_text("later")
     fleet["node2"].program("mv", f'[ "$1" = -nT ] && exec {shutil.which("mv")} "$@"')

@@ -103,6 +103,8 @@ class DataPart(RestorablePart):
                 switched.append(target)
             elif target.state["staged"] == "yes":
                 notes.append(f"{directory.staged} is left from an interrupted restore, and can be removed")
+        if any(target.state["kind"] != "absent" for target in replaced):
+            notes.append("no backup undoes a restore of data: stop the app and move DIRECTORY.before-restore-TIME back")
         question = "put the saved data in place; what is there becomes DIRECTORY.before-restore-TIME"
         table = pd.DataFrame(rows, columns=["host", "directory", "app", "change"])
         requests = (GateRequest(RESTORE_DATA, question, table),) if rows else ()

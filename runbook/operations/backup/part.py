@@ -24,7 +24,7 @@ class Difference:
 
     subject: the item, named as in `Part.save`.
     overwrites: whether something is lost by the change, which must be saved first.
-    waits: nothing is written; the restore only waits until the difference is gone.
+    waits: its row does not count as a change: the restore only waits for it, or a step records the change itself.
     unreadable: what is overwritten cannot be saved first, such as a corrupt table. The restore asks at a gate.
     obstacle: why this item cannot be restored, and what to do. It fails alone, and `restore` leaves it as it is.
     """

@@ -73,7 +73,10 @@ class RestoreRun:
         for part in self.parts:
             # With several parts, the others have taken time since this one was planned.
             plan = plans[part] if len(plans) == 1 else self._cleared([part])[part]
-            failed += self._restore(part, plan)
+            left = self._restore(part, plan)
+            if not left or self._is_whole(part).holds:
+                self.undo.end_part(part.name)
+            failed += left
         self.undo.end()
         if failed:
             hint = "all else is restored; fix the causes above, and restore again"
@@ -124,15 +127,22 @@ class RestoreRun:
     def _is_whole(self, part: RestorablePart) -> CheckOutcome:
         """Ask the cluster. If it does not answer, the store decides: a dead host must not keep all apps away."""
         hint = f"finish its restore first: --only {part.name}"
+        if not (part.applies() or part.name in self.backup.manifest.parts):
+            return self._has_ended(part, "this backup does not show where it is", hint)
         try:
             items = part.half_restored(self.backup)
         except FATAL:
             raise
         except RunbookError as error:
-            if self.undo.is_interrupted(part.name):
-                return CheckOutcome(False, f"its restore was interrupted, and {error.message}", hint=hint)
-            return CheckOutcome(True, f"no interrupted restore is noted; it could not be asked: {error.message}")
+            return self._has_ended(part, error.message, hint)
         return CheckOutcome(not items, f"half restored: {first(list(items), 5) or 'nothing'}", hint=hint)
+
+    def _has_ended(self, part: RestorablePart, cause: str, hint: str) -> CheckOutcome:
+        """Ask the store about a part that cannot be examined because of `cause`."""
+        if paths := self.undo.unfinished(part.name):
+            hint = f"{hint}; if that is impossible, and apps may start all the same, delete {' '.join(map(str, paths))}"
+            return CheckOutcome(False, f"its restore was interrupted, and {cause}", hint=hint)
+        return CheckOutcome(True, f"no interrupted restore is noted; it could not be asked: {cause}")
 
     def _ask(self, plans: Plans) -> bool:
         """Ask at the gates that this run has not passed, or in a plan record them. Return whether there were any."""
@@ -188,7 +198,7 @@ class RestoreRun:
 
 
 def _record(part: RestorablePart, differences: Sequence[Difference], status: Status) -> None:
-    """Record each difference with a status, or that the part has none. What was only awaited is not `changed`."""
+    """Record each difference with a status, or that the part has none. One that `waits` is not `changed`."""
     for item in differences:
         own = Status.OK if item.waits and status is Status.CHANGED else status
         summary = item.summary

@@ -21,6 +21,7 @@ from runbook.operations.backup.undo import Undo, interrupted
 from runbook.operations.operation import Operation
 from runbook.remote.modes import Mode
 from runbook.site.arguments import HostNames, Metavar, Names
+from runbook.store.choosing import last
 from runbook.store.proofs import proofs_of, refuted
 from runbook.views.tables import Table
 
@@ -99,17 +100,32 @@ class Restore(Operation):
         self._checked: list[RestorablePart] | BackupError | None = None
 
     def _refuse_doubtful_last(self, parts: Set[str]) -> None:
-        """Raise ParameterError if the proof of one of `parts` failed, or if it may have been saved half restored."""
+        """Raise ParameterError if one of `parts` failed its proof, lacks data, or may be saved half restored."""
         backup = self._backup
         if differing := sorted(parts & refuted(backup)):
             hint = f"name another one from `runbook backup list`, or this one all the same: --backup {backup.id}"
             refuse("backup", f"the last backup is {backup.id}, and its proof failed for {', '.join(differing)}", hint)
+        if "data" in parts - self._selection.named:
+            self._refuse_lacking_data()
         with about("directory"):
-            attempts = interrupted(self._save_to, self.site, parts)
+            attempts = interrupted(self._save_to, backup, self.site, parts)
         if attempts and attempts[0].started < backup.manifest.started and backup.manifest.site == self.site.name:
             message = f"the last backup is {backup.id}, which was made after a restore was interrupted"
             hint = f"finish that restore with --backup {attempts[0].backup}, or take this one: --backup {backup.id}"
             refuse("backup", message, hint)
+
+    def _refuse_lacking_data(self) -> None:
+        """Data that is not named does not count for `last`, yet no app may start without what another backup has."""
+        manifest = self._backup.manifest
+        if not manifest.health("data").lacks:
+            return
+        other = last(self.arguments.history(self.site), ["data"], {})
+        if other and other.id != manifest.id:
+            hint = (
+                f"restore --only data --backup {other.id}, then the rest with --without data; "
+                f"or take this one all the same: --backup {manifest.id}"
+            )
+            refuse("backup", f"the last backup is {manifest.id}; its data: {manifest.shortcomings['data']}", hint)
 
     @section("1", "The backup")
     def contents(self) -> Table:
@@ -152,16 +168,17 @@ class Restore(Operation):
         for text in self.arguments.passed_over(self._backup, names):
             note(text)
         undo = Undo(self._save_to, self.site, self._backup, self._selection, names)
-        run = RestoreRun(self, self._backup, parts, undo, self._stateful())
+        run = RestoreRun(self, self._backup, parts, undo, self._stateful(undo))
         if self.mode is Mode.APPLY:
             run.apply()
         else:
             run.show()
         return self.changes()
 
-    def _stateful(self) -> list[RestorablePart]:
+    def _stateful(self, undo: Undo) -> list[RestorablePart]:
         """Return the parts with the state on which apps start, whether they are restored or not."""
         parts = (
             kind(self.hosts(), BackupSelection()) for name, kind in RESTORABLE.items() if name in ("database", "data")
         )
-        return [part for part in parts if part.applies() or part.name in self._backup.manifest.parts]
+        saved = self._backup.manifest.parts
+        return [part for part in parts if part.applies() or part.name in saved or undo.unfinished(part.name)]

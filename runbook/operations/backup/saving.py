@@ -208,10 +208,11 @@ class ProveBackup(Operation):
         super().configure(*values, **given)
         self._kinds = [kind for kind in PARTS if kind.prove is not Part.prove]
         # The parts without a proof do not count for `last`: a dead host must not keep a new dump from being proved.
-        backups = self.arguments.store().readable(self.arguments.of_site or self.site.name)
+        backups = self.arguments.history(self.site)
         newest = {kind.name: backup for kind in self._kinds if (backup := last(backups, [kind.name], {}))}
         by_date = sorted(newest, key=lambda name: newest[name].manifest.started)
         self._backup = self.arguments.find(self.site, by_date[-1:])
+        self._newest = newest if self.arguments.backup == "last" else {}
 
     @section("1", "Load into scratch servers, and compare")
     def prove(self) -> Table:
@@ -223,6 +224,9 @@ class ProveBackup(Operation):
         kinds = [kind for kind in self._kinds if kind.name in backup.manifest.parts]
         for text in self.arguments.passed_over(backup, [kind.name for kind in self._kinds]):
             note(text)
+        for name, other in self._newest.items():
+            if other.id != backup.id:
+                note(f"this run does not prove the last backup of {name}: {other.id}")
         if self.mode is Mode.PLAN:
             backup.require()
             note(f"backup {backup.id} is intact; a plan starts no scratch server")

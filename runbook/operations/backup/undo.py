@@ -26,10 +26,19 @@ RESTORE_UNSAVED = "restore-unsaved"
 Plans = Mapping[RestorablePart, RestorePlan]
 
 
-def interrupted(root: Path, site: Site, parts: Collection[str]) -> list[RestoreAttempt]:
+def interrupted(root: Path, backup: Backup, site: Site, parts: Collection[str]) -> list[RestoreAttempt]:
     """Return the unfinished restores of a site that have begun one of these parts. Raises BackupError."""
-    attempts = unfinished_restores(Store(root))
-    return [attempt for attempt in attempts if attempt.site == site.name and attempt.parts.keys() & set(parts)]
+    return [attempt for _, attempt in _noted(root, backup, site) if attempt.parts.keys() & set(parts)]
+
+
+def _noted(root: Path, backup: Backup, site: Site) -> list[tuple[Path, RestoreAttempt]]:
+    """Return the unfinished restores of a site, each after its store, the oldest first.
+
+    The store of `backup` counts too: when its disk is full, only the rerun has --save-to.
+    """
+    places = {root.resolve(), backup.blobs.root.resolve()}
+    noted = [(place, item) for place in places for item in unfinished_restores(Store(place)) if item.site == site.name]
+    return sorted(noted, key=lambda pair: pair[1].started)
 
 
 class Undo:
@@ -42,12 +51,11 @@ class Undo:
         self._site = site
         self._backup = backup
         self._selection = selection
-        self._parts = parts
-        self._earlier = interrupted(root, site, parts)
+        self._earlier = interrupted(root, backup, site, parts)
         self._attempt = RestoreAttempt(site.name, backup.id, datetime.now(UTC), {})
         self._tried: set[tuple[str, str, str, str]] = set()
         self._unsaved: dict[str, dict[str, str]] = {}  # by part, the reason for each item
-        self._is_writable = True
+        self._unwritable: set[Path] = set()
 
     def name_earlier_state(self) -> None:
         """If this run follows an interrupted one, record which backup has the state from before both."""
@@ -60,9 +68,13 @@ class Undo:
         else:
             note(f"{text}; it had nothing to save first")
 
-    def is_interrupted(self, part: str) -> bool:
-        """Return whether a restore has begun a part and has not ended. Raises BackupError."""
-        return bool(interrupted(self._root, self._site, [part]))
+    def unfinished(self, part: str) -> list[Path]:
+        """Return the file of each restore that has begun a part and has not ended it. Raises BackupError."""
+        return [
+            attempt.path(Store(root))
+            for root, attempt in _noted(self._root, self._backup, self._site)
+            if part in attempt.parts and part not in attempt.ended
+        ]
 
     def requests(self, part: RestorablePart, plan: RestorePlan) -> list[GateRequest]:
         """Return the questions for what a plan overwrites without a copy: as the plan knew, and as `save` found."""
@@ -91,28 +103,43 @@ class Undo:
         if not saved.manifest.parts:
             return True
         self._attempt = replace(self._attempt, saved=(*self._attempt.saved, saved.id))
+        self._name_copies(saved)
+        return True
+
+    def _name_copies(self, saved: Backup) -> None:
+        """Record the order of undoing. A copy has only what was about to change, and the first run's must win."""
+        attempts = (self._attempt, *reversed(self._earlier))
+        order = ", then ".join(name for attempt in attempts for name in attempt.saved)
         if self._earlier:
             note(f"what this run overwrites is saved in {self._root} as {saved.id}; it may be half restored")
+            note(f"if more is overwritten than the first run has saved: to undo all of it, restore {order}")
         else:
-            note(f"what is overwritten is saved in {self._root}; to undo this, restore the backup {saved.id}")
-        return True
+            note(f"what is overwritten is saved in {self._root}; to undo this, restore the backup {order}")
 
     def begin(self, part: str) -> None:
         """Remember, until `end`, that a part is being changed."""
         parts = self._attempt.parts | {part: self._selection.within.get(part, ())}
         self._attempt = replace(self._attempt, parts=parts)
-        self._keep(self._attempt)
+        self._keep(self._root, self._attempt)
+
+    def end_part(self, part: str) -> None:
+        """Remember that a part is not half restored by this run, nor by earlier ones whose selection it covers."""
+        self._attempt = replace(self._attempt, ended=(*self._attempt.ended, part))
+        for root, attempt in _noted(self._root, self._backup, self._site):
+            if part in attempt.parts and part not in attempt.ended and self._completes(part, attempt.parts[part]):
+                self._keep(root, replace(attempt, ended=(*attempt.ended, part)))
 
     def end(self) -> None:
-        """Forget this run, and those parts of earlier ones that it has completed."""
-        for attempt in (*self._earlier, self._attempt):
-            left = {part: names for part, names in attempt.parts.items() if not self._completes(part, names)}
-            if left != attempt.parts:
-                self._keep(replace(attempt, parts=left))
+        """Forget the parts that this run has ended, and a run that it continues if all parts of that have ended."""
+        for root, attempt in _noted(self._root, self._backup, self._site):
+            done = set(attempt.ended) & set(self._attempt.ended)
+            if done or attempt.backup == self._backup.id:
+                left = {part: names for part, names in attempt.parts.items() if part not in done}
+                self._keep(root, replace(attempt, parts=left if left.keys() - attempt.ended else {}))
 
     def _completes(self, part: str, names: Collection[str]) -> bool:
         if part not in self._selection.within:
-            return part in self._parts
+            return True
         return bool(names) and set(names) <= set(self._selection.within[part])
 
     def _untried(self, part: RestorablePart, plan: RestorePlan) -> list[Difference]:
@@ -126,20 +153,21 @@ class Undo:
             with Store.create(self._root).writer(self._site.name, recipients) as writer:
                 writer.before_restore = self._backup.id
                 if self._earlier:
-                    writer.during_restore = next(iter(self._earlier[0].saved), self._earlier[0].backup)
+                    writer.during_restore = next(iter(self._earlier[0].saved), "")
                 return save_parts(writer, self._site, savers, record, unsaved=Status.SKIPPED)
         except BackupError as error:
             message = f"what the restore overwrites cannot be saved: {error.message}"
-            raise BackupError(message, f"name another directory with --save-to, or {error.hint}") from error
+            hint = f"name another directory with --save-to, or {error.hint or 'fix the cause'}"
+            raise BackupError(message, hint) from error
 
-    def _keep(self, attempt: RestoreAttempt) -> None:
+    def _keep(self, root: Path, attempt: RestoreAttempt) -> None:
         """Write an attempt. A restore that overwrites nothing must work from a read-only directory too."""
-        if not self._is_writable:
+        if root in self._unwritable:
             return
         try:
-            attempt.keep(Store.create(self._root))
+            attempt.keep(Store.create(root))
         except (BackupError, RecordError) as error:
-            self._is_writable = False
+            self._unwritable.add(root)
             note(f"a later run will not know whether this restore has ended: {error.message}")
 
 
