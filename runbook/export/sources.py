@@ -204,6 +204,8 @@ def _of_backup(path: Path, identities: Sequence[Path]) -> SourceContent:
     for name, host in backup.json("hosts.json").items() if "hosts.json" in backup.manifest.entries else ():
         content.old_hosts.update(filter(None, (name, host["address"], host.get("ip"))))
     content.notes += [f"not in the backup: {text}" for text in backup.manifest.uncovered if "pod" in text]
+    if is_store:
+        content.notes += store.passed_over(backup, ["apps"])
     return content
 
 

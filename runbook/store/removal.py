@@ -27,7 +27,7 @@ def remove(store: StoreDirectory, names: Collection[str], losing: Mapping[str, C
         _require_removable(name, retention, losing.get(name, ()))
     kept = [backup for backup in readable if backup.id not in names]
     for name in damaged:  # the error may be temporary, and its files may be intact
-        if not _is_followed(name, kept):
+        if not _is_followed(name, readable):
             hint = f"make another one first, or delete {store.root / 'backups' / name} yourself"
             raise BackupError(f"{name} cannot be read, and may be the last complete backup of its site", hint)
     needed = [backup for backup in kept if backup.id in retention.protected or backup.id in retention.last_copies]
@@ -44,12 +44,14 @@ def _require_removable(name: str, retention: Retention, losing: Collection[str])
 
 
 def _is_followed(name: str, others: Sequence[Backup]) -> bool:
-    """Return whether one of `others` is a later complete backup of the site in a name. False if it names no site."""
+    """Return whether `others` have a later whole copy of each part of the site in a name. False if it names none."""
     match = BACKUP_NAME.fullmatch(name)
     if match is None:
         return False
-    of_site = (other.manifest for other in others if other.manifest.site == match["site"])
-    return any(f"{manifest.started:{TIME}}" > match["time"] and manifest.is_regular for manifest in of_site)
+    routine = [other.manifest for other in others if other.manifest.site == match["site"] and other.manifest.is_routine]
+    later = [manifest for manifest in routine if f"{manifest.started:{TIME}}" > match["time"]]
+    whole = {part for manifest in later for part in manifest.parts if manifest.health(part).is_whole}
+    return bool(later) and all(whole.issuperset(manifest.attempted) for manifest in routine)
 
 
 def _require_intact(backups: Sequence[Backup]) -> None:

@@ -520,7 +520,8 @@ def test_a_dead_host_hides_no_newer_dump(cluster, emitted) -> None:
     with pytest.raises(BackupError):
         back_up()
     restore("plan")
-    assert f"passed over the newer backup {store().backups()[0][-1].id}" in notes(emitted)
+    back_up("verify")
+    assert notes(emitted).count(f"passed over the newer backup {store().backups()[0][-1].id}") == 2
     cluster["database"] = ""
     restore(only="database")
     assert cluster["database"] == "newer rows"

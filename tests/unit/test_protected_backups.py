@@ -194,12 +194,13 @@ def test_a_renamed_backup_keeps_its_files(store: Store) -> None:
 def test_an_unreadable_backup_is_removed_only_after_a_later_one(store: Store) -> None:
     _, last, _ = (made(store, days, database=WHOLE) for days in (3, 2, -400))
     (last.directory / "manifest.dsse.json").unlink()
+    made(store, 1.5, apps={})
     with pytest.raises(BackupError, match="may be the last complete backup"):
         store.remove([last.id])
     assert last.faults() == {}
     made(store, 1, database=WHOLE)
     store.remove([last.id])
-    assert (len(store.ids()), store.backups()[1]) == (3, {})
+    assert (len(store.ids()), store.backups()[1]) == (4, {})
 
 
 @pytest.mark.parametrize(("app", "holds"), [("/wiki", True), ("/shop", False)])

@@ -179,7 +179,10 @@ class BackUp(Operation):
             record_failure("backup", f"save {part.name}", error)
 
     def _is_intact(self) -> CheckOutcome:
-        backup = Store.open(self._root).find("last", self.site.name, self._chosen)
+        store = Store.open(self._root)
+        backup = store.find("last", self.site.name, self._chosen)
+        for text in store.passed_over(backup, self._chosen):
+            note(text)
         if partial := [name for name in self._chosen if name in backup.manifest.shortcomings]:
             text = f"{backup.id} is partial in {', '.join(partial)}"
             return CheckOutcome(False, text, hint="make a new backup", final=True)
