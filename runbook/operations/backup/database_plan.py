@@ -17,6 +17,7 @@ from runbook.remote.gate_request import GateRequest
 from runbook.services.mysql.accounts import Accounts, read_accounts
 from runbook.services.mysql.catalog import INVALID, list_items, server_version
 from runbook.services.mysql.console import SqlConsole
+from runbook.services.mysql.definitions import is_same_view
 from runbook.services.mysql.items import UNFINISHED, ItemState, ItemStates, RowSum, SqlItem
 from runbook.services.mysql.leftovers import RestoreLeftovers
 from runbook.wording import first
@@ -96,6 +97,8 @@ class DatabaseComparison:
         for item, state in self._current.items():
             if item in self._chosen or item in self._wanted or state.owner in self._wanted:
                 reader.read(console, state, saved.measure)
+        invalid = (item for item, state in self._current.items() if state.problem == INVALID and item in self._wanted)
+        self._unedited_views = {item for item in invalid if is_same_view(console, self._wanted[item])}
         self._accounts = {} if selection.databases or selection.tables else saved.accounts
         self._existing, self._unread = read_accounts(console) if self._accounts else ({}, {})
 
@@ -108,6 +111,7 @@ class DatabaseComparison:
         extra = (item for item in self._chosen - self._wanted.keys() if item.kind != "database")
         changes |= dict.fromkeys(extra, "not in the backup")
         triggers = self._affected_triggers(changes)
+        changes |= {item: "its table is unreadable" for item in triggers - changes.keys() if self._is_lost(item)}
         touched = {*changes, *triggers}
         created = {
             item: state
@@ -176,9 +180,14 @@ class DatabaseComparison:
         }
 
     def _difference(self, item: SqlItem, text: str) -> Difference:
+        return Difference("mysql", str(item), text, overwrites=item in self._current, unreadable=self._is_lost(item))
+
+    def _is_lost(self, item: SqlItem) -> bool:
+        """Return whether no backup will have the present item. A trigger is saved only with its table."""
         current = self._current.get(item)
-        unreadable = current is not None and current.problem not in ("", INVALID)
-        return Difference("mysql", str(item), text, overwrites=current is not None, unreadable=unreadable)
+        if current is None or item in self._unedited_views:
+            return False
+        return bool(current.problem or self._current.get(current.owner, current).problem)
 
     def _is_incomplete(self, account: str) -> bool:
         exists = account in self._existing or account in self._unread

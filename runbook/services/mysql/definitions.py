@@ -56,6 +56,17 @@ def read_definition(console: SqlConsole, state: ItemState) -> None:
         state.statement = _COLUMN.sub(lambda column: _exact(console, state, column), state.statement)
 
 
+def is_same_view(console: SqlConsole, saved: ItemState) -> bool:
+    """Return whether a view, even an invalid one, is known to have the saved definition."""
+    present = ItemState(saved.item)
+    try:
+        read_definition(console, present)
+    except SqlFailed:
+        return False
+    database = f"{identifier(saved.item.database)}."  # an invalid view is printed with it
+    return present.statement.replace(database, "") == saved.statement.replace(database, "")
+
+
 def define(state: ItemState, statement: str) -> None:
     """Set the statement of an item from what SHOW CREATE has printed."""
     if state.item.kind != "table":

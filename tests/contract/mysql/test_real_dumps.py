@@ -6,6 +6,7 @@ otherwise run on 5.7 alone, and one that crashes the server.
 
 from __future__ import annotations
 
+import hashlib
 import json
 import os
 import shutil
@@ -359,7 +360,7 @@ def test_damaged_files_fail_alone_and_are_restored(bench: Bench) -> None:
     assert summary["lacks"].keys() - {"view shop.names"} == {"table shop.item", "table shop.old"}
     assert "table shop.sale" in summary["holds"]
     plan = restored(bench.part(), backup)
-    assert [item.subject for item in plan.differences if item.unreadable] == sorted(summary["lacks"])
+    assert {item.subject for item in plan.differences if item.unreadable} == {*summary["lacks"], "view shop.names"}
     assert bench.changed_since(before) == {}
     assert bench.part().compare(partial) == ()
 
@@ -480,3 +481,37 @@ def test_refusals_name_their_cause_and_no_value(bench: Bench) -> None:
     bench.host.program("df", "echo disk 9 9 0")
     [room] = bench.part().preconditions(backup, bench.part().plan(backup))
     assert not room.probe().holds
+
+
+@on_5_7
+def test_plan_names_the_trigger_that_is_lost_with_an_unreadable_table(bench: Bench) -> None:
+    bench.sql("CREATE TRIGGER shop.priced BEFORE INSERT ON shop.sale FOR EACH ROW SET NEW.price = 1")
+    before, backup = bench.contents(), bench.save()
+    bench.sql("SET foreign_key_checks = 0", "ALTER TABLE shop.sale DISCARD TABLESPACE")
+    lacks = sorted(bench.save().manifest.parts["database"]["lacks"])
+    assert lacks == ["table shop.sale", "trigger shop.priced"]
+    assert [item.subject for item in restored(bench.part(), backup).differences if item.unreadable] == lacks
+    assert bench.changed_since(before) == {}
+
+
+def test_invalid_view_counts_as_unsaved_unless_the_backup_has_its_definition(bench: Bench) -> None:
+    bench.sql("USE shop", "CREATE VIEW same AS SELECT price FROM sale", "CREATE VIEW edited AS SELECT item FROM sale")
+    backup = bench.save()
+    bench.sql(
+        "USE shop",
+        "ALTER VIEW edited AS SELECT price FROM sale",
+        "CREATE VIEW later AS SELECT price FROM sale",
+        "DROP TABLE sale",
+    )
+    unsaved = [item.subject for item in bench.part().plan(backup).differences if item.unreadable]
+    assert unsaved == ["view shop.edited", "view shop.later"]
+
+
+@pytest.mark.parametrize("flavor", ["5.7"], indirect=True)
+def test_digests_of_format_2_stay_the_same(bench: Bench) -> None:
+    """Stored backups have these digests and checksums. If they are computed in another way, all of those differ."""
+    bench.sql("SET time_zone = '+00:00'", "ALTER EVENT shop.tidy ON SCHEDULE EVERY 1 DAY STARTS '2016-05-01'")
+    items = bench.save().json("database/catalog.json")["items"]
+    facts = sorted([state[key] for key in ("item", "described", "printed", "total")] for state in items)
+    digest = hashlib.sha256(json.dumps(facts, sort_keys=True).encode()).hexdigest()
+    assert digest == "d50457323c61f798532d16eee1bf8c3712d7e6c59319965e916c6df916892431", facts
