@@ -139,6 +139,9 @@ def operator(backed_up: Path, site: Site, tmp_path: Path) -> Iterator[Operator]:
 @pytest.mark.parametrize("column", COLUMNS)
 def test_all_parts_come_back(scene: Scene, operator: Operator, column: str) -> None:
     damage(scene, column)
+    if column == "corrupt":
+        assert operator.restore("--yes").refused(f"locks {BACK}.*cancel it in Marathon")
+        scene["apps"].cancel_deployments()
     assert operator.restore("--yes").status == 0
     assert scene.read() == scene.saved
 

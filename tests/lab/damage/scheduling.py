@@ -75,6 +75,10 @@ class Apps(Target):
         self.add_a_field()
         _send(self.cluster, "marathon", "PUT", f"/v2/apps{BACK}", {"constraints": [["hostname", "CLUSTER", "nowhere"]]})
 
+    def cancel_deployments(self) -> None:
+        for deployment in self.all()[BACK]["deployments"]:
+            _send(self.cluster, "marathon", "DELETE", f"/v2/deployments/{deployment['id']}?force=true")
+
     def has_one_app_back(self) -> bool:
         apps = self.all()
         return [apps[name]["env"]["RELEASE"] for name in (BACK, FRONT)] == ["saved", "later"]
