@@ -10,6 +10,8 @@ from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 
+import pyrage
+
 from rehearsal.waiting import until
 
 from . import backups, journal
@@ -19,7 +21,7 @@ from .schedule import HOSTS, Command, Parameters, Scale
 
 LIMIT = 1200.0
 """Seconds after which a command counts as hanging, and is killed."""
-STORE = "backups"
+STORE, IDENTITY, RECIPIENT = "backups", "identity.txt", "recipient.txt"
 
 
 def words(command: Command, site: str, record: str) -> list[str]:
@@ -29,9 +31,15 @@ def words(command: Command, site: str, record: str) -> list[str]:
         mode = ["--mode", command.mode] * (command.follows == "--retry-failed")
         return ["rollout", command.follows, record, *mode, *approvals]
     if command.operation == "backup":
-        return ["backup", "make", site, "--to", STORE, "--unencrypted", "--only", ",".join(command.parts)]
+        return ["backup", "make", site, "--to", STORE, "--recipient", RECIPIENT, "--only", ",".join(command.parts)]
     if command.operation == "restore":
-        selection = {"--from": (STORE,), "--apps": command.apps, "--images": command.images}
+        selection = {
+            "--from": (STORE,),
+            "--identity": (IDENTITY,),
+            "--apps": command.apps,
+            "--images": command.images,
+            "--databases": command.databases,
+        }
         given = [word for name, values in selection.items() if values for word in (name, ",".join(values))]
         return [
             "restore",
@@ -69,6 +77,10 @@ class Product:
         self._outputs.mkdir()
         (directory / "logs").mkdir()
         (directory / "notebooks").symlink_to(checkout / "notebooks")
+        self._key = pyrage.x25519.Identity.generate()
+        (directory / IDENTITY).touch(mode=0o600)
+        (directory / IDENTITY).write_text(f"{self._key}\n")
+        (directory / RECIPIENT).write_text(f"{self._key.to_public()}\n")
         self._count, self._record = 0, ""
         self._has_approve = "--approve" in self._output("rollout", "--help").stdout
 
@@ -134,7 +146,8 @@ class Product:
 
     def _snapshot(self, command: Command) -> Snapshot:
         uses_store = command.operation in ("backup", "restore")
-        return replace(self._cluster.snapshot(), backups=backups.read(self._directory / STORE) if uses_store else {})
+        saved = backups.read(self._directory / STORE, self._key) if uses_store else {}
+        return replace(self._cluster.snapshot(), backups=saved)
 
     def _prepare(self, command: Command, parameters: Parameters) -> tuple[Command, list[str]]:
         """Write the parameter file. Return the command as this version can run it, and its arguments."""

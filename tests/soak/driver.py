@@ -17,7 +17,7 @@ from .faults import Faults
 from .judge import Violation, judge
 from .observations import Observations, Run
 from .observer import Observer
-from .schedule import HOSTS, Command, Fault, Heal, Parameters, Push, Round, Scale
+from .schedule import HOSTS, Command, Fault, Heal, Parameters, Push, Round, Scale, StopWriter
 
 RECOVERY = 90.0
 """Seconds in which a cluster without faults becomes whole by itself: a session, a restart by systemd, an election."""
@@ -86,9 +86,13 @@ class Driver:
                     case Push():
                         self._say(f"  somebody pushes the tag {action.tag}")
                         self._faults.push(action)
+                    case StopWriter():
+                        self._say("  the writer of MySQL is stopped")
+                        self._observer.paused.add("mysql")
                     case Command():
                         self._run(action, current.parameters)
         finally:
+            self._observer.paused.clear()
             self._faults.heal()
         if defect := self._wait_until_whole():
             self._say(f"  repair: {defect}")
@@ -117,7 +121,11 @@ class Driver:
 
     def _run(self, command: Command, parameters: Parameters, duty: str = "") -> Run:
         self._observer.catch_up()
+        rows = self._observer.rows() if command.operation == "restore" else None
         run = self._product.run(self._number, command, parameters, self._announce)
+        if command.operation == "restore":
+            before, after = replace(run.before, rows=rows), replace(run.after, rows=self._observer.rows())
+            run = replace(run, before=before, after=after)
         self._observer.catch_up()
         self.seen.runs.append(run := replace(run, end=time.time(), duty=duty))
         self._say(f"    {report.result(run)}")

@@ -10,7 +10,7 @@ import json
 import math
 import re
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 
 from .observations import Daemon, Event, Injection, Life, Observations, Run, Saved, Snapshot, Task
@@ -61,11 +61,28 @@ def rule(check: Callable[[Observations], Findings]) -> Callable[[Observations], 
 @rule
 def acknowledged_writes_stay(seen: Observations) -> Findings:
     for reading in seen.readings:
-        present = {number for first, last in reading.runs for number in range(first, last + 1)}
-        lost = [n for n, time in seen.writes[reading.store].items() if time < reading.time and n not in present]
+        lost = _due(seen, reading.store, reading.time) - _numbers(reading.runs)
         if lost:
             text = f"{reading.store} on {reading.source} lacks {len(lost)} acknowledged writes, from number {min(lost)}"
             yield reading.time, text
+
+
+def _due(seen: Observations, store: str, moment: float) -> set[int]:
+    """Return the numbers that a store must have at a moment."""
+    numbers = {number for number, time in seen.writes[store].items() if time < moment}
+    return numbers.difference(
+        *(rolled_back(seen, run) for run in seen.runs if store == STATEFUL and run.begin < moment)
+    )
+
+
+def rolled_back(seen: Observations, run: Run) -> set[int]:
+    """Return the rows that a restore removed with approval: a gate named the table, and its backup lacks them."""
+    gates = run.having("gate", name="restore-database", answer="approved")
+    is_approved = any(seen.name in json.dumps(gate["table"]) for gate in gates)
+    if not (is_approved and run.command.databases and run.command.mode == "apply" and (source := _source(run))):
+        return set()
+    written = {number for number, time in seen.writes[STATEFUL].items() if time < run.end}
+    return written - _rows(seen, source) - _numbers(run.after.rows)
 
 
 @rule
@@ -290,6 +307,15 @@ def backups_stay_intact(seen: Observations) -> Findings:
 
 
 @rule
+def backups_are_encrypted(seen: Observations) -> Findings:
+    """So are those that a restore makes."""
+    for run in seen.runs:
+        for name, saved in _made(run).items():
+            if saved.unencrypted:
+                yield run.end, f"backup {name} has files that are not encrypted: {', '.join(saved.unencrypted)}"
+
+
+@rule
 def complete_backups_have_everything(seen: Observations) -> Findings:
     """A backup succeeds if and only if it leaves a complete one, which has what the cluster had all the while."""
     for run in seen.runs:
@@ -305,8 +331,7 @@ def complete_backups_have_everything(seen: Observations) -> Findings:
             before, after, has = _contents(seen, run, run.before), _contents(seen, run, run.after), _held(saved)
             lacking += [what for what, value in before.items() if after.get(what) == value != has.get(what)]
             if "database" in saved.parts:
-                rows = {n for first, last in (saved.rows or {}).get(seen.name, ()) for n in range(first, last + 1)}
-                lost = [n for n, time in seen.writes["mysql"].items() if time < run.begin and n not in rows]
+                lost = _due(seen, STATEFUL, run.begin) - _rows(seen, saved)
                 lacking += [f"{len(lost)} acknowledged rows"] if lost else []
             if lacking:
                 yield run.end, f"backup {name} is complete, but lacks {', '.join(lacking)}"
@@ -314,7 +339,7 @@ def complete_backups_have_everything(seen: Observations) -> Findings:
 
 @rule
 def restores_are_done(seen: Observations) -> Findings:
-    """After exit status 0 of an apply or verify, the selected apps and tags are those of the last complete backup."""
+    """After exit status 0 of an apply or verify, the selected apps and tags are those of the last backup of them."""
     for run in seen.runs:
         if run.command.operation == "restore" and run.command.mode != "plan" and run.status == 0:
             source, now = _held(_source(run) or Saved()), _contents(seen, run, run.after)
@@ -340,13 +365,42 @@ def overwritten_is_saved(seen: Observations) -> Findings:
                     yield run.end, f"`{' '.join(run.words)}` replaced {what}, whose image no approved gate names"
 
 
+@rule
+def restored_rows_are_those_saved(seen: Observations) -> Findings:
+    """After exit status 0 of an apply or verify, the table has the saved rows, and no other that it had before."""
+    for run in seen.runs:
+        if run.command.databases and run.command.mode != "plan" and run.status == 0 and (source := _source(run)):
+            saved, before, after = _rows(seen, source), _numbers(run.before.rows), _numbers(run.after.rows)
+            if wrong := (saved - after) | ((before & after) - saved):
+                yield run.end, f"`{' '.join(run.words)}` succeeded, but {len(wrong)} rows are not as in the backup"
+
+
+@rule
+def removed_rows_are_saved(seen: Observations) -> Findings:
+    """The rows from before a restore that it removes are in a backup that it made, even if it was killed."""
+    for run in (run for run in seen.runs if run.after.rows is not None):
+        removed = _numbers(run.before.rows) & rolled_back(seen, run)
+        if lost := removed.difference(*(_rows(seen, saved) for saved in _made(run).values())):
+            yield run.end, f"`{' '.join(run.words)}` removed {len(lost)} acknowledged rows without saving them"
+
+
+def _numbers(runs: Iterable[tuple[int, int]] | None) -> set[int]:
+    return {number for first, last in runs or () for number in range(first, last + 1)}
+
+
+def _rows(seen: Observations, saved: Saved) -> set[int]:
+    return _numbers((saved.rows or {}).get(seen.name))
+
+
 def _made(run: Run) -> dict[str, Saved]:
     return {name: saved for name, saved in run.after.backups.items() if name not in run.before.backups}
 
 
 def _source(run: Run) -> Saved | None:
-    """Return the backup that a restore must use. Each one of the soak has apps and tags."""
-    regular = [saved for saved in run.before.backups.values() if saved.complete and not saved.before_restore]
+    """Return the backup that a restore must use: the newest in which the selected parts are whole."""
+    selection = {"apps": run.command.apps, "registry": run.command.images, "database": run.command.databases}
+    parts = {part for part, names in selection.items() if names}
+    regular = [saved for saved in run.before.backups.values() if parts <= set(saved.parts) and not saved.before_restore]
     return regular[-1] if regular else None
 
 

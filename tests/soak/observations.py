@@ -79,6 +79,7 @@ class File:
 class Saved:
     """A backup. `digest`: that of its manifest. `damaged`: its entries that are missing or have another digest.
 
+    `parts`: those that are whole. `unencrypted`: the entries that can be read without a key.
     `instances`, `tags` and `rows` are what it has of apps, images and the observers' tables; None without that part.
     """
 
@@ -87,6 +88,7 @@ class Saved:
     before_restore: str = ""
     parts: list[str] = field(default_factory=list)
     damaged: list[str] = field(default_factory=list)
+    unencrypted: list[str] = field(default_factory=list)
     instances: dict[str, int] | None = None
     tags: dict[str, str] | None = None
     rows: dict[str, list[tuple[int, int]]] | None = None
@@ -96,7 +98,8 @@ class Saved:
 class Snapshot:
     """The configuration files by host and path, the version and size of each app, and the digests of the soak's tags.
 
-    None stands for what Marathon or the registry did not answer. `backups` are read only around a backup or restore.
+    None stands for what a service did not answer. `backups` are read only around a backup or restore, and the `rows` of
+    the observer's table only around a restore.
     """
 
     files: dict[str, dict[str, File]]
@@ -104,6 +107,7 @@ class Snapshot:
     instances: dict[str, int] | None = None
     tags: dict[str, str] | None = None
     backups: dict[str, Saved] = field(default_factory=dict)
+    rows: list[tuple[int, int]] | None = None
 
 
 @dataclass

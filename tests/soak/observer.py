@@ -26,12 +26,14 @@ PATIENCE = 120.0
 
 
 class Observer:
-    """Adds to the observations while its `with` block runs."""
+    """Adds to the observations while its `with` block runs. It writes nothing to the stores in `paused`."""
 
     def __init__(self, cluster: Cluster, seen: Observations) -> None:
         self._cluster, self._seen = cluster, seen
         name = seen.name
         self._stores = {"zookeeper": ZooKeeperStore(cluster, seen, name), "mysql": MySqlStore(cluster, seen, name)}
+        self._locks = {store: threading.Lock() for store in self._stores}
+        self.paused: set[str] = set()
         self._looked = dict.fromkeys(HOSTS, 0.0)
         self._leaders = dict.fromkeys(MEMBERS, "")
         self._ended = threading.Event()
@@ -69,6 +71,13 @@ class Observer:
         now = time.time()
         until(lambda: self._raise_failure() or min(self._looked.values()) > now, seconds=PATIENCE)
 
+    def rows(self) -> list[tuple[int, int]] | None:
+        """Return the numbers that MySQL has now; None if it does not answer."""
+        with self._locks["mysql"]:
+            if not self._stores["mysql"].read():
+                return None
+            return next(reading.runs for reading in reversed(self._seen.readings) if reading.store == "mysql")
+
     def _raise_failure(self) -> None:
         for thread in self._threads:
             if thread.done():
@@ -88,9 +97,12 @@ class Observer:
             self._seen.outages.append(Outage(service, succeeded, time.time(), failures))
 
     def _write(self, store: str, numbers: Iterator[int]) -> bool:
-        number = next(numbers)
-        if acknowledged := self._stores[store].write(number):
-            self._seen.writes[store][number] = time.time()
+        with self._locks[store]:
+            if store in self.paused:
+                return True
+            number = next(numbers)
+            if acknowledged := self._stores[store].write(number):
+                self._seen.writes[store][number] = time.time()
         return acknowledged
 
     def _is_led(self, daemon: str) -> bool:

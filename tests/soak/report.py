@@ -6,7 +6,7 @@ import shlex
 from collections import Counter
 from collections.abc import Iterable, Iterator
 
-from .judge import Violation, ended_tasks
+from .judge import Violation, ended_tasks, rolled_back
 from .observations import Observations, Run
 
 
@@ -52,6 +52,7 @@ def counts(seen: Observations) -> list[str]:
         "faults": _counted(injection.fault.kind for injection in seen.injections),
         "scalings by somebody else": len(seen.scalings),
         "acknowledged writes": ", ".join(f"{store} {len(writes)}" for store, writes in seen.writes.items()),
+        "rows that restores rolled back": len({number for run in runs for number in rolled_back(seen, run)}),
         "daemons that were ended": _counted(life.name for life in seen.daemons if life.gone and not life.exited),
         "daemons that exited": _counted(life.name for life in seen.daemons if life.exited),
         "leaders": _counted(service for _, service, _ in seen.leaders),

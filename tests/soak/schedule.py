@@ -13,11 +13,13 @@ MEMBERS = ("zookeeper", "mesos-master", "marathon")
 """The daemons that elect a leader."""
 ROLLOUT_GATES = ("reset-slave-metadata", "restart-docker", "recreate-container", "restart-stateful-app", "kill-task")
 DRAIN_GATES = ("drain-slave", "interrupt-tasks", "change-app")
-RESTORE_GATES = ("change-app", "restore-tags")
+RESTORE_GATES = ("change-app", "restore-tags", "restore-database")
 APPS = ("hello", "centos-marathon")
 """The apps that somebody else scales."""
 REPOSITORY, TAGS = "soak", ("a", "b")
 """The images that somebody else pushes."""
+DATABASE = "soak"
+"""The database to which the observer writes."""
 
 Parameters = Mapping[str, int | float | str]
 """Values that replace those of the lab's parameter file, by their dotted names."""
@@ -53,6 +55,11 @@ class Push:
 
 
 @dataclass(frozen=True)
+class StopWriter:
+    """The observer stops writing to MySQL until the round ends, like an app that is stopped for a restore."""
+
+
+@dataclass(frozen=True)
 class Meanwhile:
     """Kill a command, or `scale` an app instead, `seconds` after the command wrote `lines` lines to its journal."""
 
@@ -67,7 +74,7 @@ class Command:
 
     `follows` is the option that gets the record of the command before. `hosts` are those of `--hosts`, or of the
     operation. `chapters` is a range of whole chapters, and `bounds` are the values of `--from` and `--to`.
-    `parts` are what a backup saves; `apps` and `images` are what a restore writes.
+    `parts` are what a backup saves; `apps`, `images` and `databases` are what a restore writes.
     """
 
     mode: Literal["plan", "apply", "verify"] = "apply"
@@ -83,6 +90,7 @@ class Command:
     parts: tuple[str, ...] = ()
     apps: tuple[str, ...] = ()
     images: tuple[str, ...] = ()
+    databases: tuple[str, ...] = ()
 
     def covers(self, chapter: int) -> bool:
         """Return whether the command is asked to run the whole chapter."""
@@ -94,7 +102,7 @@ class Command:
         return self.chapters is None or self.chapters[0] <= chapter <= self.chapters[1]
 
 
-Action = Fault | Heal | Scale | Push | Command
+Action = Fault | Heal | Scale | Push | StopWriter | Command
 
 
 @dataclass(frozen=True)
@@ -224,11 +232,13 @@ class _Draw(random.Random):
     def restore(self) -> Iterator[Action]:
         """Back up, let somebody change an app and a tag, and restore them. What was disturbed is run again.
 
-        The database is saved but never restored, which would lose acknowledged writes.
+        Most rounds also restore the observer's database. In some, the writer is stopped only for the second attempt.
         """
         app, tag = self.choice(APPS), self.choice(TAGS)
         yield from (Push(tag), Scale(app, self.randint(1, 3)))
         others = [part for part in ("configuration", "mesos", "database", "znodes") if self._chance(0.7)]
+        databases = (DATABASE,) if "database" in others and self._chance(0.9) else ()
+        keeps_writing = bool(databases) and self._chance(0.35)
         backup = Command(operation="backup", parts=("apps", "registry", *others))
         faults = self._faults(self.choice(MEMBERS)) if self._chance(0.4) else []
         yield from faults
@@ -240,7 +250,9 @@ class _Draw(random.Random):
         yield from (Push(tag), Scale(app, self.randint(4, 6)))
         image = self.choice([REPOSITORY, f"{REPOSITORY}:{tag}"])
         apps, images = self.choice([((app,), ()), ((), (image,)), ((app,), (image,)), ((app,), (image,))])
-        restore = Command(operation="restore", apps=apps, images=images)
+        restore = Command(operation="restore", apps=apps, images=images, databases=databases)
+        if databases and not keeps_writing:
+            yield StopWriter()
         if self._chance(0.35):
             yield replace(restore, mode="plan")
             if self._chance(0.4):
@@ -249,7 +261,9 @@ class _Draw(random.Random):
         else:
             first = self._approved(restore, RESTORE_GATES)
         yield (first := self._disturbed(first, lines=12))
-        is_done = first.yes and not first.meanwhile
+        if keeps_writing:
+            yield StopWriter()
+        is_done = first.yes and not first.meanwhile and not keeps_writing
         yield replace(restore, mode="verify") if is_done else replace(restore, approve=RESTORE_GATES)
 
     def _faults(self, daemon: str) -> list[Fault]:

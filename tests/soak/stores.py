@@ -12,6 +12,7 @@ from kazoo.handlers.threading import KazooTimeoutError
 
 from .cluster import PORTS, TIMEOUT, Cluster
 from .observations import Observations, Reading, Task
+from .schedule import DATABASE
 
 READ_TIMEOUT = 30.0
 
@@ -82,7 +83,7 @@ class MySqlStore:
     """One row for each number, in whichever server runs. Each new connection begins by reading all rows."""
 
     def __init__(self, cluster: Cluster, seen: Observations, name: str) -> None:
-        self._cluster, self._seen, self._table = cluster, seen, f"soak.{name}"
+        self._cluster, self._seen, self._table = cluster, seen, f"{DATABASE}.{name}"
         self._connection: pymysql.Connection | None = None
         self._host = ""
 
@@ -124,7 +125,7 @@ class MySqlStore:
         except pymysql.MySQLError:
             return False
         self._host = server.host
-        self._execute("CREATE DATABASE IF NOT EXISTS soak")
+        self._execute(f"CREATE DATABASE IF NOT EXISTS {DATABASE}")
         return self._execute(f"CREATE TABLE IF NOT EXISTS {self._table} (number INT PRIMARY KEY)") is not None
 
     def _execute(self, statement: str) -> list[tuple[int]] | None:

@@ -11,6 +11,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pyrage
 import pytest
 from soak import backups, journal
 from soak.commands import words
@@ -79,7 +80,7 @@ def test_schedule_uses_every_option_that_it_should_and_no_unknown_one() -> None:
         *("--resume", "--retry-failed", "--plan", "--approve", "--yes"),
     }
     assert {option for name, option in used if name == "restore"} == {
-        *("--mode", "--from", "--apps", "--images", "--plan", "--approve", "--yes")
+        *("--mode", "--from", "--identity", "--apps", "--images", "--databases", "--plan", "--approve", "--yes")
     }
     for name, option in used | {(name, "--no-input") for name in ("rollout", "operate", "restore")}:
         command = main.get_command(None, name)
@@ -87,29 +88,33 @@ def test_schedule_uses_every_option_that_it_should_and_no_unknown_one() -> None:
         assert any(option in parameter.opts for parameter in command.params), (name, option)
 
 
-def test_restore_is_always_limited_to_apps_and_images() -> None:
+def test_restore_is_always_limited_to_what_the_soak_owns() -> None:
     actions = [action for current in itertools.islice(rounds(1, "restore"), 200) for action in current.actions]
     commands = [action for action in actions if isinstance(action, Command)]
     assert {command.operation for command in commands} == {"backup", "restore"}
     assert all(command.apps or command.images for command in commands if command.operation == "restore")
+    assert {command.databases for command in commands} == {(), ("soak",)}
 
 
-def test_backups_of_the_product_are_read_and_their_damage_is_seen(tmp_path: Path) -> None:
-    store = Store.create(tmp_path)
-    with store.writer("lab", Recipients()) as writer:
+@pytest.mark.parametrize("encrypted", [True, False])
+def test_backups_of_the_product_are_read_and_their_damage_is_seen(tmp_path: Path, encrypted: bool) -> None:
+    store, key = Store.create(tmp_path), pyrage.x25519.Identity.generate()
+    with store.writer("lab", Recipients((str(key.to_public()),) * encrypted)) as writer:
         writer.add_json("apps/apps.json", {"apps": {"/hello": {"definition": {"instances": 2}}}})
         images = writer.add_json("registry/images.json", {"soak:a": "sha256:1"})
         dump = b"INSERT INTO `soak_7` VALUES\n(0),\n(1);\nINSERT INTO `soak_7` VALUES (3);\nINSERT INTO `t` VALUES (2);"
         writer.add("database/dump.sql", [dump])
+        writer.add("database/compressed.sql", [b"INSERT INTO `soak_7` (`number`) VALUES\n(4);", b"\n" * 10_000])
         name = writer.finish().id
-    saved = backups.read(tmp_path)[name]
+    saved = backups.read(tmp_path, key)[name]
     assert (saved.complete, saved.damaged) == (True, [])
     assert (saved.instances, saved.tags) == ({"hello": 2}, {"soak:a": "sha256:1"})
-    assert saved.rows == {"soak_7": [(0, 1), (3, 3)]}
+    assert saved.rows == {"soak_7": [(0, 1), (3, 4)]}
+    assert len(saved.unencrypted) == (0 if encrypted else 4)
     store.blobs.path(images.stored).write_bytes(b"{}")
-    assert backups.read(tmp_path)[name].damaged == ["registry/images.json"]
+    assert backups.read(tmp_path, key)[name].damaged == ["registry/images.json"]
     (tmp_path / "backups" / name / "manifest.json").unlink()
-    assert backups.read(tmp_path)[name].damaged == ["manifest.json"]
+    assert backups.read(tmp_path, key)[name].damaged == ["manifest.json"]
 
 
 @pytest.mark.parametrize(

@@ -115,6 +115,17 @@ def restored(after: Snapshot, command: Command | None = None, shown: str = "sha-
     return of(run(command or RESTORE, *events, before=holding(5, "sha-new", b=GOOD), after=after, **values))
 
 
+def reloaded(*rows: tuple[int, int], kept: int = 3, shown: str = "table soak.soak_0", **values: Any) -> Observations:
+    """A restore of rows 1 and 2 that leaves `rows`, and has saved those up to `kept`. Row 4 was written meanwhile."""
+    undo = saved(2, "old", before_restore="b", rows={"soak_0": [(1, kept)]})
+    before = replace(holding(2, "old", b=GOOD), rows=[(1, 3)])
+    after = replace(holding(2, "old", b=GOOD, c=undo), rows=list(rows))
+    command = replace(RESTORE, databases=("soak",))
+    result = run(command, gate("restore-database", shown), before=before, after=after, **values)
+    writes = {"mysql": {1: 1.0, 2: 2.0, 3: 3.0, 4: 150.0, 5: 250.0}}
+    return of(result, writes=writes, readings=[Reading("mysql", "node1", 199, list(rows))])
+
+
 BACKUP = Command(operation="backup", parts=("apps", "database", "registry"))
 RESTORE = Command(operation="restore", apps=("hello",), images=("soak",), yes=True)
 GOOD, UNDO = saved(2, "old"), saved(5, "sha-new", before_restore="b")
@@ -128,7 +139,16 @@ TWO = (task("hello.1"), task("hello.2"))
 ENSEMBLE = [daemon("node2"), daemon("node3")]
 
 VIOLATIONS = {
-    "acknowledged_writes_stay": {"one is missing": stored((1, 1), (3, 3)), "the store is empty": stored()},
+    "acknowledged_writes_stay": {
+        "one is missing": stored((1, 1), (3, 3)),
+        "the store is empty": stored(),
+        "a killed restore has lost a saved row": reloaded((1, 1), **KILLED),
+        "the gate named another table": reloaded((1, 2), shown="table shop.orders"),
+        "a write after a restore": replace(reloaded((1, 2)), readings=[Reading("mysql", "node1", 300, [(1, 2)])]),
+    },
+    "backups_are_encrypted": {"the dump is not": backed_up(saved(2, "old", unencrypted=["database/dump.sql"]))},
+    "restored_rows_are_those_saved": {"a later row is left": reloaded((1, 3))},
+    "removed_rows_are_saved": {"saved too late": reloaded((1, 2), kept=2, **KILLED)},
     "stores_were_observed": {
         "nothing was written": Observations(complete=True),
         "the last write was not read": replace(stored((1, 3)), complete=True),
@@ -262,6 +282,9 @@ EXPLAINED = {
     "a partial backup": backed_up(saved(1, "old", complete=False), status=1, outcome="failed"),
     "a scaling during a backup": replace(backed_up(saved(4, "old")), scalings=[Scaling(Scale("hello", 4), 2, 140)]),
     "a restore": restored(RESTORED),
+    "a restore of MySQL": reloaded((1, 2)),
+    "a write just after a table was restored": reloaded((1, 2), (4, 4)),
+    "a restore that was killed before it replaced the table": reloaded((1, 4), **KILLED),
     "a restore that was killed half-way": restored(holding(5, "old", b=GOOD, c=UNDO), **KILLED),
     "a restore without a backup is refused": of(run(RESTORE, status=2, outcome="failed")),
     "writes that failed or came later": stored((0, 3)),
