@@ -143,7 +143,8 @@ class ConfigurationPart(RestorablePart):
         try:
             self.hosts.only(*plan.steps).apply(lambda host: plan.steps[host.name], name="configuration")
         except ApplyFailed as error:
-            assert isinstance(error.result, ApplyResult)
+            if not isinstance(error.result, ApplyResult):
+                raise
             # The first result of a host has the cause.
             return {_item(result.host): result.summary for result in reversed(error.result.having(*BAD))}
         return {}
