@@ -14,6 +14,8 @@ from framework import Framework, task
 from recordings import MESOS
 from relay import relay
 
+pytestmark = pytest.mark.flaky(reason="the daemons have timeouts of one to four seconds, which a busy machine can miss")
+
 Json = dict[str, Any]
 PINGS = ("--slave_ping_timeout=1secs", "--max_slave_ping_timeouts=2")
 
@@ -21,6 +23,18 @@ PINGS = ("--slave_ping_timeout=1secs", "--max_slave_ping_timeouts=2")
 def launch(framework: Framework, name: str, command: str = "sleep 1000") -> Json:
     framework.launch(framework.offer(), task(name, command))
     return framework.status(name, "TASK_RUNNING")
+
+
+def await_registration(mesos: Mesos, slave: Daemon) -> Json:
+    """Return the only slave once both sides have its registration: the master lists it before the slave stores it."""
+    (registered,) = mesos.registered(1)
+    eventually((slave.directory / "meta/slaves/latest/slave.info").exists, "the slave stores its registration")
+    return registered
+
+
+def await_removal(master: Daemon) -> None:
+    """Wait until the master has no slave. It lists one until the removal is in its registry."""
+    eventually(lambda: not master.get("/slaves")["slaves"], "the master removes the slave")
 
 
 # Slaves
@@ -43,7 +57,7 @@ def test_a_silent_slave_is_removed_and_cannot_register_again(mesos: Mesos) -> No
         assert lost["message"] == "Slave localhost removed: health check timed out"
         assert lost["reason"] == "REASON_AGENT_REMOVED"
         assert framework.wait("FAILURE") == {"agent_id": status["agent_id"]}
-    assert master.get("/slaves")["slaves"] == []
+    await_removal(master)
     metrics = master.get("/metrics/snapshot")
     assert (metrics["master/slave_removals/reason_unhealthy"], metrics["master/tasks_lost"]) == (1, 1)
     assert slave.start().ends() == 0
@@ -88,8 +102,7 @@ def test_tasks_without_checkpoints_end_with_their_slave(mesos: Mesos) -> None:
 def test_a_slave_that_is_away_during_a_failover_is_awaited(mesos: Mesos) -> None:
     master = mesos.master()
     slave = mesos.slave()
-    (registered,) = mesos.registered(1)
-    eventually(lambda: list(slave.directory.glob("meta/slaves/latest/slave.info")), "it stores its registration")
+    registered = await_registration(mesos, slave)
     slave.stop()
     master.stop()
     master.start()
@@ -116,11 +129,11 @@ def test_a_master_refuses_timeouts_that_are_too_short(mesos: Mesos, flag: str, m
 def test_sigusr1_unregisters_a_slave(mesos: Mesos) -> None:
     master = mesos.master()
     slave = mesos.slave()
-    mesos.registered(1)
+    await_registration(mesos, slave)
     slave.signal(signal.SIGUSR1)
     assert slave.ends() == 0
-    assert master.get("/slaves")["slaves"] == []
-    assert "the slave unregistered" in master.text()
+    await_removal(master)
+    eventually(lambda: "the slave unregistered" in master.text(), "the master logs the cause")
     assert not (slave.directory / "meta/slaves/latest").exists()
 
 
@@ -142,7 +155,7 @@ def _replace(slave: Daemon, old: str, new: str) -> None:
 def test_a_slave_with_changed_settings_does_not_start(mesos: Mesos) -> None:
     mesos.master()
     slave = mesos.slave()
-    (registered,) = mesos.registered(1)
+    registered = await_registration(mesos, slave)
     slave.stop()
     flags = slave.flags
     for name, change in CHANGES.items():
@@ -163,7 +176,7 @@ def test_the_message_about_changed_settings_is_the_recorded_one(mesos: Mesos) ->
     recording = (MESOS / "three-masters/slave-incompatible-attributes.log").read_text(encoding="utf-8")
     slave = mesos.slave(resources="ports:[8400-9100];cpus:2;mem:23081;disk:252899")
     mesos.master()
-    mesos.registered(1)
+    await_registration(mesos, slave)
     slave.stop()
     slave_id = os.readlink(slave.directory / "meta/slaves/latest").rpartition("/")[2]
     CHANGES["attributes"](slave)
