@@ -270,6 +270,9 @@ def _print(history: FleetHistory, directory: Path, *, as_json: bool) -> None:
 def _require_extra() -> None:
     if missing := [name for name in ("distributed", "fsspec") if importlib.util.find_spec(name) is None]:
         raise RunbookError(f"a fleet needs the extra `fleet`: {missing[0]} is not installed", install_hint(*missing))
+    from runbook.fleet.dask_import import import_dask
+
+    import_dask()
 
 
 @fleet.command("show")

@@ -1,7 +1,7 @@
 """One command on many sites. Dask carries the work; what happened is in the records of the sites.
 
     the command     order, sites, waves → run → dispatch, roster → results; history, record; display, page
-    the scheduler   cluster
+    the scheduler   cluster, dask_import
     a worker        station → site_process (one process per site), health
     between them    job (through the scheduler), transfer (records, through a store)
 

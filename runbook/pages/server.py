@@ -34,6 +34,7 @@ from runbook.chapter import Chapter
 from runbook.errors import COMMAND_LINE, ParameterError, Problem
 from runbook.paths import upwards
 from runbook.remote.modes import Mode
+from runbook.rollout import jupyter_environment
 from runbook.rollout.kernelspecs import OwnPython
 from runbook.secrets import redact, register
 from runbook.site import Site
@@ -97,17 +98,18 @@ def serve(
     sockets.check_port(bind, port, "bind", "choose another --port or --bind")
     token = token_urlsafe(32)
     values = {"site_file": str(site.file.absolute()), "mode": mode.value, "yes": False, **parameters}
-    server = _create_server(notebook, _prepare_notebook(notebook, values), bind, port, token)
-    show(f"{page.title.format(site=site)}, mode {mode}:")
-    show(f"  http://{_url_host(bind)}:{port}/?token={token}")
-    show(f"Whoever has this address can use the page. Each visit leaves a record in {upwards('outputs')}.")
-    if not _is_loopback(bind):
-        show(
-            f"Other machines can reach {bind}, and HTTP is not encrypted: put a proxy with TLS in front of it that "
-            f"passes on `Host: {_url_host(bind)}:{port}`."
-        )
-    show("Press Ctrl-C to end.")
-    server.start()
+    with jupyter_environment.isolated():
+        server = _create_server(notebook, _prepare_notebook(notebook, values), bind, port, token)
+        show(f"{page.title.format(site=site)}, mode {mode}:")
+        show(f"  http://{_url_host(bind)}:{port}/?token={token}")
+        show(f"Whoever has this address can use the page. Each visit leaves a record in {upwards('outputs')}.")
+        if not _is_loopback(bind):
+            show(
+                f"Other machines can reach {bind}, and HTTP is not encrypted: put a proxy with TLS in front of it that "
+                f"passes on `Host: {_url_host(bind)}:{port}`."
+            )
+        show("Press Ctrl-C to end.")
+        server.start()
     show("ended")
 
 

@@ -281,12 +281,12 @@ def _report(running: dict[int, socket.socket]) -> None:
 
 
 def run_kernel(request: Request) -> None:
-    """Turn this process, a copy of the server, into a Jupyter kernel as `python -m ipykernel_launcher` starts it."""
-    from ipykernel.kernelapp import IPKernelApp
+    """Turn this process, a copy of the server, into a Jupyter kernel as `kernel_app` starts it."""
+    from runbook.rollout.kernel_app import PlainKernelApp
 
     arguments = request.accept()
     sys.argv = ["ipykernel_launcher", *arguments]
-    application: Any = IPKernelApp.instance(parent_handle=os.getppid())
+    application: Any = PlainKernelApp.instance(parent_handle=os.getppid())
     application.initialize(arguments)
     request.ready()
     application.start()

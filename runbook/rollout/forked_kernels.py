@@ -7,7 +7,6 @@ import contextlib
 import math
 import os
 import queue
-import sys
 import time
 from functools import cache
 from importlib.metadata import entry_points
@@ -18,10 +17,10 @@ from jupyter_client.provisioning.local_provisioner import LocalProvisioner
 from traitlets import Instance
 
 from runbook.rollout.fork_server import ForkServer, Kernel, relevant
+from runbook.rollout.kernelspecs import KERNEL
 
 NAME = "runbook-fork"
 """The name of the entry point."""
-LAUNCHER = ["-m", "ipykernel_launcher"]
 
 
 @cache  # the search reads the metadata of every installed package
@@ -78,12 +77,13 @@ class ForkedProvisioner(LocalProvisioner):
         self, cmd: list[str], *, env: dict[str, str], stderr: Any = None, cwd: str | None = None, **_: Any
     ) -> Kernel | None:
         """Return a forked kernel; None if the command or the environment needs a Python of its own, or fork fails."""
-        if self.server is None or cmd[:3] != [sys.executable, *LAUNCHER] or relevant(env) != self.server.environment:
+        program, arguments = cmd[: len(KERNEL)], cmd[len(KERNEL) :]
+        if self.server is None or program != KERNEL or relevant(env) != self.server.environment:
             return None
         environment = {**env, "JPY_PARENT_PID": str(os.getpid())}
         try:
             return self.server.fork(
-                cmd[3:], environment, cwd or os.getcwd(), 1, 2 if stderr is None else stderr.fileno()
+                arguments, environment, cwd or os.getcwd(), 1, 2 if stderr is None else stderr.fileno()
             )
         except OSError:
             return None

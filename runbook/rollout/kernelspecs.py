@@ -2,9 +2,14 @@
 
 from __future__ import annotations
 
+import sys
+
 from jupyter_client.kernelspec import NATIVE_KERNEL_NAME, KernelSpec, KernelSpecManager
 
 from runbook.rollout import startup
+
+KERNEL = [sys.executable, "-P", "-m", "runbook.rollout.kernel_app"]
+"""The command of a kernel. With `-P`, no file of the working directory is taken for a library during its start."""
 
 
 class OwnPython(KernelSpecManager):
@@ -18,6 +23,9 @@ class OwnPython(KernelSpecManager):
         """Return the kernelspec of this name. Raises NoSuchKernel."""
         if kernel_name.lower() == NATIVE_KERNEL_NAME:
             spec = KernelSpecManager(kernel_dirs=[]).get_kernel_spec(kernel_name)  # falls back to ipykernel's own
-            spec.argv = [*spec.argv, f"--ext={startup.__name__}"]
+            spec.argv = [*KERNEL, "-f", "{connection_file}", f"--ext={startup.__name__}"]
+            spec.metadata["kernel_provisioner"] = {
+                "provisioner_name": "local-provisioner"
+            }  # not the operator's default
             return spec
         return super().get_kernel_spec(kernel_name)

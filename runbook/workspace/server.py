@@ -21,7 +21,7 @@ from runbook import own, sockets
 from runbook.paths import upwards
 from runbook.records import record
 from runbook.remote.modes import Mode
-from runbook.rollout import signals
+from runbook.rollout import jupyter_environment, signals
 from runbook.rollout.recording import Recording
 from runbook.secrets import register
 from runbook.site import Site
@@ -62,11 +62,12 @@ def serve(
             show("The chapters that need these secrets will refuse to open until you start this command again.")
         token = token_urlsafe(32)
         register(token)
-        with sockets.directory(f"kernel-{'x' * 36}-ipc-99") as temporary:
+        with sockets.directory(f"kernel-{'x' * 36}-ipc-99") as temporary, jupyter_environment.isolated():
+            os.environ["JUPYTER_RUNTIME_DIR"] = temporary  # has the sockets of the kernels, whose paths must be short
             settings.write_defaults(Path(temporary))
             config = settings.configuration(directory, Path(temporary), port or PORT, retries, token, browser)
             with warnings.catch_warnings(action="ignore"):  # about deprecated names that JupyterLab itself uses
-                server = _create_server(config, Path(temporary), directory, own.beside(originals))
+                server = _create_server(config, directory, own.beside(originals))
                 url = f"http://127.0.0.1:{server.port}/lab/tree/{copies.START}?token={token}"
                 lines = (
                     f"JupyterLab with the notebooks of {site.name}, mode {mode}:",
@@ -81,11 +82,10 @@ def serve(
     return closed
 
 
-def _create_server(config: Mapping[str, Any], temporary: Path, directory: Path, modules: Path) -> Any:
+def _create_server(config: Mapping[str, Any], directory: Path, modules: Path) -> Any:
     """Return a JupyterLab whose kernels continue the record in `directory`, with the user's `modules`."""
     os.environ[own.VARIABLE] = str(modules)
     os.environ[record.VARIABLE] = str(directory.absolute())
-    os.environ["JUPYTER_CONFIG_DIR"] = os.environ["JUPYTER_DATA_DIR"] = str(temporary / "jupyter")
 
     from jupyterlab.labapp import LabApp
     from traitlets.config import Config

@@ -18,6 +18,7 @@ from runbook.rollout.engine import RunbookEngine
 from runbook.rollout.fork_server import ForkServer
 from runbook.rollout.forked_kernels import ForkedProvisioner
 from runbook.rollout.kernel import NotebookKernel
+from runbook.rollout.kernelspecs import KERNEL
 
 PROBE = """
 import asyncio, json, os, random, signal, sys, threading
@@ -117,7 +118,7 @@ def test_killed_server_ends_its_kernels_and_the_next_kernel_is_ordinary(server: 
 
 def test_kernels_with_a_python_of_their_own_are_not_forked(server: ForkServer) -> None:
     provisioner = ForkedProvisioner(server=server)
-    command = [sys.executable, "-m", "ipykernel_launcher", "-f", "kernel.json"]
+    command = [*KERNEL, "-f", "kernel.json"]
     assert provisioner._fork(command, env={**os.environ, "PYTHONHASHSEED": "7"}) is None
     assert provisioner._fork(["R", *command[1:]], env=dict(os.environ)) is None
 
