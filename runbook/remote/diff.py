@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import difflib
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 
 from runbook.hashing import sha256
-from runbook.secrets import mask
+from runbook.secrets import mask, mask_message, redact
 
 ABSENT = "-"
 """The value of something that does not exist, or should not."""
@@ -42,19 +42,20 @@ def unified_diff(path: str, before: bytes | None, after: bytes | None) -> str:
         return before_after({path: (described(before), described(after))})
     old, new = (lines_of((side or b"").decode("utf-8", "backslashreplace")) for side in (before, after))
     names = ("/dev/null" if before is None else path, "/dev/null" if after is None else path)
-    lines = difflib.unified_diff(old, new, *names)
-    text = "".join(line if line.endswith("\n") else f"{line}\n\\ No newline at end of file\n" for line in lines)
-    return _masked(text).translate(_VISIBLE)
+    changes = difflib.unified_diff(old, new, *names)
+    lines = [line if line.endswith("\n") else f"{line}\n\\ No newline at end of file\n" for line in changes]
+    header, body = "".join(lines[:2]), "".join(lines[2:])
+    return (header + masked_diff(body, mask)).translate(_VISIBLE)
 
 
-def _masked(diff: str) -> str:
-    """Mask the lines of a diff without their signs: `-password x` would be read as an option."""
-    lines = lines_of(diff)
-    header, body = lines[:2], lines[2:]
-    masked = lines_of(mask("".join(line[1:] for line in body)))
-    if len(masked) != len(body):  # a secret of several lines, such as a private key
-        return "".join(header) + mask("".join(body))
-    return "".join([*header, *(line[0] + rest for line, rest in zip(body, masked, strict=True))])
+def masked_diff(diff: str, masking: Callable[[str], str] = mask_message) -> str:
+    """Return a diff with both sides masked. The signs are set aside: `-password x` would be read as an option."""
+    lines = lines_of(redact(diff))
+    signs = [line[0] if line[0] in "-+ " else "" for line in lines]
+    masked = lines_of(masking("".join(line.removeprefix(sign) for sign, line in zip(signs, lines, strict=True))))
+    if len(masked) != len(lines):  # a secret of several lines, such as a private key
+        return masking(diff)
+    return "".join(sign + rest for sign, rest in zip(signs, masked, strict=True))
 
 
 def described(content: bytes | None) -> str:

@@ -9,8 +9,9 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Self, TypeVar
 
 from runbook.events import emit
+from runbook.remote.diff import masked_diff
 from runbook.remote.modes import Mode, Status
-from runbook.secrets import redact
+from runbook.secrets import mask_message
 from runbook.views.marks import LITERAL, MARKS, Mark, Tone
 from runbook.wording import first
 
@@ -47,7 +48,7 @@ class StepResult:
 
     def record(self) -> Self:
         """Write the result to the journal, with secrets masked, and return it as it was written."""
-        masked = replace(self, summary=redact(self.summary), diff=redact(self.diff))
+        masked = replace(self, summary=mask_message(self.summary), diff=masked_diff(self.diff))
         emit(event="step", **masked.row())
         return masked
 

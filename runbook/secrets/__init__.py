@@ -2,13 +2,14 @@
 
 reference  `SecretReference`: what a parameter file holds. `resolve()` fetches the value and registers it
 redaction  `redact`, `redact_data`: remove the registered values, in all common encodings, from any output
-masking    `mask`, `mask_data`: for everything read from a cluster, which also has secrets of other programs
+masking    `mask`, `mask_data`: for everything read from a cluster, which also has secrets of other programs;
+           `mask_message`: for the texts of a step, where they are recorded
 
 Each process (a rollout, the kernels of its notebooks) has a redactor of its own, which knows a secret only after the
 process has resolved the reference itself.
 """
 
-from runbook.secrets.masking import SECRET_WORDS, mask, mask_arguments, mask_data
+from runbook.secrets.masking import SECRET_WORDS, mask, mask_arguments, mask_data, mask_message
 from runbook.secrets.redaction import MASK, SHORTEST, Redactor, Secret, redact, redact_data, register
 from runbook.secrets.reference import (
     LONGEST,
@@ -35,6 +36,7 @@ __all__ = [
     "mask",
     "mask_arguments",
     "mask_data",
+    "mask_message",
     "names_of_secrets",
     "redact",
     "redact_data",

@@ -59,6 +59,17 @@ def mask_data(data: Any) -> Any:
     return redact_data(_by_structure(redact_data(data)))
 
 
+def mask_message(text: str) -> str:
+    """Return a text that a step wrote, such as its summary, without the secrets that it quotes.
+
+    Unlike `mask`, this keeps prose about secrets, and references to them.
+
+    >>> mask_message("the secret mysql.password differs: serve --password x")
+    'the secret mysql.password differs: serve --password ***'
+    """
+    return redact(_block(_PRIVATE_KEY.sub(MASK, redact(text)), _MESSAGE_RULES))
+
+
 def mask_arguments(text: str) -> str:
     """Mask the secrets in a command line or unit file. The same as `mask`."""
     return mask(text)
@@ -170,7 +181,8 @@ def _compiled(pattern: str) -> re.Pattern[str]:
 # Each rule has words of which a text must contain one, which is much faster to test, and a pattern. Of a match, the
 # group `value` is masked.
 _NAMES = tuple({word.replace("_", joint) for word in SECRET_WORDS for joint in ("_", "-", "")})
-_RULES: tuple[tuple[tuple[str, ...], str], ...] = (
+_Rules = tuple[tuple[tuple[str, ...], str], ...]
+_SYNTAX_RULES: _Rules = (
     # -e "NAME=a b", and the same in a printed list: '-e', 'NAME=a b'
     (
         ("-e",),
@@ -215,6 +227,22 @@ _RULES: tuple[tuple[tuple[str, ...], str], ...] = (
         rf"""(?P<around>['"]) (?=[\w.-]*?(?:{_WORD}))[\w.-]++= (?!['"])
             (?P<value>(?:(?!(?P=around)).)+) (?=(?P=around))""",
     ),
+)
+_MESSAGE_RULES: _Rules = (
+    *_SYNTAX_RULES,
+    # --name x, NAME=x
+    (
+        _NAMES,
+        rf"""(?<![\w.*-]) (?=[\w.-]*?(?:{_WORD})) (?: --[\w.-]++[ \t]++(?=[^\s-])(?!{_NO_VALUE}) | [\w.-]++=(?!\*\*\*) )
+            (?P<value>{_SHELL_WORD})""",
+    ),
+    # "name": "x", unless that is a reference
+    (_NAMES, rf"""(?!(?<=\{{)"secret") "(?=[\w.-]*?(?:{_WORD}))[\w.-]++":[ \t]* (?P<value>{_QUOTED})"""),
+    # a line `name: x` of a diff, with one value
+    (_NAMES, rf"""(?m:^ [ \t]* (?=[\w.-]*?(?:{_WORD}))[\w.-]++:[ \t]+ (?P<value>{_QUOTED}|\S+) $)"""),
+)
+_RULES: _Rules = (
+    *_SYNTAX_RULES,
     # --name x, NAME=x, name: x, name x
     (
         (*_NAMES, MASK),
@@ -294,9 +322,9 @@ def _by_rules(text: str) -> Iterator[str]:
         yield _block("".join(block))
 
 
-def _block(text: str) -> str:
+def _block(text: str, rules: _Rules = _RULES) -> str:
     lower = text.lower()
-    for words, pattern in _RULES:
+    for words, pattern in rules:
         if any(word in lower for word in words):
             text = _compiled(pattern).sub(_without_value, text)
     return text

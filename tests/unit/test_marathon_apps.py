@@ -115,7 +115,7 @@ CHANGES: list[tuple[Json, tuple[str | int, ...], Any, str]] = [
     (MYSQL, ("container", "volumes"), None, "container.volumes: "),
     (MYSQL, ("constraints",), None, 'constraints: [["hostname", "CLUSTER", "198.51.100.11"]] -> []'),
     (MYSQL, ("healthChecks", 0, "gracePeriodSeconds"), None, "healthChecks[0].gracePeriodSeconds: 60 -> 300"),
-    (MYSQL, ("env", "MYSQL_DATABASE"), "Other", 'env.MYSQL_DATABASE: "BucketList" -> "Other"'),
+    (MYSQL, ("env", "MYSQL_DATABASE"), "Other", 'env.MYSQL_DATABASE: *** -> "Other"'),
     (WEB, ("uris",), None, "fetch: "),
     (WEB, ("uris", 0), "http://files/b.tgz", 'fetch[0].uri: "http://files/a.tgz" -> "http://files/b.tgz"'),
     (WEB, ("labels", "team"), "b", 'labels.team: "a" -> "b"'),
@@ -202,7 +202,7 @@ def test_secrets_of_marathon_itself_are_sent_unchanged_and_compared(monkeypatch:
     (plain,) = differences(OWN, in_15({**OWN, "env": {**sent, "A": "seven-of-nine"}}))
     assert str(plain) == 'env.A: *** -> {"secret": "secret0"}'
     (other,) = differences(OWN, in_15({**OWN, "env": {**sent, "A": {"secret": "secret1"}}}))
-    assert str(other) == 'env.A.secret: "secret1" -> "secret0"'
+    assert str(other) == 'env.A: {"secret": "secret1"} -> {"secret": "secret0"}'
     more = {"secret1": {"source": "/b"}, **OWN["secrets"]}
     (extra,) = differences(OWN, in_15({**OWN, "env": sent, "secrets": more}))
     assert extra.field == "secrets.secret1"
@@ -267,7 +267,7 @@ def test_fields_that_an_update_cannot_remove_are_refused() -> None:
         for answered in (in_11, in_15):
             with pytest.raises(AppInvalid, match=f"an update cannot remove {field}") as refused:
                 update_of(desired, differences(desired, answered(current)))
-            assert refused.value.hint == "delete the app, then create it"
+            assert refused.value.hint.endswith("delete the app, then create it")
 
 
 @pytest.mark.parametrize(
@@ -461,6 +461,8 @@ def test_a_usual_definition_does_not_depend_on_the_version() -> None:
 def test_documented_apps_have_no_dropped_fields(version: str) -> None:
     """Except for two that the documentation of 1.1.1 has and ReadinessCheckFormat (Formats.scala) does not read."""
     known = {"readinessChecks[0].interval", "readinessChecks[0].timeout"} if version == "1.1.1" else set()
+    if version in ("1.6.590", "1.11"):
+        known.add("ipAddress.groups")  # AppNormalization.scala does not translate it
     for file in sorted((SCHEMAS / version).glob("app*.json")):
         answer = json.loads(file.read_text(encoding="utf-8"))
         for app in answer["apps"] if "apps" in answer else [answer.get("app", answer)]:

@@ -7,7 +7,7 @@ them:
 - Every field of the desired definition is compared.
 - A field that is only in the current definition is compared in two cases: if it stays in force when an update omits it
   (`env`, `labels`, constraints, health checks, the container, …), or if it is a resource (resources have the same
-  defaults in all versions).
+  defaults in all versions). The same holds for the fields within them, such as the name of a port.
 - All other fields that the desired definition omits are left to Marathon. If it omits `instances`, others may scale the
   app.
 - If the definitions agree, tasks that still run an earlier one are a difference (`TASKS`). A forced cancel of a
@@ -38,7 +38,9 @@ from runbook import secrets
 from runbook.errors import AppInvalid
 from runbook.secrets import MASK, Secret, SecretReference
 from runbook.services.common.versions import version_numbers
+from runbook.services.marathon.normal_form import normal_form
 from runbook.site import Site, app_fields, read_app
+from runbook.site.apps import masked_app
 
 App = dict[str, Any]
 """An app's definition in the form of Marathon's API.
@@ -188,7 +190,8 @@ class AppDifference:
     desired: Any
 
     def __str__(self) -> str:
-        return f"{self.field}: {_shown(self._masked)} -> {_shown(self.desired)}"
+        current, desired = self._sides
+        return f"{self.field}: {_shown(current)} -> {_shown(desired)}"
 
     @property
     def top_field(self) -> str:
@@ -198,19 +201,26 @@ class AppDifference:
     @property
     def diff(self) -> str:
         """The difference as diff lines: `-` for the current and `+` for the desired value, if there is one."""
-        sides = (("-", self._masked), ("+", self.desired))
+        sides = zip("-+", self._sides, strict=True)
         return "".join(f"{sign}{self.field}: {_shown(value)}\n" for sign, value in sides if value is not None)
 
     @property
-    def _masked(self) -> Any:
-        """The current value, which may contain secrets that the parameters do not know."""
-        if isinstance(self.current, Secret) or re.fullmatch(r"env\..+\.secret|secrets\..+\.source", self.field):
-            return self.current  # never shown, or only the name of a secret
-        name = self.field.rpartition(".")[2]
-        if self.field.startswith("container.docker.parameters[") and "=" in str(self.current):
-            name = "env"  # the key of this value is not known here, and may be `env`
-        (value,) = secrets.mask_data({name: self.current}).values()
+    def _sides(self) -> tuple[Any, Any]:
+        """The current and the desired value for display. Any variable in the cluster may have a secret."""
+        is_variable = self.top_field == "env" and isinstance(self.current, str)
+        current = Secret(self.current) if is_variable else _masked(self.field, self.current)
+        return current, _masked(self.field, self.desired)
+
+
+def _masked(field: str, value: Any) -> Any:
+    """Return the value of a field as the record of a whole app would have it. A key with dots is judged as a whole."""
+    top, _, rest = field.partition(".")
+    if top in ("env", "secrets"):
+        return masked_app({top: {rest: value}})[top][rest]
+    if isinstance(value, Secret):
         return value
+    (masked,) = masked_app({"fields": {field: value}})["fields"].values()
+    return masked
 
 
 _OMITTED: Mapping[str, Any] = {
@@ -219,10 +229,21 @@ _OMITTED: Mapping[str, Any] = {
     "disk": 0.0,
     "gpus": 0,
     **dict.fromkeys(("cmd", "args", "user", "container", "acceptedResourceRoles", "ipAddress")),
-    **{name: {} for name in ("env", "labels", "secrets")},
+    **{name: {} for name in ("env", "labels", "secrets", "resourceLimits")},
     **{name: [] for name in ("constraints", "healthChecks", "dependencies", "fetch", "storeUrls", "readinessChecks")},
 }
 """The default of each field when omitted. This value is sent to reset the field; None means it cannot be reset."""
+_REPLACED = ("container", "healthChecks", "readinessChecks", "fetch", "portDefinitions", "ipAddress", "resourceLimits")
+"""Fields that an update replaces as a whole, so that it removes whatever the definition omits in them."""
+_LATER_DEFAULTS: Mapping[str, Any] = {
+    "delaySeconds": 15,
+    "ipProtocol": "IPv4",
+    "type": "root",  # of a persistent volume
+    **dict.fromkeys(("shared", "unconfined", "forcePullImage"), False),
+}
+"""Defaults within those fields that only some versions return."""
+_COMPARED_AS_ONE = re.compile(r"env\..+|container\.docker\.parameters\[\d+\]")
+"""Objects that can be masked only as a whole: a reference to a secret, and a value with its key."""
 
 
 def differences(desired: App, current: App) -> list[AppDifference]:
@@ -230,13 +251,10 @@ def differences(desired: App, current: App) -> list[AppDifference]:
 
     Raises SecretError if a reference in the desired definition cannot be resolved.
     """
-    new, old = _normalized(_resolved(desired, secrets.names_of_secrets(desired))), _normalized(current)
-    if new["networks"] == ["host"]:
-        new.get("container", {}).pop("portMappings", None)  # no effect on the host's network; some versions omit them
-    else:
-        new.pop("requirePorts", None)  # no effect on other networks; false from 1.5 on
-    if current.get("networks") is not None:  # from 1.5 on, `ipAddress` is converted to `networks`
-        new.pop("ipAddress", None)
+    new = _normalized(_resolved(desired, secrets.names_of_secrets(desired)), current)
+    old = _normalized(current, current)
+    if new["networks"] == ["host"] and "container" in old:
+        old["container"]["portMappings"] = []  # they go with the network
     found = [
         difference
         for name in sorted(new.keys() | (old.keys() & _OMITTED.keys()))
@@ -247,6 +265,10 @@ def differences(desired: App, current: App) -> list[AppDifference]:
     if keeps_tasks and has_instances and not current.get("deployments") and (outdated := outdated_tasks(current)):
         found.append(AppDifference(TASKS, f"{len(outdated)} outdated", "up to date"))
     return found
+
+
+def _normalized(app: App, stored: App) -> App:
+    return normal_form(app, stored) | {"id": app_id(app["id"]), "dependencies": dependencies_of(app)}
 
 
 def _compare(field: str, current: Any, desired: Any) -> Iterator[AppDifference]:
@@ -264,19 +286,38 @@ def _compare(field: str, current: Any, desired: Any) -> Iterator[AppDifference]:
                 any(_compare(field, *pair)) for pair in zip(current, desired, strict=True)
             ):
                 yield AppDifference(field, Secret(json.dumps(current)), desired)
+        case None, dict() if not desired and field.endswith(".labels"):
+            return
         case _ if current != desired:
             yield AppDifference(field, current, desired)
 
 
 def _compare_objects(field: str, current: App, desired: App) -> Iterator[AppDifference]:
-    complete = field in ("env", "labels", "secrets") or field.endswith(".labels")
-    for name in sorted(desired.keys() | (current.keys() if complete else set())):
+    if _COMPARED_AS_ONE.fullmatch(field):
+        if any(any(_compare(name, current.get(name), desired.get(name))) for name in current | desired):
+            yield AppDifference(field, Secret(json.dumps(current)) if _has_secret(desired) else current, desired)
+        return
+    has_free_keys = field in ("env", "labels", "secrets") or field.endswith((".labels", ".options"))
+    is_replaced = has_free_keys or field.startswith(_REPLACED)
+    for name in sorted(desired | current if is_replaced else desired):
         old, new = current.get(name), desired.get(name)
-        if name in ("port", "servicePort") and new == 0:
-            continue  # 0 means any port: Marathon chose one
+        if not has_free_keys and _is_satisfied(field, name, old, new):
+            continue
         if field == "env" and isinstance(old, str) and not isinstance(new, str | Secret):
             old = Secret(old)  # the current value may be a secret
         yield from _compare(f"{field}.{name}", old, new)
+
+
+def _is_satisfied(field: str, name: str, current: Any, desired: Any) -> bool:
+    """Whether a value in the object `field` is Marathon's own choice or default, and the definition allows that."""
+    if name == "servicePort" or (name == "port" and field.startswith("portDefinitions")):
+        return not desired  # 0 means any port
+    if name == "extract":
+        return desired is None
+    unset: tuple[Any, ...] = (None, [], {}, _LATER_DEFAULTS.get(name))
+    if name == "name":  # Marathon calls a port that it adds `default`; a name gives a task the variable PORT_NAME
+        return desired is None and current == "default"
+    return current in unset and desired in unset
 
 
 def _pairs(field: str, current: list[App], desired: list[App]) -> Iterator[tuple[App, App]]:
@@ -330,17 +371,22 @@ def update_of(desired: App, found: Iterable[AppDifference]) -> App:
     The body contains secrets in plain text: use it for the request only. Raises AppInvalid if a PUT cannot reset a
     field.
     """
+    found = list(found)
     fields = {difference.top_field for difference in found} - {TASKS}
     if fields == {"instances"}:  # a whole definition may restart tasks, if it differs in what is not compared
         return {"id": app_id(desired["id"]), "instances": desired["instances"]}
     given = {"fetch" if name == "uris" else name for name, value in desired.items() if value is not None}
     reset = {name: _OMITTED[name] for name in fields - given if name in _OMITTED}
+    if not any(difference.field == "container" and difference.desired is None for difference in found):
+        reset.pop("container", None)  # from 1.5 on, Marathon derives one from the network fields
+    if "networks" in fields and not given & {"networks", "ipAddress"} and not docker_of(desired).get("network"):
+        reset["networks"] = [{"mode": "host"}]  # from 1.5 on, an update keeps the networks; earlier ones ignore this
     if stuck := sorted(name for name, value in reset.items() if value is None):
         # `cmd.orElse(app.cmd)`, `args.orElse(app.args)`, …: AppUpdate.scala, AppConversion.scala
         raise AppInvalid(
             f"{app_id(desired['id'])}: an update cannot remove {', '.join(stuck)}: Marathon keeps fields that are "
             "omitted",
-            "delete the app, then create it",
+            "keep it in the definition; or delete the app, then create it",
         )
     body = body_of({**reset, **desired})
     if uris := body.pop("uris", None):  # a PUT would extract every file, and a POST only the archives
@@ -371,143 +417,7 @@ def as_request(app: App) -> App:
     return {**body, "id": app_id(body["id"])}
 
 
-# one form for all versions
-
-_HEALTH_CHECK: App = {
-    "protocol": "HTTP",
-    "path": "/",
-    "portIndex": 0,
-    "gracePeriodSeconds": 300,
-    "intervalSeconds": 60,
-    "timeoutSeconds": 20,
-    "maxConsecutiveFailures": 3,
-    "ignoreHttp1xx": False,
-}
-_PORT = {"port": 0, "protocol": "tcp", "labels": {}}
-_PORT_MAPPING = {"containerPort": 0, "hostPort": 0, "protocol": "tcp", "labels": {}}
-_FETCH = {"extract": True, "executable": False, "cache": False}
-_DOCKER = {"privileged": False, "forcePullImage": False, "parameters": []}
-_MODES = {None: "host", "HOST": "host", "BRIDGE": "container/bridge", "USER": "container", "NONE": "none"}
-
-
-def _normalized(app: App) -> App:
-    """Return the fields to compare, in the same form for all versions. Fields at their `_OMITTED` value are dropped."""
-    normalized = {name: value for name, value in app.items() if name not in STATE and value is not None}
-    container = dict(normalized.get("container") or {})
-    docker = dict(container.get("docker") or {})
-    networks = _networks(normalized, docker)
-    mappings = container.pop("portMappings", None) or docker.pop("portMappings", None)
-    for name in ("portMappings", "network"):
-        docker.pop(name, None)
-    for name in ("networks", "ipAddress", "ports", "portDefinitions", "uris"):
-        normalized.pop(name, None)
-    if not normalized.get("args"):
-        normalized.pop("args", None)
-    if normalized.get("acceptedResourceRoles") in ([], ["*"]):
-        del normalized["acceptedResourceRoles"]  # all resources, which is the default
-    if "acceptedResourceRoles" in normalized:
-        normalized["acceptedResourceRoles"] = sorted(set(normalized["acceptedResourceRoles"]))
-    normalized |= {
-        "id": app_id(app["id"]),
-        "networks": networks,
-        "container": _container(container, docker, mappings),
-        "env": app.get("env") or {},
-        "constraints": sorted(_distinct([word for word in c if word != ""] for c in app.get("constraints") or [])),
-        "healthChecks": _distinct(map(_health_check, app.get("healthChecks") or [])),
-        "readinessChecks": [_readiness_check(check) for check in app.get("readinessChecks") or []],
-        "ipAddress": _ip_address(app.get("ipAddress")),
-        "dependencies": dependencies_of(app),
-        "fetch": _fetch(app),
-    }
-    if networks == ["host"] and (ports := _ports(app)) is not None:
-        normalized["portDefinitions"] = ports
-    return {name: value for name, value in normalized.items() if name not in _OMITTED or value != _OMITTED[name]}
-
-
-def _networks(app: App, docker: App) -> list[str]:
-    """Return the networks of an app as `MODE` or `MODE:NAME`.
-
-    Up to 1.4 the network is a field of the Docker container, from 1.5 on the networks are a field of the app.
-    """
-    networks = app.get("networks")
-    if networks is None:
-        mode = docker.get("network") or (None if app.get("ipAddress") is None else "USER")
-        networks = [{"mode": _MODES[mode], "name": (app.get("ipAddress") or {}).get("networkName")}]
-    names = (":".join(filter(None, [item.get("mode", "container"), item.get("name")])) for item in networks)
-    return sorted(names) or ["host"]
-
-
-def _container(container: App, docker: App, mappings: list[App] | None) -> App | None:
-    normalized: App = {
-        **container,
-        "type": container.get("type", "DOCKER" if docker else "MESOS"),
-        "volumes": sorted(container.get("volumes") or [], key=lambda volume: json.dumps(volume, sort_keys=True)),
-        "portMappings": [
-            _without_names(_PORT_MAPPING | mapping) for mapping in mappings or [] if not _is_default(mapping)
-        ],
-    }
-    normalized.pop("docker", None)
-    if docker:
-        normalized["docker"] = _DOCKER | {name: value for name, value in docker.items() if value is not None}
-    empty = not docker and not normalized["volumes"] and not normalized["portMappings"] and "appc" not in normalized
-    return None if empty else normalized
-
-
-def _is_default(mapping: App) -> bool:
-    """Whether this is the default port mapping, which Marathon 1.5 and later add to an app that has none."""
-    return mapping.get("name") == "default" and not mapping.get("containerPort")
-
-
-def _without_names(mapping: App) -> App:
-    """Return a port without null values and without the name `default`, which Marathon 1.5 and later add."""
-    return {name: value for name, value in mapping.items() if value not in (None, "default")}
-
-
-def _ports(app: App) -> list[App] | None:
-    """Return the ports on the host's network; None if the definition leaves them to Marathon."""
-    definitions, ports = app.get("portDefinitions"), app.get("ports")
-    if definitions or (definitions is not None and not ports):
-        return [_without_names(_PORT | definition) for definition in definitions]
-    return None if ports is None else [_PORT | {"port": port} for port in ports]
-
-
-def _health_check(check: App) -> App:
-    normalized = _HEALTH_CHECK | {name: value for name, value in check.items() if value is not None}
-    if "HTTP" not in normalized["protocol"]:
-        normalized.pop("path")
-    if "port" in check or normalized["protocol"] == "COMMAND":
-        normalized.pop("portIndex")
-    if isinstance(normalized.get("command"), str):
-        normalized["command"] = {"value": normalized["command"]}
-    return normalized
-
-
-def _readiness_check(check: App) -> App:
-    codes = check.get("httpStatusCodesForReady")
-    return {**check, "httpStatusCodesForReady": sorted(set(codes))} if codes else check
-
-
-def _ip_address(address: App | None) -> App | None:
-    """Return `ipAddress` with its defaults. Its `networkName` is compared as a part of the networks."""
-    if address is None:
-        return None
-    ports = (address.get("discovery") or {}).get("ports") or []
-    return {"groups": address.get("groups") or [], "labels": address.get("labels") or {}, "discovery": {"ports": ports}}
-
-
-def _distinct(items: Iterable[Any]) -> list[Any]:
-    """Return the items without repetitions: Marathon keeps them in a set."""
-    distinct: list[Any] = []
-    for item in items:
-        if item not in distinct:
-            distinct.append(item)
-    return distinct
-
-
-def _fetch(app: App) -> list[App]:
-    if app.get("fetch"):
-        return [_FETCH | entry for entry in app["fetch"]]
-    return [{"uri": uri} for uri in app.get("uris") or []]
+# references to secrets
 
 
 def _resolved(value: Any, names: Collection[str]) -> Any:
@@ -545,6 +455,8 @@ def dropped_fields(app: App, version: str) -> tuple[str, ...]:
     For a version between two recorded ones, these are the fields that neither of the two has.
     """
     known = frozenset[str]().union(*map(fields_of, _nearest(version)))
+    if minor_version(version) >= (1, 5) and (app.get("ipAddress") or {}).get("groups"):
+        known -= {"ipAddress.groups"}  # still in the schema, but lost in the translation to `networks`
     return tuple(name for name, path in _paths(app) if not _is_known(path, known))
 
 

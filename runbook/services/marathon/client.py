@@ -338,8 +338,11 @@ class Marathon(HttpClient):
         current = self.find(desired["id"])
         if current is None:
             return None, []
-        ignored = (*self.dropped_fields(desired), *(["instances"] if keep_instances else []))
-        return current, differences(without_fields(self.sendable(desired, current), ignored), current)
+        dropped = self.dropped_fields(desired)
+        compared = without_fields(
+            self.sendable(desired, current), (*dropped, "instances") if keep_instances else dropped
+        )
+        return current, differences(compared, without_fields(current, dropped))
 
     # changes
 

@@ -1,0 +1,207 @@
+"""One form of an app's definition, in which a file can be compared with what Marathon has stored for it.
+
+The form has Marathon's defaults, and the network fields where 1.5 and later keep them. It leaves out only what has no
+effect. Sources: the answers of Marathon 1.1.1; for later versions their schemas and `AppNormalization.scala` (read).
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+from runbook.site.app_fields import STATE
+
+Json = dict[str, Any]
+
+_HEALTH_CHECK: Json = {
+    "protocol": "HTTP",
+    "path": "/",
+    "portIndex": 0,
+    "gracePeriodSeconds": 300,
+    "intervalSeconds": 60,
+    "timeoutSeconds": 20,
+    "maxConsecutiveFailures": 3,
+    "ignoreHttp1xx": False,
+}
+_READINESS_CHECK: Json = {
+    "name": "readinessCheck",
+    "protocol": "HTTP",
+    "path": "/",
+    "portName": "http-api",
+    "intervalSeconds": 30,
+    "timeoutSeconds": 10,
+    "preserveLastResponse": False,
+}
+_PORT: Json = {"port": 0, "protocol": "tcp", "labels": {}}
+_PORT_MAPPING: Json = {"containerPort": 0, "protocol": "tcp", "labels": {}}
+_FETCH: Json = {"executable": False, "cache": False}
+_DOCKER: Json = {"privileged": False, "forcePullImage": False, "parameters": []}
+HOST, BRIDGE, CONTAINER = "host", "container/bridge", "container"
+_MODES = {"HOST": HOST, "BRIDGE": BRIDGE, "USER": CONTAINER, "NONE": "none"}
+_MOVED = ("ipAddress", "ports", "portDefinitions", "uris")
+
+
+def normal_form(app: Json, stored: Json) -> Json:
+    """Return the fields of `app` to compare.
+
+    `stored` is the app as Marathon returns it. It shows whether Marathon translates the older network fields, and
+    supplies what Marathon chooses where `app` is silent.
+    """
+    networks = _networks(app, stored)
+    mode = networks[0]["mode"]
+    form = _without(app, *STATE, *_MOVED)
+    form |= {
+        "args": app.get("args") or None,
+        "acceptedResourceRoles": sorted(set(app.get("acceptedResourceRoles") or ())) or None,
+        "networks": [":".join(filter(None, [network["mode"], network["name"]])) for network in networks],
+        "container": _container(app, _port_mappings(app, mode, stored)),
+        "constraints": sorted(_distinct([word for word in c if word != ""] for c in app.get("constraints") or ())),
+        "healthChecks": _distinct(map(_health_check, app.get("healthChecks") or ())),
+        "readinessChecks": [_readiness_check(check) for check in app.get("readinessChecks") or ()],
+        "fetch": _fetch(app),
+    }
+    if _translates(stored):
+        form |= {f"networks[{number}].labels": network["labels"] for number, network in enumerate(networks)}
+    else:
+        form["ipAddress"] = _ip_address(app)
+    if mode == HOST or (mode == BRIDGE and not _translates(stored) and _given_mappings(app) is None):
+        form["portDefinitions"] = _ports(app)
+    if mode != HOST:
+        form["requirePorts"] = None  # no effect; false from 1.5 on
+    return _without(form)
+
+
+def _without(fields: Mapping[str, Any] | None, *names: str) -> Json:
+    """Return the fields without those that are named, and without those that are null."""
+    return {name: value for name, value in (fields or {}).items() if name not in names and value is not None}
+
+
+def _docker(app: Json) -> Json:
+    return _without(_without(app.get("container")).get("docker"))
+
+
+# networks and ports
+
+
+def _translates(stored: Json) -> bool:
+    """Whether this is an answer of Marathon 1.5 or later, which translates `ipAddress` and Docker's `network`."""
+    return stored.get("networks") is not None
+
+
+def _networks(app: Json, stored: Json) -> list[Json]:
+    """Return the networks, each with mode, name and labels. There is at least one."""
+    given = app.get("networks") or [_older_network(app)]
+    networks = [{"mode": CONTAINER, "name": None, "labels": {}} | _without(network) for network in given]
+    for network, other in zip(networks, stored.get("networks") or (), strict=False):
+        if network["mode"] == CONTAINER and not network["name"]:
+            network["name"] = other.get("name")  # from Marathon's --default_network_name, which no answer has
+    return networks
+
+
+def _older_network(app: Json) -> Json:
+    """Return the network that the fields of Marathon up to 1.4 describe."""
+    address = _without(app.get("ipAddress"))
+    if network := _docker(app).get("network"):
+        mode = _MODES[network]
+    elif app.get("ipAddress") is None:
+        mode = HOST
+    else:
+        mode = BRIDGE if address.get("networkName") == "mesos-bridge" else CONTAINER
+    return {
+        "mode": mode,
+        "name": address.get("networkName") if mode == CONTAINER else None,
+        "labels": None if mode == HOST else address.get("labels"),
+    }
+
+
+def _ip_address(app: Json) -> Json | None:
+    """Return `ipAddress` with its defaults. Its `networkName` is compared as a part of the networks."""
+    if app.get("ipAddress") is None:
+        return None
+    address = {"groups": [], "labels": {}} | _without(app["ipAddress"], "networkName")
+    return address | {"discovery": {"ports": _discovery_ports(app)}}
+
+
+def _discovery_ports(app: Json) -> list[Json]:
+    discovery = _without(app.get("ipAddress")).get("discovery", {})
+    return [{"protocol": "tcp"} | _without(port) for port in discovery.get("ports") or ()]
+
+
+def _given_mappings(app: Json) -> list[Json] | None:
+    newer = _without(app.get("container")).get("portMappings")
+    mappings: list[Json] | None = newer or _docker(app).get("portMappings", newer)
+    return mappings
+
+
+def _port_mappings(app: Json, mode: str, stored: Json) -> list[Json]:
+    """Return the port mappings, with those that Marathon adds from 1.5 on."""
+    if mode == HOST:
+        return []  # no effect; some versions omit them
+    mappings = _given_mappings(app)
+    if _translates(stored):
+        if ports := _discovery_ports(app):
+            mappings = [_without(port, "number") | {"containerPort": port.get("number")} for port in ports]
+        if mappings is None:  # Marathon adds one, unless the app is older than 1.5
+            mappings = [{}] if _given_mappings(stored) else []
+        mappings = mappings + [{}] * (len(_ports(app) or ()) - len(mappings))
+    # On a container network, a mapping without `hostPort` opens no port of the host.
+    defaults = _PORT_MAPPING if mode == CONTAINER else _PORT_MAPPING | {"hostPort": 0}
+    return [defaults | _without(mapping) for mapping in mappings or ()]
+
+
+def _ports(app: Json) -> list[Json] | None:
+    """Return the port definitions; None if the app leaves them to Marathon."""
+    definitions, ports = app.get("portDefinitions"), app.get("ports")
+    if definitions or (definitions is not None and not ports):
+        return [_PORT | _without(definition) for definition in definitions]
+    return None if ports is None else [_PORT | {"port": port} for port in ports]
+
+
+# other fields
+
+
+def _container(app: Json, mappings: list[Json]) -> Json | None:
+    """Return the container; None if it has no setting besides its type."""
+    container = _without(app.get("container"), "type", "docker")
+    container["volumes"] = sorted(
+        container.get("volumes", ()), key=lambda item: json.dumps(item, sort_keys=True, default=str)
+    )
+    container["portMappings"] = mappings
+    if docker := _without(_docker(app), "network", "portMappings"):
+        container["docker"] = _DOCKER | docker
+    if not any(container.values()):
+        return None
+    return container | {"type": _without(app.get("container")).get("type", "DOCKER" if docker else "MESOS")}
+
+
+def _health_check(given: Json) -> Json:
+    check = _HEALTH_CHECK | _without(given)
+    if "HTTP" not in check["protocol"]:
+        del check["path"]
+    if "port" in check or check["protocol"] == "COMMAND":
+        del check["portIndex"]
+    if isinstance(check.get("command"), str):
+        check["command"] = {"value": check["command"]}
+    return check
+
+
+def _readiness_check(given: Json) -> Json:
+    codes = sorted(set(given.get("httpStatusCodesForReady") or [200]))
+    return _READINESS_CHECK | _without(given) | {"httpStatusCodesForReady": codes}
+
+
+def _fetch(app: Json) -> list[Json]:
+    """Return the files. Whether one of the `uris` is extracted is left open: a PUT and a POST differ in that."""
+    if app.get("fetch"):
+        return [{"extract": True} | _FETCH | _without(entry) for entry in app["fetch"]]
+    return [{"uri": uri} | _FETCH for uri in app.get("uris") or ()]
+
+
+def _distinct(items: Iterable[Any]) -> list[Any]:
+    """Return the items without repetitions: Marathon keeps them in a set."""
+    distinct: list[Any] = []
+    for item in items:
+        if item not in distinct:
+            distinct.append(item)
+    return distinct
