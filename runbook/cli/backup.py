@@ -83,13 +83,17 @@ def _arguments(operation: str) -> set[str]:
 
 def run_operation(ctx: click.Context, name: str, site: Path, mode: str, options: Mapping[str, Any]) -> None:
     """Run an operation as `runbook operate` does, and exit. The options that it has as arguments become its `-p`."""
-    texts = texts_of(ctx, name)
-    invocation = Invocation.of(ctx, options.keys() - _arguments(name))
-    is_planned = "plan" in invocation.given and not texts  # the parameters are then those of the plan
-    with _as_options(ctx):
-        notebooks = options["notebooks"] or Path("notebooks")
-        values = {} if is_planned else validated_parameters(name, site, notebooks, texts)
-    ctx.exit(invocation.run(site, operation=name, parameters=values, mode=mode))
+    from runbook.rollout.start import server_for
+
+    notebooks = options["notebooks"] or Path("notebooks")
+    # The validation takes seconds to import the operation. Meanwhile the server imports it for the kernel.
+    with server_for({"operation": name, "notebooks": notebooks}) as server:
+        texts = texts_of(ctx, name)
+        invocation = Invocation.of(ctx, options.keys() - _arguments(name))
+        is_planned = "plan" in invocation.given and not texts  # the parameters are then those of the plan
+        with _as_options(ctx):
+            values = {} if is_planned else validated_parameters(name, site, notebooks, texts)
+        ctx.exit(invocation.run(site, operation=name, parameters=values, mode=mode, server=server))
 
 
 @contextmanager

@@ -39,7 +39,7 @@ def start(site_file: Path, options: Options, resumed: Resumption | None = None) 
     plan: ReviewedPlan | None = options.get("plan")
     options = plan.options(options, resumed=resumed is not None) if plan else options
     asked = not options.get("no_input", False)
-    with _server(options) as server:  # it imports at the same time as this process
+    with server_for(options) as server:  # it imports at the same time as this process
         from runbook.rollout import run
         from runbook.rollout.approving import Approving
 
@@ -108,7 +108,8 @@ def operation_of(directory: Path) -> str | None:
     return name
 
 
-def _server(options: Options) -> AbstractContextManager[fork_server.ForkServer | None]:
+def server_for(options: Options) -> AbstractContextManager[fork_server.ForkServer | None]:
+    """Run the fork server of a run with these options in a `with` block, unless they have one as `server`."""
     if "server" in options:
         return nullcontext(options["server"])
     return fork_server.started(_imports(options), one_kernel=bool(options.get("operation")))
