@@ -1,0 +1,195 @@
+"""Read the variables and the command of a start script without running it.
+
+Configuration tools write wrappers that set variables, source files, and end with the daemon's command. Whatever only
+running the script would show, such as the output of a program or the outcome of a condition, becomes `UNKNOWN`.
+
+Source: POSIX, 'Shell Command Language'.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+
+UNKNOWN = "‹unknown›"
+"""Stands for the part of a word that cannot be determined."""
+
+_PARENTHESES = r"\((?:[^()]|\([^()]*\))*\)"
+_EXPANSION = rf"`[^`]*`|\${_PARENTHESES}|\$\{{[^}}]*\}}|\$[A-Za-z_]\w*|\$[\d@*#?$!]"
+_QUOTED = rf"""'[^']*'|"(?>\\.|{_EXPANSION}|[^"\\])*\""""
+_TOKEN = re.compile(rf"#[^\n]*|&&|\|\||(?>{_QUOTED}|{_EXPANSION}|{_PARENTHESES}|\\.|[<>]&|&>|[^\s;&|])+|[\n;&|]")
+_PART = re.compile(rf"{_QUOTED}|{_EXPANSION}|\\.|.", re.DOTALL)
+_ASSIGNMENT = re.compile(r"([A-Za-z_]\w*)(\+?)=(.*)", re.DOTALL)
+_REDIRECTION = re.compile(r"[\d&]?[<>]+&?(.*)", re.DOTALL)
+_FILE_TEST = re.compile(r"(?:\[\[?|test) (! )?-[efrs] (\S+)(?: \]\]?)?")
+_NO_DAEMONS = frozenset({"[", "[[", "test", ":", "echo", "exit", "wait", "ulimit", "umask", "cd"})
+_DEPTH = 5
+
+
+@dataclass
+class Shell:
+    """The state of a shell that reads scripts.
+
+    `files`: the text of the host's files, by path. `absent`: paths that are known not to exist. `places`: the file that
+    set each variable. `command`: the words of the `exec`, or else of the last command. `complete`: whether every file
+    that was sourced could be read.
+    """
+
+    files: Mapping[str, str] = field(repr=False)
+    absent: frozenset[str] = frozenset()
+    variables: dict[str, str] = field(default_factory=dict, repr=False)
+    exported: set[str] = field(default_factory=set)
+    places: dict[str, str] = field(default_factory=dict)
+    command: list[str] = field(default_factory=list, repr=False)
+    complete: bool = True
+    _arguments: Sequence[str] = field(default=(), repr=False)
+    _exports_all: bool = False
+    _replaced: bool = False
+
+    @property
+    def environment(self) -> dict[str, str]:
+        """The variables that a program would inherit."""
+        return {name: value for name, value in self.variables.items() if name in self.exported}
+
+    def export(self, variables: Mapping[str, str], place: str) -> None:
+        """Add variables to the environment."""
+        self.variables |= variables
+        self.exported |= variables.keys()
+        self.places |= dict.fromkeys(variables, place)
+
+    def run(self, text: str, place: str, arguments: Sequence[str] = ()) -> list[str]:
+        """Read a script as a new process would, and return its command."""
+        self.variables, self.command, self._arguments = self.environment, [UNKNOWN], arguments
+        self._exports_all = self._replaced = False
+        self._read(text, place, True, 0)
+        return self.command
+
+    def source(self, path: str, certain: bool = True, depth: int = 0) -> None:
+        """Read a file as `.` does. `certain`: whether the shell is known to reach that command."""
+        if path in self.files and depth < _DEPTH:
+            self._read(self.files[path], path, certain, depth + 1)
+        elif path not in self.absent:
+            self.complete = False
+
+    def _read(self, text: str, place: str, certain: bool, depth: int) -> None:
+        blocks: list[bool | None] = []  # whether each open block is entered; None if that is unknown
+        succeeded: bool | None = None
+        for operator, words in _commands(text):
+            while words and (words[0] in ("if", "then", "else", "elif", "do") or words[0].endswith("()")):
+                keyword = words.pop(0)
+                if keyword == "if":
+                    blocks.append(True)
+                elif keyword == "then" and blocks:
+                    blocks[-1] = blocks[-1] and succeeded
+                elif keyword in ("else", "elif") and blocks:
+                    blocks[-1] = None if keyword == "elif" else _negated(blocks[-1])
+            if not words or self._replaced or operator == "|":
+                continue
+            if words[0] in ("for", "while", "until", "case") or "{" in words or words[0].endswith("(){"):
+                blocks.append(None)
+            elif words[0] in ("fi", "done", "esac", "}"):
+                del blocks[-1:]
+            else:
+                conditions = [*blocks, {"&&": succeeded, "||": _negated(succeeded)}.get(operator, True)]
+                if False not in conditions:
+                    self._execute(words, place, certain and None not in conditions, depth)
+                    succeeded = None if None in conditions else self._test(words)
+
+    def _test(self, words: Sequence[str]) -> bool | None:
+        """Return the result of a test for a file; None for any other command."""
+        match = _FILE_TEST.fullmatch(" ".join(words))
+        path = self._value(match[2]) if match else ""
+        if match is None or (path not in self.files and path not in self.absent):
+            return None
+        return (path in self.files) != bool(match[1])
+
+    def _execute(self, words: list[str], place: str, certain: bool, depth: int) -> None:
+        if words[0].endswith(")") and "(" not in words[0][1:]:  # a pattern of `case`
+            words = words[1:]
+        name = next((word for word in words if not _ASSIGNMENT.fullmatch(word)), "")
+        if name in ("", "export", "readonly", "declare", "local"):
+            for word in words:
+                self._assign(word, place, certain, exports=name == "export" or "-x" in words)
+            return
+        prefix, arguments = words[: words.index(name)], words[words.index(name) + 1 :]
+        if name in (".", "source") and arguments:
+            self.source(self._value(arguments[0]), certain, depth)
+        elif name == "set":
+            for sign in re.findall(r"(?:^| )([-+])(?:o allexport|[a-z]*a)", " ".join(arguments)):
+                self._exports_all = sign == "-"
+        elif name == "unset":
+            for variable in arguments:
+                self.variables.pop(variable, None)
+        elif name == "shift":
+            self._arguments = self._arguments[1:] if certain and not arguments else [UNKNOWN]
+        elif name == "eval":
+            self.complete, self.command = False, [UNKNOWN]
+        elif name not in _NO_DAEMONS and (name != "exec" or arguments):
+            command = arguments if name == "exec" else [name, *arguments]
+            self.command = [part for word in command for part in self._fields(word)] if certain else [UNKNOWN]
+            self._replaced = name == "exec"
+            for word in prefix:
+                self._assign(word, place, certain, exports=True)
+
+    def _assign(self, word: str, place: str, certain: bool, *, exports: bool) -> None:
+        name = word
+        if match := _ASSIGNMENT.fullmatch(word):
+            name, appends, text = match.groups()
+            value = self._value(text) if certain and not text.startswith("(") else UNKNOWN
+            self.variables[name] = (self.variables.get(name, "") if appends else "") + value
+            self.places[name] = place
+        if exports or self._exports_all:
+            self.exported.add(name)
+
+    def _value(self, word: str) -> str:
+        return "".join(map(self._expanded, _PART.findall(word)))
+
+    def _fields(self, word: str) -> list[str]:
+        """Expand a word of a command. The values of unquoted expansions are split at blanks."""
+        if word.strip('"') in ("$@", "${@}", "$*"):
+            return list(self._arguments)
+        text = ""
+        for part in _PART.findall(word):
+            value = self._expanded(part)
+            text += re.sub(r"\s+", "\0", value) if part[0] in "$`" else value
+        return list(filter(None, text.split("\0")))
+
+    def _expanded(self, part: str) -> str:
+        if len(part) == 1 or part[0] == "\\":
+            return part[-1]
+        if part[0] == "'":
+            return part[1:-1]
+        if part[0] == '"':
+            return re.sub(rf'\\[$`"\\]|{_EXPANSION}', lambda match: self._expanded(match[0]), part[1:-1])
+        if match := re.fullmatch(r"(?:`|\$\()\s*(?:cat\s|<)\s*(\S+?)\s*[`)]", part):
+            path = self._value(match[1])
+            return "" if path in self.absent else self.files.get(path, UNKNOWN).rstrip("\n")
+        if match := re.fullmatch(r"\$\{?(\w+)(?::-(.*))?\}|\$(\w+)", part):
+            name = match[1] or match[3]
+            known = self.variables | {str(number): word for number, word in enumerate(self._arguments, start=1)}
+            unset = "" if self.complete and name not in ("0", "HOSTNAME", "HOME", "USER", "PWD", "PATH") else UNKNOWN
+            return known.get(name, unset) or self._value(match[2] or "")
+        return UNKNOWN
+
+
+def _negated(condition: bool | None) -> bool | None:
+    return None if condition is None else not condition
+
+
+def _commands(text: str) -> Iterator[tuple[str, list[str]]]:
+    """Yield the words of each simple command, still quoted and without redirections, after the operator before it."""
+    words: list[str] = []
+    operator, is_target = "", False
+    uncommented = re.sub(r"(?m)^[ \t]*#.*", "", text)  # a backslash does not continue a comment
+    for token in _TOKEN.findall(uncommented.replace("\\\n", "") + "\n"):
+        if token in ("\n", ";", "&", "|", "&&", "||"):
+            if words:
+                yield operator, words
+                operator, words = token, []
+        elif is_target or token.startswith("#"):
+            is_target = False
+        elif redirection := _REDIRECTION.fullmatch(token):
+            is_target = not redirection[1]
+        else:
+            words.append(token)
