@@ -4,7 +4,9 @@
 # runs; `status` prints the mode of the member.
 set -u
 
-conf_dir=${ZOOCFGDIR:-/etc/zookeeper/conf}
+conf_dir=$(dirname "$0")/../conf
+[ -d "$conf_dir" ] || conf_dir=/etc/zookeeper/conf
+conf_dir=${ZOOCFGDIR:-$conf_dir}
 [ -r "$conf_dir/zookeeper-env.sh" ] && . "$conf_dir/zookeeper-env.sh"
 command=${1:-}
 config=${2:-$conf_dir/zoo.cfg}
@@ -45,6 +47,11 @@ start)
     sleep 1
     echo STARTED
     ;;
+start-foreground)
+    # shellcheck disable=SC2086 # the flags are words
+    exec java "-Dzookeeper.log.dir=$log_dir" "-Dzookeeper.log.file=$log_name.log" -cp "$classpath" \
+        ${SERVER_JVMFLAGS:-} org.apache.zookeeper.server.quorum.QuorumPeerMain "$config"
+    ;;
 stop)
     printf 'Stopping zookeeper ... '
     if [ -f "$pid_file" ]; then
@@ -70,7 +77,7 @@ status)
     echo "$mode"
     ;;
 *)
-    echo "Usage: $0 {start|stop|restart|status} [CONFIG]" >&2
+    echo "Usage: $0 {start|start-foreground|stop|restart|status} [CONFIG]" >&2
     exit 1
     ;;
 esac
