@@ -22,7 +22,7 @@ WORDS: Mapping[int, Mapping[str, str]] = {
 }
 """The wording that each format used for today's terms. Old records must be derived with it, or they appear modified."""
 
-GATE = ("name", "answer", "by", "how", "reason", "hosts", "plan")
+GATE = ("name", "answer", "by", "how", "reason", "hosts", "plan", "covers")
 """Fields of a gate: the answer, by whom and how, and the SHA-256 of the plan for which it was asked."""
 EXPECTED = ("chapter", "section", "name", "question", "hosts", "plan", "outage")
 """Fields of a gate that a plan foresees."""

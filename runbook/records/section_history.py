@@ -125,7 +125,9 @@ def expected_gates(sections: Iterable[SectionHistory]) -> list[Entry]:
 
 def describe_gate(gate: Entry) -> str:
     """Return one of the `expected_gates` as a line: its name, its section, whether it is an outage, its question."""
-    return f"{gate['name']} in {gate['section']}{', OUTAGE' if gate['outage'] else ''}: {gate['question']}"
+    outage = ", OUTAGE" if gate["outage"] else ""
+    approvers = f", {gate['approvers']} approvers" if "approvers" in gate else ""
+    return f"{gate['name']} in {gate['section']}{outage}{approvers}: {gate['question']}"
 
 
 def last_runs(sections: Iterable[SectionHistory]) -> list[SectionHistory]:

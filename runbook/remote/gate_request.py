@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Iterable
 from dataclasses import dataclass
 from functools import cached_property
 from typing import TYPE_CHECKING
 
 from runbook.hashing import sha256
-from runbook.secrets import redact, redact_data
+from runbook.secrets import mask_message, redact, redact_data
 from runbook.views.tables import folded, text_rows
 
 if TYPE_CHECKING:
@@ -18,15 +19,37 @@ RECORDED = 200
 """Maximum number of rows of a gate's table that are shown, and recorded with the answer. Garbage may have thousands."""
 STEP_COLUMNS = ("host", "step", "consequence")
 """The columns of the table for steps on hosts, in which each row is a consequence of its own."""
+LESSER_GATES = {
+    "move-app-data": ("restart-stateful-app", "change-app"),
+    "restart-stateful-app": ("change-app",),
+    "reset-slave-metadata": ("interrupt-tasks",),
+}
+"""The gates of which a gate is a worse case. It always covers them, so that it never needs fewer approvers."""
+
+DiffHashes = frozenset[tuple[str, str]]
+"""What steps write: pairs of hashes, of a step and of one of its texts (`diff_hashes`)."""
 
 
 @dataclass(frozen=True)
 class GateRequest:
-    """The question at the gate `name`, and a table of the affected hosts, containers or tasks."""
+    """The question at the gate `name`, and a table of the affected hosts, containers or tasks.
+
+    covers: other gates that apply to the change, and that this approval includes.
+    diffs: what the change writes, which a reviewed plan must have shown.
+    """
 
     name: str
     question: str
     evidence: pd.DataFrame | None = None
+    covers: tuple[str, ...] = ()
+    diffs: DiffHashes = frozenset()
+
+    @property
+    def gates(self) -> tuple[str, ...]:
+        """`name`, then all gates that it covers. The one with the most approvers decides how many are needed."""
+        named = (self.name, *self.covers)
+        lesser = (gate for name in named for gate in LESSER_GATES.get(name, ()))
+        return tuple(dict.fromkeys((*named, *lesser)))
 
     @cached_property
     def rows(self) -> list[dict[str, str]]:
@@ -59,6 +82,15 @@ class GateRequest:
         """
         of_steps = bool(self.rows) and tuple(self.rows[0]) == STEP_COLUMNS
         return frozenset(_digest([self.name, part]) for part in (self.rows if of_steps else [self.plan]))
+
+
+def diff_hashes(step: Iterable[str], texts: Iterable[str]) -> DiffHashes:
+    """Return the hashes of the `texts` that a step writes. `step` identifies it, as by host, label and consequence.
+
+    Secrets are masked first: they could be guessed from a hash in the record.
+    """
+    key = _digest([mask_message(part) for part in step])[:32]
+    return frozenset((key, _digest(mask_message(text))[:32]) for text in ("", *texts))  # "": known, even without texts
 
 
 def _digest(content: object) -> str:

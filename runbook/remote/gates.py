@@ -16,7 +16,7 @@ from runbook.errors import GateRefused, SigningError, StepFailed
 from runbook.events import emit
 from runbook.interactive import is_interactive, operator
 from runbook.remote.consent import Consent
-from runbook.remote.gate_request import RECORDED, GateAnswer, GateRequest
+from runbook.remote.gate_request import RECORDED, DiffHashes, GateAnswer, GateRequest
 from runbook.remote.modes import Mode
 from runbook.site import GATES, ApprovalParameters, Site
 
@@ -60,19 +60,37 @@ class Approval:
         return cls(yes, site.approvals, site.require_reason, two_persons, one_person=one_person)
 
     def needs_two(self, gate: str) -> bool:
-        """Return whether a second person must approve a gate."""
+        """Return whether a second person must approve a gate, because of its own rule or that of a lesser gate."""
+        return any(map(self._is_set_to_two, GateRequest(gate, "").gates))
+
+    def _is_set_to_two(self, gate: str) -> bool:
         return gate in self.two_persons or (self.two_persons.issuperset(GATES) and gate not in self.one_person)
 
-    def ask(self, name: str, question: str, evidence: pd.DataFrame | None = None) -> GateAnswer:
+    def require(self, request: GateRequest) -> GateAnswer:
+        """`ask` for approval of a request."""
+        return self.ask(request.name, request.question, request.evidence, request.covers, request.diffs)
+
+    def expect(self, request: GateRequest) -> None:
+        """`foresee` a request."""
+        self.foresee(request.name, request.question, request.evidence, request.covers, request.diffs)
+
+    def ask(
+        self,
+        name: str,
+        question: str,
+        evidence: pd.DataFrame | None = None,
+        covers: tuple[str, ...] = (),
+        diffs: DiffHashes = frozenset(),
+    ) -> GateAnswer:
         """Ask for approval of the gate `name`, and return the answer.
 
-        `question` states what will be done and what it affects; `evidence` lists the hosts, containers or tasks. Raises
-        GateRefused if the gate is not approved.
+        `question` states what will be done and what it affects; `evidence` lists the hosts, containers or tasks. For
+        `covers` and `diffs` see `GateRequest`. Raises GateRefused if the gate is not approved.
         """
-        request = GateRequest(name, question, evidence)
+        request = GateRequest(name, question, evidence, covers, diffs)
         answer = self._answer(request)
         second, problem = None, None
-        if answer.approved and self.needs_two(name):
+        if answer.approved and any(map(self.needs_two, request.gates)):
             try:
                 second = self.second(request, answer) if self.second else None
             except SigningError as error:
@@ -86,18 +104,28 @@ class Approval:
             raise self._refusal(request, problem)
         return answer
 
-    def foresee(self, name: str, question: str, evidence: pd.DataFrame | None = None) -> None:
+    def foresee(
+        self,
+        name: str,
+        question: str,
+        evidence: pd.DataFrame | None = None,
+        covers: tuple[str, ...] = (),
+        diffs: DiffHashes = frozenset(),
+    ) -> None:
         """Record in a plan that its apply will `ask` this."""
-        request = GateRequest(name, question, evidence)
+        request = GateRequest(name, question, evidence, covers, diffs)
         emit(
             event="gate_expected",
             name=request.name,
             question=request.question,
-            outage=request.name not in WITHOUT_OUTAGE,
+            outage=not WITHOUT_OUTAGE.issuperset(request.gates),
             consequences=sorted(request.consequences),
             hosts=request.hosts,
             plan=request.plan,
             table=request.rows,  # all of them: this entry may approve them
+            **_covered(request),
+            **({"diffs": sorted(map(list, diffs))} if diffs else {}),
+            **({"approvers": 2} if any(map(self.needs_two, request.gates)) else {}),
         )
 
     def agree(self, mode: Mode, plan: Callable[[], Plan], requests: Callable[[Plan], Iterable[GateRequest]]) -> Plan:
@@ -112,9 +140,9 @@ class Approval:
             unapproved = [request for request in requests(current) if not request.consequences <= approved]
             for request in unapproved:
                 if mode is Mode.PLAN:
-                    self.foresee(request.name, request.question, request.evidence)
+                    self.expect(request)
                 elif mode is Mode.APPLY:
-                    self.ask(request.name, request.question, request.evidence)
+                    self.require(request)
                     approved |= request.consequences
             if mode is not Mode.APPLY or not unapproved:
                 return current
@@ -151,11 +179,14 @@ class Approval:
             table=request.rows[:RECORDED],
             **({"rows": len(request.rows)} if len(request.rows) > RECORDED else {}),
             **({} if second is None else {"second": second}),
+            **_covered(request),
         )
 
     def _refusal(self, request: GateRequest, problem: SigningError | None) -> GateRefused:
         lines = [f"gate '{request.name}' was not approved: {request.text}"]
         if problem is not None:
+            if not self._is_set_to_two(request.name):
+                lines.append(f"the change also falls under {', '.join(filter(self._is_set_to_two, request.gates))}")
             return GateRefused("\n".join([*lines, f"this gate needs two persons: {problem.message}"]), problem.hint)
         lines += self._ignored(request)
         if is_interactive():
@@ -174,11 +205,18 @@ class Approval:
             yield "--yes does not count: the site requires a reason for each approval"
         if answer := self.consent.answer(request):
             yield f"{answer.how} does not count without --reason: the site requires a reason for each approval"
+        elif self.consent.differs(request):
+            yield f"the reviewed plan {self.consent.plan} showed another diff for this change: make a new plan"
         elif self.consent.plan:
             yield f"the reviewed plan {self.consent.plan} did not show these consequences: make a new plan"
         for approval in self.approvals:
             if approval.gate == request.name and (why := mismatch(approval, request)):
                 yield f"the approval in the parameters does not count: {why}"
+
+
+def _covered(request: GateRequest) -> dict[str, list[str]]:
+    _, *covered = request.gates
+    return {"covers": covered} if covered else {}
 
 
 def unsteady(subject: str) -> StepFailed:

@@ -5,11 +5,12 @@ from __future__ import annotations
 import re
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING
 
 from runbook.remote.diff import ABSENT, Differences, before_after
+from runbook.remote.gate_request import GateRequest
 from runbook.remote.queries import Queries
 
 if TYPE_CHECKING:
@@ -50,7 +51,8 @@ class Change:
     content: the new content of a file.
     actions: the names of the actions that the script takes.
     uploads: the files that the script needs on the host.
-    gate: the approval that the change needs.
+    gate: the approval that the change needs. further_gates: those that it needs besides (`with_gate`).
+    covered_gates: gates that also apply, and that the approval of `gate` includes (`covering`).
     consequence, evidence: shown by the gate: what the change does beyond the step itself, and a table of the affected
         containers, tags or tasks.
     kept: the difference is an administrator's choice. It is reported but never removed; no script runs.
@@ -68,6 +70,45 @@ class Change:
     kept: bool = False
     evidence: pd.DataFrame | None = field(default=None, repr=False, compare=False)
     after_crash: bool = field(default=False, repr=False, compare=False, kw_only=True)
+    further_gates: tuple[str, ...] = field(default=(), kw_only=True)
+    covered_gates: tuple[str, ...] = field(default=(), kw_only=True)
+
+    @property
+    def gates(self) -> tuple[str, ...]:
+        """All gates that must be approved, `gate` first."""
+        return tuple(dict.fromkeys(filter(None, (self.gate, *self.further_gates))))
+
+    def with_gate(self, name: str, consequence: str = "") -> Change:
+        """Return the change with one more gate, which needs an approval of its own, and with its `consequence`."""
+        gate, *further = dict.fromkeys((*self.gates, name))
+        consequence = "; ".join(filter(None, [self.consequence, consequence]))
+        return replace(self, gate=gate, further_gates=tuple(further), consequence=consequence)
+
+    def covering(self, *names: str | None) -> Change:
+        """Return the change with gates that apply too, but are not asked: `gate` needs as many approvers as they do.
+
+        If the change has no gate, the first name becomes its gate. None is ignored.
+        """
+        gate = self.gate or next(filter(None, names), None)
+        covered = dict.fromkeys(name for name in (*self.covered_gates, *names) if name and name != gate)
+        return replace(self, gate=gate, covered_gates=tuple(covered))
+
+    def escalated(self, name: str) -> Change:
+        """Return the change behind the gate `name`, which stands for a worse case of its `gate` and covers that."""
+        return replace(self, gate=name).covering(self.gate)
+
+    def requests(self) -> tuple[GateRequest, ...]:
+        """Return the question at each of `gates`."""
+        question = self.consequence or self.summary
+        return tuple(
+            GateRequest(name, question, self.evidence, () if position else self.covered_gates)
+            for position, name in enumerate(self.gates)
+        )
+
+    @property
+    def additions(self) -> list[str]:
+        """The desired side of `diff`. The current side may hold values that never stay the same, such as a pid."""
+        return [line[1:] for line in self.diff.splitlines() if line.startswith("+")]
 
 
 class Step(ABC):
@@ -81,6 +122,11 @@ class Step(ABC):
     @property
     def reads(self) -> frozenset[str]:
         """The paths that determine the plan. If a pending change touches one, the step is probed again afterwards."""
+        return frozenset()
+
+    @property
+    def activates(self) -> frozenset[str]:
+        """The paths whose content a change of this step puts into effect, as a restart does."""
         return frozenset()
 
     @property
@@ -115,6 +161,10 @@ class Step(ABC):
         They are evaluated after the gate, however the step is applied. Hosts are then changed one at a time.
         """
         return ()
+
+    def reviewed(self, change: Change) -> Sequence[str]:
+        """Return what `change` writes. A reviewed plan approves its gate only if the plan had each of these texts."""
+        return change.additions
 
 
 class StateStep(Step):

@@ -7,23 +7,19 @@ from __future__ import annotations
 
 import time
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from typing import TYPE_CHECKING
 
 from runbook.concurrency import run_concurrently
 from runbook.errors import CheckFailed, GateRefused
 from runbook.remote.checks import Precondition, require
 from runbook.remote.engine import HostRun
-from runbook.remote.gate_request import STEP_COLUMNS
+from runbook.remote.gate_request import STEP_COLUMNS, DiffHashes, GateRequest, diff_hashes
 from runbook.remote.gates import ROUNDS, Approval, unsteady
 from runbook.remote.relay import relay
 from runbook.remote.step import Change, Step, Upload
 from runbook.remote.targets import Targets
-
-if TYPE_CHECKING:
-    import pandas as pd
 
 
 @dataclass
@@ -37,7 +33,7 @@ class Waves:
     targets: Targets
     steps: Callable[[str], Sequence[Step]]
     stopped: GateRefused | CheckFailed | None = None
-    _approved: set[tuple[str, _Row]] = field(default_factory=set)
+    _approved: set[_GatedChange] = field(default_factory=set)
     _looks: Counter[str] = field(default_factory=Counter)  # by host, since its last change
 
     def ask(self, runs: Sequence[HostRun]) -> None:
@@ -45,19 +41,19 @@ class Waves:
 
         One question covers all hosts. The approval is valid for the consequences that it listed, and for no others.
         """
-        for gate in dict.fromkeys(gate for run in runs for gate, _ in self._unapproved(run)):
-            rows = [row for run in runs for name, row in self._unapproved(run) if name == gate]
-            if not rows:  # these hosts were skipped because another gate was refused
+        for gate in dict.fromkeys(item.gate for run in runs for item in self._unapproved(run)):
+            changes = [item for run in runs for item in self._unapproved(run) if item.gate == gate]
+            if not changes:  # these hosts were skipped because another gate was refused
                 continue
             try:
-                self.approval.ask(gate, *_question(gate, rows))
+                self.approval.require(_request(gate, changes))
             except GateRefused as refused:
                 self.stopped = refused
                 for run in runs:
-                    if labels := [label for host, label, _ in rows if host == run.host]:
+                    if labels := [item.label for item in changes if item.host == run.host]:
                         run.skip(f"gate '{gate}' was not approved", [s for s in run.steps if s.label in labels])
             else:
-                self._approved.update((gate, row) for row in rows)
+                self._approved.update(changes)
 
     def make(self, runs: Sequence[HostRun], conditions: Sequence[Precondition] = ()) -> None:
         """Make the changes of hosts that were probed, wave by wave. `conditions` must hold before each wave.
@@ -75,7 +71,7 @@ class Waves:
                 run.guarded(run.act)
 
         while left := [run for run in runs if not run.finished]:
-            gated = any(change.gate for run in left for _, change in run.changes)
+            gated = any(change.gates for run in left for _, change in run.changes)
             self.ask(left)
             left = [run for run in left if not run.finished]
             alone = bool(conditions) or any(run.preconditions for run in left)
@@ -118,36 +114,52 @@ class Waves:
             return None
         return self.targets.stop([run.host for run in selected if run.failed], len(selected))
 
-    def _unapproved(self, run: HostRun) -> Iterator[tuple[str, _Row]]:
+    def _unapproved(self, run: HostRun) -> Iterator[_GatedChange]:
         gated = () if run.finished else _gated(run.host, run.changes)
         return (item for item in gated if item not in self._approved)
 
 
-_Row = tuple[str, str, str]
-"""A consequence: the host, the label of the step, and what its change does."""
+@dataclass(frozen=True)
+class _GatedChange:
+    """The change of one step on one host, at one of its gates."""
+
+    gate: str
+    host: str
+    label: str
+    consequence: str
+    covers: tuple[str, ...]
+    diffs: DiffHashes = field(compare=False)
 
 
-def _gated(host: str, changes: Iterable[tuple[Step, Change]]) -> Iterator[tuple[str, _Row]]:
-    """Yield the gate and the consequence of each change that has a gate."""
+def _gated(host: str, changes: Sequence[tuple[Step, Change]]) -> Iterator[_GatedChange]:
+    """Yield each change at each of its gates, with its diff and those of the files that it puts into effect."""
     for step, change in changes:
-        if change.gate is not None:
-            yield change.gate, (host, step.label, change.consequence or change.summary)
+        for request in change.requests():
+            diffs: DiffHashes = frozenset()
+            for other, written in changes:
+                if other is step or other.touches & step.activates:
+                    diffs |= diff_hashes((host, other.label, request.question), other.reviewed(written))
+            yield _GatedChange(request.name, host, step.label, request.question, request.covers, diffs)
 
 
-def _question(gate: str, rows: Sequence[_Row]) -> tuple[str, pd.DataFrame]:
+def _request(gate: str, changes: Sequence[_GatedChange]) -> GateRequest:
     import pandas as pd
 
-    hosts = ", ".join(dict.fromkeys(host for host, _, _ in rows))
-    return f"{gate} on {hosts}", pd.DataFrame(rows, columns=list(STEP_COLUMNS))
+    hosts = ", ".join(dict.fromkeys(item.host for item in changes))
+    table = pd.DataFrame([(item.host, item.label, item.consequence) for item in changes], columns=list(STEP_COLUMNS))
+    covers = tuple(dict.fromkeys(name for item in changes for name in item.covers))
+    diffs = frozenset(pair for item in changes for pair in item.diffs)
+    return GateRequest(gate, f"{gate} on {hosts}", table, covers, diffs)
 
 
 def foresee(approval: Approval, runs: Sequence[HostRun]) -> None:
     """Record the gates that the changes of a plan have."""
-    gates: dict[str, list[_Row]] = {}
-    for gate, row in (item for run in runs for item in _gated(run.host, run.predicted)):
-        gates.setdefault(gate, []).append(row)
-    for gate, rows in gates.items():
-        approval.foresee(gate, *_question(gate, rows))
+    gates: dict[str, list[_GatedChange]] = {}
+    for run in runs:
+        for item in _gated(run.host, run.predicted):
+            gates.setdefault(item.gate, []).append(item)
+    for gate, changes in gates.items():
+        approval.expect(_request(gate, changes))
 
 
 def _relay(runs: Sequence[HostRun], workers: int | None) -> None:

@@ -34,7 +34,8 @@ class Approving:
         """Return what is approved in the chapter with this number."""
         if self.plan is None:
             return Consent(frozenset(self.gates), reason=self.reason)
-        return Consent(frozenset(self.gates), self.plan.name, self.plan.consequences(chapter), self.reason)
+        consequences, diffs = self.plan.consequences(chapter), self.plan.diffs(chapter)
+        return Consent(frozenset(self.gates), self.plan.name, consequences, self.reason, diffs)
 
     def validate(self, notebooks: Iterable[NotebookNode], own_gates: tuple[str, ...] = ()) -> None:
         """Raise ParameterError for a gate that these notebooks cannot have.

@@ -13,7 +13,7 @@ from runbook.records import record, verification
 from runbook.records.history import History
 from runbook.records.journal import Entry
 from runbook.records.section_history import describe_gate, expected_gates
-from runbook.remote.gate_request import RECORDED
+from runbook.remote.gate_request import RECORDED, DiffHashes
 from runbook.remote.modes import Mode
 from runbook.secrets import MASK
 
@@ -85,6 +85,11 @@ class ReviewedPlan:
     def consequences(self, chapter: str) -> frozenset[str]:
         """Return what the plan approves in the chapter with this number (`Consent.consequences`)."""
         return frozenset(part for gate in self.gates if gate["chapter"] == chapter for part in gate["consequences"])
+
+    def diffs(self, chapter: str) -> DiffHashes:
+        """Return what the gated steps of that chapter would write (`Consent.diffs`)."""
+        gates = (gate for section in self.history.sections for gate in section.expected if gate["chapter"] == chapter)
+        return frozenset((step, text) for gate in gates for step, text in gate.get("diffs", ()))
 
 
 def gate_lines(directory: Path, history: History, printed: Sequence[Mapping[str, Any]] = ()) -> Iterator[str]:

@@ -10,6 +10,7 @@ import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
+from dataclasses import replace
 from typing import Any, ClassVar, Generic, TypeVar
 
 from runbook.errors import (
@@ -24,7 +25,7 @@ from runbook.errors import (
 )
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import NOT_ANSWERING, Precondition, require
-from runbook.remote.gate_request import GateRequest
+from runbook.remote.gate_request import GateRequest, diff_hashes
 from runbook.remote.gates import ROUNDS, Approval, unsteady
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import ApplyResult, StepResult
@@ -134,8 +135,8 @@ def run(
             step.require_accepted(client, state)
         if change and mode is Mode.PLAN:
             step.validate(state)
-            if request := _request(change):
-                approval.foresee(request.name, request.question, request.evidence)
+            for request in _requests(step, change):
+                approval.expect(request)
         if mode is not Mode.APPLY:
             return end(Status.WOULD_CHANGE, change.summary, change.diff) if change else end(Status.OK)
         with _cleared(step, client, change, approval, exclusive) as change:
@@ -168,10 +169,11 @@ class _Refused(Exception):
         self.error, self.summary = error, summary
 
 
-def _request(change: Change | None) -> GateRequest | None:
-    if change is None or change.gate is None:
-        return None
-    return GateRequest(change.gate, change.consequence or change.summary, change.evidence)
+def _requests(step: ApiStep[Client, State], change: Change) -> list[GateRequest]:
+    return [
+        replace(request, diffs=diff_hashes((step.service, step.label, request.question), change.additions))
+        for request in change.requests()
+    ]
 
 
 @contextmanager
@@ -188,14 +190,15 @@ def _cleared(
     """
     approved: dict[str, Change] = {}  # by the hash of the plan
 
-    def unapproved(change: Change) -> GateRequest | None:
-        request = _request(change)
-        if request and approved.get(request.plan, change) != change:  # asking again would not show what differs
+    def unapproved(change: Change) -> list[GateRequest]:
+        requests = _requests(step, change)
+        if any(approved.get(request.plan, change) != change for request in requests):
+            # Asking again would not show what differs.
             raise StepFailed(
                 f"{step.label}: the state changed while waiting for approval; nothing was changed",
                 "review the current state and run it again",
             )
-        return request if request and request.plan not in approved else None
+        return [request for request in requests if request.plan not in approved]
 
     def hold_at_once(change: Change) -> bool:
         try:
@@ -208,15 +211,16 @@ def _cleared(
         if change is None:
             yield None
             return
-        if request := unapproved(change):
+        if requests := unapproved(change):
             hold_at_once(change)
+        for request in requests:
             try:
-                approval.ask(request.name, request.question, request.evidence)
+                approval.require(request)
             except GateRefused as error:
                 raise _Refused(error, f"gate '{request.name}' was not approved") from None
             approved[request.plan] = change
         with exclusive():
-            if outdated or change.gate:
+            if outdated or change.gates:
                 change = step.plan(step.read(client))
             if change is None or (not unapproved(change) and hold_at_once(change)):
                 yield change

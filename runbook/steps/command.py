@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from runbook.remote.step import ANYTHING, Change, Step
@@ -42,6 +43,9 @@ class Command(Step):
             return None
         current = "".join(f"-{line}\n" for line in mask(output).splitlines())
         return Change("run", f"{current}+{self.name}\n", gate=self.gate, consequence=self.consequence)
+
+    def reviewed(self, change: Change) -> Sequence[str]:
+        return (self.command,)
 
     def script(self, change: Change) -> str:
         return f"( {self.probe_script}\n) >/dev/null 2>&1 && exit 0\n{self.command}"

@@ -123,6 +123,10 @@ class _Guarded(StateStep):
     def preconditions(self, host: str, change: Change) -> Sequence[Precondition]:
         return self.guard(host, change) if self.guard else ()
 
+    def reviewed(self, change: Change) -> Sequence[str]:
+        # The diff lists the reasons for a restart, of which a plan cannot know those that earlier sections will cause.
+        return ()
+
 
 @dataclass(frozen=True)
 class Service(_Guarded):
@@ -168,6 +172,10 @@ class Service(_Guarded):
     @property
     def reads(self) -> frozenset[str]:
         return frozenset(self._files)
+
+    @property
+    def activates(self) -> frozenset[str]:
+        return frozenset(self.restart_if_newer)
 
     @property
     def queries(self) -> Queries:
