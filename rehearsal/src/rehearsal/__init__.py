@@ -6,6 +6,7 @@
 - `rpms`: the RPM repository, with a recipe per package
 - `images`: the image archives, with a recipe per image
 - `doubles`: programs that answer as Mesos, Marathon and the registry web UI
+- `layouts`: running clusters as other tools set them up
 - `keys`, `parameters`: SSH keys, passwords and the parameter file
 - `engine`: the Docker engine in which the lab runs
 """

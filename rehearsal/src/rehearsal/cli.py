@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shlex
 import shutil
 import time
 from collections.abc import Iterator
@@ -15,7 +16,7 @@ import click
 from rich.console import Console
 from rich.table import Column, Table
 
-from rehearsal import profile
+from rehearsal import layouts, profile
 from rehearsal.directory import LIMIT
 from rehearsal.errors import LabError
 
@@ -62,16 +63,38 @@ def lab() -> None:
     help="Packages in the repository: Mesos 0.28.0 and Marathon 1.1.1, or Apache's RPM of Mesos 1.11.0 and Marathon "
     "1.8.222. Choose before the first rollout.  [default: RUNBOOK_LAB_RELEASES, else document]",
 )
-def up(nodes: int, packages: Path | None, profile: str | None, bash: Path | None, releases: str | None) -> None:
+@click.option(
+    "--layout",
+    type=click.Choice(list(layouts.LAYOUTS)),
+    help="Set up a running cluster as this tool would, to rehearse `runbook adopt`. Unless all nodes have this layout, "
+    "they are recreated and lose their data.",
+)
+def up(
+    nodes: int, packages: Path | None, profile: str | None, bash: Path | None, releases: str | None, layout: str | None
+) -> None:
     """Start or repair the lab. Nodes that are in order are left alone."""
     from rehearsal import cluster
+    from rehearsal.layouts.installer import lay_out
 
+    if layout and nodes < layouts.NODES:
+        raise click.UsageError(f"--layout needs --nodes {layouts.NODES} or more")
+    if layout and (releases or os.environ.get("RUNBOOK_LAB_RELEASES")) == "later":
+        raise click.UsageError("--layout needs --releases document: the later packages have other start scripts")
     console = Console()
     began = time.monotonic()
     with _progress(console) as progress, cluster.up(nodes, packages, progress, profile, bash, releases) as running:
+        if layout:
+            lay_out(running, layouts.LAYOUTS[layout], progress)
         console.print(_table(cluster.status(running), running.engine.address))
         seconds = time.monotonic() - began
-        console.print(f"The parameters are in {running.site_file} ({seconds:.0f} s).", soft_wrap=True)
+        if layout:
+            console.print(f"The nodes have the layout {layout} ({seconds:.0f} s). Write their parameters with:")
+            access = ["--key", str(running.directory.user_key), "--known-hosts", str(running.directory.known_hosts)]
+            console.print(
+                shlex.join(["runbook", "adopt", running.nodes[0].address, *access]), soft_wrap=True, markup=False
+            )
+        else:
+            console.print(f"The parameters are in {running.site_file} ({seconds:.0f} s).", soft_wrap=True)
 
 
 @lab.command()

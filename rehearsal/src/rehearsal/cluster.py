@@ -8,13 +8,11 @@ from __future__ import annotations
 
 import contextlib
 import os
-from collections.abc import Callable, Iterator, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from types import TracebackType
-from typing import TypeVar
 
 from docker.errors import DockerException, NotFound
 from docker.models.containers import Container
@@ -29,9 +27,7 @@ from rehearsal.errors import LabError
 from rehearsal.nodes import LABEL, Blueprint, Node
 from rehearsal.profile import Profile
 from rehearsal.programs import Programs
-from rehearsal.waiting import in_background
-
-T = TypeVar("T")
+from rehearsal.waiting import concurrently, in_background
 
 
 @dataclass(frozen=True)
@@ -113,7 +109,7 @@ class Lab:
 
         with _locked(self.directory):
             subnetwork, _ = network.ensure(self.engine, self.directory)
-            _concurrently(recreate, members)
+            concurrently(recreate, members)
 
     def _container(self, node: Node) -> Container:
         try:
@@ -298,17 +294,11 @@ def _ensure_nodes(blueprint: Blueprint, members: Sequence[Node]) -> None:
                 container = None
         nodes.start(container or blueprint.create(node), node, blueprint.directory)
 
-    _concurrently(ensure, members)
+    concurrently(ensure, members)
 
 
 def _remove_nodes(engine: Engine, directory: LabDirectory) -> int:
     present = nodes.containers(engine, directory)
-    _concurrently(lambda container: container.remove(force=True, v=True), present)
+    concurrently(lambda container: container.remove(force=True, v=True), present)
     network.remove(engine, directory)
     return len(present)
-
-
-def _concurrently(action: Callable[[T], object], items: Sequence[T]) -> None:
-    """Call `action` with each item, eight at a time. Raises the first error."""
-    with ThreadPoolExecutor(max_workers=8) as pool:
-        list(pool.map(action, items))

@@ -6,7 +6,7 @@ import errno
 import socket
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import CancelledError, Future, ThreadPoolExecutor
 from contextlib import contextmanager
 from typing import TypeVar
@@ -27,6 +27,12 @@ def until(probe: Callable[[], T | None], *, seconds: float, pause: float = 0.1) 
             raise TimeoutError(f"not within {seconds:g} s")
         time.sleep(pause)
     return value
+
+
+def concurrently(action: Callable[[T], object], items: Sequence[T]) -> None:
+    """Call `action` with each item, eight at a time. Raises the first error."""
+    with ThreadPoolExecutor(max_workers=8) as pool:
+        list(pool.map(action, items))
 
 
 @contextmanager

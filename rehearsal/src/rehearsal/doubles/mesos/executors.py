@@ -22,6 +22,7 @@ from .docker import PREFIX, Docker, DockerError
 from .executor import pidfd_open
 from .flags import Flags
 from .glog import Log
+from .systemd import extend_lifetime
 from .tasks import Task, make_status
 
 OWN_RESOURCES = Resources.parse("cpus:0.1;mem:32")  # added by Mesos for a command executor
@@ -287,6 +288,8 @@ class Launcher:
                     pass_fds=inherited,
                     start_new_session=True,
                 )
+            if self._flags.is_true("systemd_enable_support"):
+                extend_lifetime(process.pid)
         except OSError as error:
             raise _NotLaunched(f"Failed to launch container: {error}") from error
         finally:

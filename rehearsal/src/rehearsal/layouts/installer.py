@@ -1,0 +1,151 @@
+"""Set a layout up on the nodes of a lab, with apps, rows in MySQL and images in the registry."""
+
+from __future__ import annotations
+
+import json
+import shlex
+from pathlib import Path
+from typing import Any
+
+import yaml
+
+from rehearsal import keys
+from rehearsal.archive import Entry, pack
+from rehearsal.cluster import Lab
+from rehearsal.engine import Output, Progress, last_lines
+from rehearsal.errors import LabError
+from rehearsal.layouts import Layout
+from rehearsal.nodes import Node
+from rehearsal.waiting import concurrently, until
+
+SCRIPTS = Path(__file__).parent
+UPLOADS = "/root/layout"
+MARKER = "/var/lib/lab-layout"
+"""Holds the name of the layout on each node. It is written last, so that an interrupted setup begins again."""
+
+IMAGES = ("userland", "mysql", "registry")
+TIMEOUT = 300
+"""Seconds for a service to become ready."""
+
+
+def lay_out(lab: Lab, layout: Layout, progress: Progress = lambda stage: None) -> None:
+    """Recreate all nodes and set `layout` up, unless all have it already. Return when its apps run.
+
+    The lab needs three nodes or more. `progress` is called with a description of each stage. Raises LabError.
+    """
+    if all(lab.exec(node, ["cat", MARKER]).stdout.strip() == layout.name for node in lab.nodes):
+        return
+    installer = _Installer(lab, layout)
+    progress(f"recreating the nodes for the layout {layout.name}")
+    lab.reset(*lab.nodes)
+    progress("installing the daemons")
+    installer.start_daemons()
+    progress("filling the registry")
+    installer.fill_registry()
+    progress("starting the apps")
+    installer.start_apps()
+    for node in lab.nodes:
+        installer.run(node, f"rm -r {UPLOADS}; echo {layout.name} >{MARKER}")
+
+
+class _Installer:
+    def __init__(self, lab: Lab, layout: Layout) -> None:
+        self.lab = lab
+        self.layout = layout
+        self.images = yaml.safe_load(lab.site_file.read_text(encoding="utf-8"))["images"]
+        self.database_node = lab.node("node2")
+        self.registry_node = lab.node(layout.registry)
+        self.registry = f"{self.registry_node.address}:5000"
+
+    def start_daemons(self) -> None:
+        for node in self.lab.nodes:
+            self._upload(node, "layout.sh", self._script(node).encode())
+        concurrently(lambda node: self.run(node, "stage_daemons"), self.lab.nodes)
+
+    def fill_registry(self) -> None:
+        for name in IMAGES:
+            archive = self.lab.site_file.parent / self.images[name]["file"]
+            self._upload(self.registry_node, f"{name}.tar.gz", archive.read_bytes())
+        self.run(self.registry_node, "stage_registry")
+        self.run(self.registry_node, "stage_images", retry_for=TIMEOUT)
+
+    def start_apps(self) -> None:
+        for app in self._apps():
+            self._upload(self.database_node, f"{app['id'].lstrip('/')}.json", json.dumps(app).encode())
+        for stage in ("stage_apps", "stage_deployed", "stage_rows"):
+            self.run(self.database_node, stage, retry_for=TIMEOUT)
+
+    def run(self, node: Node, command: str, retry_for: float = 0) -> None:
+        """Run a command with the layout's functions. Raises LabError if it still fails after `retry_for` seconds."""
+        outputs: list[Output] = []
+
+        def succeeds() -> bool:
+            outputs.append(self.lab.exec(node, ["bash", "-c", f". {UPLOADS}/layout.sh; {command}"]))
+            return outputs[-1].status == 0
+
+        try:
+            until(succeeds, seconds=retry_for, pause=1)
+        except TimeoutError:
+            raise LabError(
+                f"{node.name}: {command} of the layout {self.layout.name} failed: {last_lines(outputs[-1].stderr, 3)}",
+                f"read the logs with `runbook lab shell {node.name} journalctl`, and repeat the command",
+            ) from None
+
+    def _upload(self, node: Node, name: str, content: bytes) -> None:
+        container = self.lab.engine.client.containers.get(node.container)
+        container.put_archive("/", pack({f"{UPLOADS.lstrip('/')}/{name}": Entry(content, 0o600)}))
+
+    def _script(self, node: Node) -> str:
+        addresses = [other.address for other in self.lab.nodes]
+        variables = {
+            "number": str(self.lab.nodes.index(node) + 1),
+            "address": node.address,
+            "name": self.layout.hostname.format(node=node),
+            "addresses": " ".join(addresses),
+            "members": " ".join(addresses[: self.layout.members]),
+            "registry": self.registry,
+            "marathon": f"{addresses[0]}:{self.layout.marathon_port}",
+            "uploads": UPLOADS,
+            **{f"{name}_image": self.images[name]["tag"] for name in IMAGES},
+        }
+        assignments = [f"{name}={shlex.quote(value)}" for name, value in variables.items()]
+        scripts = [(SCRIPTS / f"{name}.sh").read_text(encoding="utf-8") for name in ("common", self.layout.name)]
+        return "\n".join([*assignments, *scripts])
+
+    def _apps(self) -> list[dict[str, Any]]:
+        """Return a command and a container for every slave, and MySQL."""
+        everywhere = {"cpus": 0.1, "mem": 32, "instances": len(self.lab.nodes), "constraints": [["hostname", "UNIQUE"]]}
+        web = {"id": "/shop/web", "cmd": "exec nc -lk $PORT -c 'echo HTTP/1.0 200 OK; echo; echo open'"}
+        worker = {
+            "id": "/shop/worker",
+            "cmd": "while sleep 60; do date; done",
+            "container": {"type": "DOCKER", "docker": {"image": f"{self.registry}/shop/worker:1"}},
+        }
+        database = {
+            "id": "/shop/db",
+            "cpus": 0.5,
+            "mem": 768,
+            "constraints": [["hostname", "CLUSTER", self.layout.hostname.format(node=self.database_node)]],
+            "upgradeStrategy": {"minimumHealthCapacity": 0, "maximumOverCapacity": 0},
+            "env": {
+                "MYSQL_DATABASE": "shop",
+                "MYSQL_USER": "clerk",
+                "MYSQL_PASSWORD": keys.password(self.lab.directory.mysql_password),
+                "MYSQL_ROOT_PASSWORD": keys.password(self.lab.directory.mysql_root_password),
+            },
+            "container": {
+                "type": "DOCKER",
+                "docker": {
+                    "image": f"{self.registry}/mysql:shop",
+                    "network": "BRIDGE",
+                    "portMappings": [{"containerPort": 3306, "hostPort": 31306}],
+                },
+                "volumes": [{"containerPath": "/var/lib/mysql", "hostPath": "/srv/mysql", "mode": "RW"}],
+            },
+        }
+        # A port that Marathon chooses at random could be that of MySQL.
+        return [
+            database,
+            web | everywhere | {"ports": [31080], "requirePorts": True},
+            worker | everywhere | {"ports": []},
+        ]
