@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     import pandas as pd
 
     from runbook.remote.checks import Precondition
+    from runbook.site import Role, Site
 
 STATE_DIR = "/var/lib/runbook"
 
@@ -159,6 +160,13 @@ class Step(ABC):
         """Return the claims that must hold just before `change` is made on the host with this name.
 
         They are evaluated after the gate, however the step is applied. Hosts are then changed one at a time.
+        """
+        return ()
+
+    def unguarded_roles(self, site: Site, state: str) -> Sequence[Role]:
+        """Return the roles whose daemon this step may start, stop or replace without having that daemon's guards.
+
+        `state` is the output of the probe. `Hosts` gives such a step the guards, gates and order of the daemon.
         """
         return ()
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -11,10 +12,12 @@ from runbook.errors import StepFailed
 from runbook.remote.diff import Differences, before_after
 from runbook.remote.queries import Queries, Query
 from runbook.remote.shell import facts, quote
-from runbook.remote.step import ANYTHING, Change, StateStep, Step, Upload, artifact_path, check_name
+from runbook.remote.step import ANYTHING, Change, StateStep, Upload, artifact_path, check_name
+from runbook.steps.daemons import DaemonStep, roles_of_package
 from runbook.steps.saved import install_script, presence_probe, to_install, with_files
 
 if TYPE_CHECKING:
+    from runbook.site import Role, Site
     from runbook.site.software import SavedPackage, Software
 
 _NONE = "not installed"
@@ -34,7 +37,7 @@ def _installed(package: str) -> str:
 
 
 @dataclass(frozen=True)
-class Package(StateStep):
+class Package(StateStep, DaemonStep):
     """A package from the yum repositories of the host, in any version or in exactly `version` (`version-release`).
 
     With `software` (`Site.saved_software`), it and its dependencies come from there, and no repository is used.
@@ -59,6 +62,9 @@ class Package(StateStep):
     @property
     def queries(self) -> Queries:
         return ((VERSION, self.name),)
+
+    def unguarded_roles(self, site: Site, state: str) -> Sequence[Role]:
+        return () if self.has_guards else roles_of_package(site, self.name)
 
     def probe(self) -> str:
         if self.software and self.saved:
@@ -105,7 +111,7 @@ class Package(StateStep):
 
 
 @dataclass(frozen=True)
-class Rpm(Step):
+class Rpm(DaemonStep):
     """A package from a local RPM file, for hosts without a repository (4.1): uploaded and installed by `rpm`.
 
     `version` is `version-release`, as `rpm -q` prints it. `sha256` is the hash of `file`.
@@ -137,6 +143,9 @@ class Rpm(Step):
     @property
     def queries(self) -> Queries:
         return ((VERSION, self.package),)
+
+    def unguarded_roles(self, site: Site, state: str) -> Sequence[Role]:
+        return () if self.has_guards else roles_of_package(site, self.package)
 
     def probe(self) -> str:
         remote = quote(self._remote)

@@ -13,6 +13,8 @@ from runbook.remote.probes import HOST_PROCESSES, values
 from runbook.remote.queries import Queries, Query
 from runbook.remote.shell import Facts, facts, quote
 from runbook.remote.step import Change, StateStep, check_name, check_path
+from runbook.site import Role, Site
+from runbook.steps.daemons import PROGRAMS, DaemonStep, roles_of_service
 
 STEADY = 2.0
 """Seconds that a service must stay up to count as started: with a wrong flag it exits within one second."""
@@ -111,7 +113,7 @@ def pending_paths(change: Change) -> frozenset[str]:
 
 
 @dataclass(frozen=True)
-class _Guarded(StateStep):
+class _Guarded(StateStep, DaemonStep):
     """A service whose changes have the preconditions of `guard`."""
 
     guard: Guard | None = field(default=None, kw_only=True, compare=False, repr=False)
@@ -138,6 +140,7 @@ class Service(_Guarded):
     consequence: the side effects of a restart or stop, shown at the gate.
     gates_start: a start needs the gate too, because it may end what outlived the service.
     guard: returns what must hold just before a change, such as a quorum of the other hosts.
+    has_guards: for a daemon of the cluster, do not add the guards, gates and order of its chapter.
 
     Sources: systemctl(1); the units of Mesos have Restart=always.
     """
@@ -186,13 +189,16 @@ class Service(_Guarded):
         shared = _UNITS.variable(self._unit)
         text = (
             f"if [ -n \"${{{shared}-}}\" ]; then unit=$(printf '%s\\n' ${shared})\n"
-            f"else unit=$(systemctl show -p {_PROPERTIES} {quote(self.name)}) || exit 1; fi\n"
+            f"else unit=$(systemctl show -p Id,{_PROPERTIES} {quote(self.name)}) || exit 1; fi\n"
             "printf '%s\\n' \"$unit\"\n"
             f'for f in {" ".join(map(quote, self._files))}; do [ ! -e "$f" ] || echo file=yes; done\n'
         )
         if self.restart_if_newer:
             text += f"pid=${{unit#*MainPID=}}; pid=${{pid%%[!0-9]*}}\n{_PROBE_START}"
-        return text + watched(self.restart_if_newer)
+        return text + ("" if self.has_guards else PROGRAMS) + watched(self.restart_if_newer)
+
+    def unguarded_roles(self, site: Site, state: str) -> Sequence[Role]:
+        return () if self.has_guards else roles_of_service(state, self.name)
 
     def compare(self, state: str, pending: frozenset[str]) -> Differences:
         present = facts(state)
@@ -393,6 +399,9 @@ class CommandService(_Guarded):
     @property
     def label(self) -> str:
         return f"service {self.name}"
+
+    def unguarded_roles(self, site: Site, state: str) -> Sequence[Role]:
+        return () if self.has_guards else roles_of_service("", self.name, self.process)
 
     @property
     def functions(self) -> str:

@@ -72,9 +72,9 @@ def _closed_port(patch: pytest.MonkeyPatch) -> None:
 def _approval_by_host(patch: pytest.MonkeyPatch) -> None:
     unapproved = waves.Waves._unapproved
 
-    def by_host(self: waves.Waves, run: HostRun) -> Iterator[tuple[str, tuple[str, str, str]]]:
-        approved = {(gate, row[0]) for gate, row in self._approved}
-        return (item for item in unapproved(self, run) if (item[0], run.host) not in approved)
+    def by_host(self: waves.Waves, run: HostRun) -> Iterator[object]:
+        approved = {(item.gate, item.host) for item in self._approved}
+        return (item for item in unapproved(self, run) if (item.gate, run.host) not in approved)
 
     patch.setattr(waves.Waves, "_unapproved", by_host)
 
