@@ -50,7 +50,7 @@ from runbook.operations.members import steps as member_steps
 from runbook.operations.members.chapter import SLAVE_RUNS
 from runbook.operations.members.masters import VOTING
 from runbook.operations.move_registry.steps import retired_container
-from runbook.remote import relay
+from runbook.remote import relay, serving
 from runbook.remote.heartbeat import BEATING
 from runbook.remote.hosts import Hosts
 from runbook.remote.login import Login
@@ -421,6 +421,7 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
         "remote.hosts.Hosts.read": ask(lambda hosts: Hosts.read(hosts, "/etc/x")),
         "remote.hosts.Hosts.run_checked": ask(lambda hosts: Hosts.run_checked(hosts, ":")),
         "rollout.resuming._rebooted": lambda: UPTIME,
+        "remote.serving.ask.ask_one": lambda: serving.script("127.0.0.1", 9),
         "rollout.anchors.log": lambda: anchors.log_script(anchor),
         "rollout.anchors.logged": lambda: anchors.LOGGED,
         "services.versions.inventory.Inventory.ask": ask(Inventory.ask),
@@ -542,6 +543,7 @@ def _streamed_data(site: Site) -> Mapping[str, str]:
     return {
         "query of MySQL": server.ping_script(),
         "dump": server.dump_script(SqlItem("table", "x", "y")),
+        "copy of a .frm file": with_input(server.copy_script("/a b.frm", "/c.frm")),
         "session of MySQL": console_script(server, "0", whole_requests=True),
         "scratch MySQL": mysql_scratch.serve_script(site, Secret("secret")),
         "state of the scratch MySQL": mysql_scratch.STATE + server.free_script("/var/lib/mysql"),

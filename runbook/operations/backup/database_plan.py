@@ -14,7 +14,7 @@ from runbook.operations.backup.database_saving import without_transactions
 from runbook.operations.backup.part import Difference, RestorePlan
 from runbook.operations.backup.selection import BackupSelection
 from runbook.remote.gate_request import GateRequest
-from runbook.services.mysql.accounts import Accounts, read_accounts
+from runbook.services.mysql.accounts import Accounts, read_accounts, stale_grants
 from runbook.services.mysql.catalog import INVALID, list_items, server_version
 from runbook.services.mysql.console import SqlConsole
 from runbook.services.mysql.definitions import is_same_view
@@ -92,14 +92,15 @@ class DatabaseComparison:
         self._owners = {state.owner for state in self._wanted.values()}
         self._version = server_version(console)
         self._leftovers = RestoreLeftovers.read(console)
-        self._current = list_items(console)
+        self._current = list_items(console, self._wanted)
         self._chosen = {item for item, state in self._current.items() if _is_chosen(saved, selection, state)}
         for item, state in self._current.items():
             if item in self._chosen or item in self._wanted or state.owner in self._wanted:
                 reader.read(console, state, saved.measure)
         invalid = (item for item, state in self._current.items() if state.problem == INVALID and item in self._wanted)
         self._unedited_views = {item for item in invalid if is_same_view(console, self._wanted[item])}
-        self._accounts = {} if selection.databases or selection.tables else saved.accounts
+        is_partial = selection.databases or selection.tables or saved.catalog.scope is not None
+        self._accounts = {} if is_partial else saved.accounts
         self._existing, self._unread = read_accounts(console) if self._accounts else ({}, {})
 
     def plan(self) -> DatabasePlan:
@@ -150,6 +151,8 @@ class DatabaseComparison:
                 f"the backup is of version {catalog.version} and the server has {self._version}, which may print "
                 "definitions in other words: those count as different before a restore, and are not compared after it"
             )
+        if stale := stale_grants(self._accounts, [*self._saved.items, *self._current]):
+            limits.append(f"grants on what neither the backup nor the server has may be left out: {first(stale, 10)}")
         return limits + self._saved.limits(list(self._wanted.values()))
 
     def _change(self, state: ItemState) -> str:
@@ -161,7 +164,8 @@ class DatabaseComparison:
         if state.item.kind in ("function", "procedure") and state.item in self._leftovers.items:
             return "half restored"  # it may lack its grants
         is_same_version = self._version == self._saved.catalog.version
-        if self._saved.is_exact and is_same_version and state.described != current.described:
+        # What the catalog has of a remote table depends on whether its server answers.
+        if self._saved.is_exact and is_same_version and not state.is_remote and state.described != current.described:
             return "definition differs"
         if state.printed != current.printed:
             if state.item not in self._fresh:
@@ -219,10 +223,10 @@ class DatabaseComparison:
         if saved.catalog.spared:
             yield f"left as they are, because they could not be saved: {first(saved.catalog.spared, 10)}"
         present = (name for name in self._accounts if name in self._existing and name not in accounts)
-        if other := [name for name in present if set(self._accounts[name][1:]) - set(self._existing[name])]:
+        if other := [name for name in present if set(self._accounts[name]) != set(self._existing[name])]:
             yield (
-                f"accounts that exist are not changed; other grants than in {ACCOUNTS}: {first(other, 10)}; "
-                "to get the saved ones, drop these accounts and restore again"
+                f"accounts that exist are not changed; other grants, password or options than in {ACCOUNTS}: "
+                f"{first(other, 10)}; to get the saved ones, drop these accounts and restore again"
             )
         if unfinished:
             yield (

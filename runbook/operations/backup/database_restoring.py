@@ -9,18 +9,20 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager, suppress
+from dataclasses import replace
 from itertools import chain
 
-from runbook.errors import RunbookError
+from runbook.errors import RunbookError, StepFailed
 from runbook.operations.backup.database_plan import DatabasePlan, row_difference
 from runbook.operations.backup.database_saved import SavedDatabase
 from runbook.services.mysql.accounts import grant, grants_on, read_accounts
-from runbook.services.mysql.catalog import list_items, referring_keys
+from runbook.services.mysql.catalog import ReferringKey, list_items, referring_keys
 from runbook.services.mysql.console import LOCKED, SqlConsole, SqlFailed
 from runbook.services.mysql.definitions import float_defaults
 from runbook.services.mysql.dumps import ContainedServer
 from runbook.services.mysql.items import (
     SEQUENCE,
+    UNFINISHED,
     ItemState,
     SqlItem,
     creation_order,
@@ -29,6 +31,7 @@ from runbook.services.mysql.items import (
     identifier,
 )
 from runbook.services.mysql.leftovers import drop_staging, mark_unfinished, staged
+from runbook.services.mysql.orphans import make_droppable, orphaned_tables
 from runbook.services.mysql.rows import LARGEST_PACKET, row_sum
 
 
@@ -44,6 +47,8 @@ class DatabaseRestore:
         self._failures: dict[SqlItem, str] = {}
         self._placed: set[SqlItem] = set()
         self._stranded: set[SqlItem] = set()  # dropped, while the loaded table is still aside
+        self._extra = [item for item in plan.dropped if item.kind in ("table", "view")]  # not dropped so far
+        self._ungranted: set[SqlItem] = set()  # accounts that were created, and lack a grant
 
     def carry_out(self) -> dict[SqlItem, str]:
         """Return the reason for each item that failed. Raises what `SqlConsole` does."""
@@ -55,16 +60,18 @@ class DatabaseRestore:
             with SqlConsole(self._find, changes=True) as loader:
                 for state in self._tables.values():
                     self._note(state.item, self._load(loader, state))
+            self._try_tables_without_rows()
             pending = {state.owner for state in plan.created.values() if state.item.kind != "database"}
             pending |= {SqlItem("account", "", name) for name in plan.accounts}
             mark_unfinished(console, plan.marked | (pending - self._failures.keys()))
             self._switch_tables()
             self._create_accounts()
             self._create_programs()
+            self._finish_accounts()
             if not self._stranded:
                 drop_staging(console)
             still_half = plan.marked & self._failures.keys() & self._tables.keys()
-            mark_unfinished(console, plan.unfinished | self._stranded | still_half)
+            mark_unfinished(console, plan.unfinished | self._stranded | self._ungranted | still_half)
         return self._failures
 
     def _note(self, item: SqlItem, reason: str) -> None:
@@ -122,9 +129,17 @@ class DatabaseRestore:
         loader.attempt(aside.drop)
         return f"it does not load as it was saved, and is left as it is: {reason}"
 
+    def _try_tables_without_rows(self) -> None:
+        """Create aside those that replace a table with rows: the server may lack their engine."""
+        for item, state in self._plan.created.items():
+            if not state.has_rows and self._plan.current.get(item, state).has_rows:
+                aside = replace(state, item=staged(item))
+                script = f"CREATE DATABASE IF NOT EXISTS {identifier(aside.item.database)};\n{aside.script('')}"
+                if reason := self._console.attempt(script):
+                    self._note(item, f"it cannot be created, and the present one is kept: {reason}")
+
     def _switch_tables(self) -> None:
         console = self._console
-        self._drop_extra_tables()
         keys = referring_keys(console)
         loaded = [item for item in self._tables if item not in self._failures]
         # Children come first: a server refuses a table that does not fit the foreign keys that refer to it.
@@ -133,11 +148,11 @@ class DatabaseRestore:
             item = waiting.pop(0)
             console.announce(f"replace {item}")
             replaced = {item, *waiting, *self._placed, *self._stranded} if keys[item] else set()
-            misfits = (self._misfit(item, *key) for key in keys[item] if key.child not in replaced)
-            self._note(item, next(filter(None, misfits), "") or self._switch(item))
+            self._note(item, self._place(item, [key for key in keys[item] if key.child not in replaced]))
         for item in sorted(self._stranded):  # such as in a cycle of foreign keys
             del self._failures[item]
             self._note(item, self._switch(item))
+        self._drop_extra_tables()  # they may hold the names of foreign keys
         for item in sorted(self._placed):
             console.announce(f"add the foreign keys of {item}")
             for clause in self._tables[item].foreign_keys:
@@ -146,37 +161,73 @@ class DatabaseRestore:
                     self._note(item, f"its rows are restored, but a foreign key is not: {reason}")
 
     def _drop_extra_tables(self) -> None:
-        """Drop them first, because they may hold the names of tables or constraints."""
-        is_loaded = not self._failures
-        for item in self._plan.dropped:
-            if item.kind in ("table", "view"):
-                kept = "it is kept, because a table of the backup did not load, whose rows it may have"
-                self._note(item, self._console.attempt(item.drop) if is_loaded else kept)
+        is_restored = not self._failures
+        kept = "it is kept, because a table of the backup is not restored, whose rows it may have"
+        for item in self._extra:
+            self._note(item, self._console.attempt(item.drop) if is_restored else kept)
 
-    def _misfit(self, table: SqlItem, child: SqlItem, columns: str, referenced: str) -> str:
-        """Try a foreign key of a table that stays, on an empty copy of that table. Return why it does not fit."""
+    def _place(self, table: SqlItem, keys: list[ReferringKey]) -> str:
+        """Switch a table unless another one is in its way and has to stay. Return why it was not switched."""
+        misfits = [key.child for key in keys if not self._fits(table, *key)]
+        if staying := [child for child in misfits if child not in self._extra]:
+            return f"it is left as it is, because a foreign key of {staying[0]} would not fit: restore both together"
+        checks = self._tables[table].check_names
+        obstacles = [
+            item
+            for item in self._extra
+            if item in misfits or (item.database == table.database and checks & self._plan.current[item].check_names)
+        ]
+        if obstacles and self._failures.keys() - self._stranded:
+            return f"it is left as it is, because it conflicts with a constraint of {obstacles[0]}, which is kept"
+        return self._switch(table, obstacles)
+
+    def _fits(self, table: SqlItem, child: SqlItem, columns: str, referenced: str) -> bool:
+        """Try a foreign key of another table on an empty copy of that table."""
         copy = staged(table)._replace(name="runbook_child")
         if self._console.attempt(f"CREATE TABLE {copy.sql} LIKE {child.sql};"):
-            return ""  # an unreadable child must not keep its parent from being restored
+            return True  # an unreadable child must not keep its parent from being restored
         key = f"FOREIGN KEY ({columns}) REFERENCES {staged(table).sql} ({referenced})"
         reason = self._console.attempt(f"ALTER TABLE {copy.sql} ADD {key};")
         self._console.rows(copy.drop)
-        return reason and f"it is left as it is, because a foreign key of {child} would not fit: restore both together"
+        return not reason
 
-    def _switch(self, table: SqlItem) -> str:
-        """Put a loaded table in place, in one request. Return why that failed."""
-        aside = staged(table)
-        drop = table.drop if table in self._plan.current else ""
+    def _switch(self, table: SqlItem, obstacles: Collection[SqlItem] = ()) -> str:
+        """Put a loaded table in place, and drop the extra tables in its way, in one request. Return why that failed."""
+        aside, view = staged(table), table._replace(kind="view")
+        present = self._plan.current.get(table)
+        dropped = [table, *obstacles] if present else obstacles
+        drop = f"DROP TABLE IF EXISTS {', '.join(item.sql for item in dropped)};\n" if dropped else ""
+        if view in self._extra:
+            drop += view.drop
         try:
+            if present and present.problem and (reason := self._drop_unreadable(table)):
+                self._stranded.add(table)
+                return f"its saved rows are in {aside.path}, because InnoDB keeps its name: {reason}"
             self._console.rows(f"{drop}RENAME TABLE {aside.sql} TO {table.sql};")
         except SqlFailed as error:
-            if not drop or table in list_items(self._console):
+            if not present or table in list_items(self._console):
                 hint = "; end the transactions that use it, and restore again" if error.number in LOCKED else ""
                 return f"it is left as it is: {error.reason}{hint}"
             self._stranded.add(table)
             return f"it is dropped, and its saved rows are in {aside.path}, which cannot be renamed: {error.reason}"
         self._stranded.discard(table)
         self._placed.add(table)
+        self._extra = [item for item in self._extra if item != view and item not in obstacles]
+        return ""
+
+    def _drop_unreadable(self, table: SqlItem) -> str:
+        """Drop a table. If InnoDB keeps it, prepare a second DROP, and return why that failed. Raises SqlFailed."""
+        console, model = self._console, staged(table)
+        console.rows(table.drop)
+        if table not in orphaned_tables(console):
+            return ""
+        if self._tables[table].engine != "InnoDB":
+            model = model._replace(name="runbook_model")
+            console.rows(f"CREATE TABLE IF NOT EXISTS {model.sql} (a INT) ENGINE = InnoDB;")
+        try:
+            make_droppable(console, table, model)
+        except StepFailed as error:
+            return error.message
         return ""
 
     # all else
@@ -193,7 +244,8 @@ class DatabaseRestore:
     def _grant(self) -> dict[SqlItem, str]:
         # Up to 5.7, a grant would create an account that is missing, without a password.
         accounts = {SqlItem("account", "", name): lines[1:] for name, lines in self._plan.accounts.items()}
-        return {item: grant(self._console, lines) for item, lines in accounts.items() if item not in self._failures}
+        failed = self._failures.keys() - self._placed
+        return {item: grant(self._console, lines, failed) for item, lines in accounts.items() if item not in failed}
 
     def _create_programs(self) -> None:
         plan, console = self._plan, self._console
@@ -220,9 +272,16 @@ class DatabaseRestore:
 
         for item in programs:
             self._note(item, create(item))
+        if views := [item for item in programs if item.kind == "view" and item in self._failures]:
+            self._grant()
+            self._in_any_order(views, create)
+
+    def _finish_accounts(self) -> None:
+        """Give the remaining grants. An account that lacks one stays marked, so that the next restore continues."""
         for item, reason in self._grant().items():
-            self._note(item, reason)
-        self._in_any_order([item for item in programs if item.kind == "view" and item in self._failures], create)
+            if reason:
+                self._ungranted.add(item)
+                self._note(item, f"{reason}; restore again, or accept that with DROP DATABASE {UNFINISHED}")
 
     def _replace(self, item: SqlItem) -> str:
         """Create an item without rows. If that fails, put back the present one, and return the reason."""

@@ -16,7 +16,7 @@ import msgspec
 from runbook.errors import BackupError
 from runbook.operations.backup.database_reading import ItemReader
 from runbook.operations.backup.database_saved import ACCOUNTS, CATALOG, PROGRAMS, SavedCatalog, entry_of
-from runbook.services.mysql.accounts import PROXY, Accounts, read_accounts
+from runbook.services.mysql.accounts import PROXY, Accounts, grants_on, read_accounts
 from runbook.services.mysql.catalog import INVALID, list_items, never_saved, server_version, table_sizes
 from runbook.services.mysql.console import LOST, SqlConsole, SqlFailed
 from runbook.services.mysql.items import (
@@ -101,7 +101,7 @@ class DatabaseSaver:
                 return self._finish(states, lock)
 
     def _listed(self) -> ItemStates:
-        states = list_items(self._console)
+        states = list_items(self._console, self._scope or ())
         if self._scope is None:
             return states
         wanted = {*self._scope, *(SqlItem("database", item.database) for item in self._scope)}
@@ -178,7 +178,7 @@ class DatabaseSaver:
         scope = None if self._scope is None else sorted(self._scope)
         catalog = SavedCatalog(server_version(console), list(saved.values()), sorted(problems), uncovered, scope)
         writer.add_json(CATALOG, asdict(catalog))
-        writer.add_json(ACCOUNTS, accounts)
+        writer.add_json(ACCOUNTS, accounts if scope is None else self._grantees(saved))
         writer.uncovered += [f"MySQL's {text}" for text in uncovered]
         return {
             "text": described(saved, lock),
@@ -189,6 +189,14 @@ class DatabaseSaver:
             "lacks": {item: text for item, text in problems.items() if text != INVALID},
             "unfinished": bool(RestoreLeftovers.read(console).items),
             "joined": {"dump.sql": self._save_scripts(saved)},
+        }
+
+    def _grantees(self, saved: ItemStates) -> Accounts:
+        """Return the accounts that lose a grant when the saved routines are dropped."""
+        routines = [item for item in saved if item.kind in ("function", "procedure")]
+        accounts = read_accounts(self._console)[0] if routines else {}
+        return {
+            name: lines for name, lines in accounts.items() if any(grants_on(item, {name: lines}) for item in routines)
         }
 
     def _is_wanted(self, item: SqlItem) -> bool:

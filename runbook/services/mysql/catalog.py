@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 from runbook.services.mysql.console import SqlConsole
@@ -22,11 +22,14 @@ from runbook.services.mysql.items import (
     digest_of,
     identifier,
 )
+from runbook.services.mysql.orphans import ORPHANED, orphaned_tables
 
 INVALID = "it is invalid"
 """The problem of a view whose tables, columns or definer are missing."""
 
-_SYSTEM = ("information_schema", "mysql", "performance_schema", "sys")
+SYSTEM = ("information_schema", "mysql", "performance_schema", "sys")
+_FOREIGN = "#mysql50#"
+"""Up to 5.7, a directory such as lost+found is listed as a database, with this prefix."""
 _TABLE = ("'table'", "table_schema", "table_name")
 _CLIENT = "definer, character_set_client, collation_connection"
 _SOURCES = {
@@ -65,24 +68,42 @@ _SOURCES = {
 _GENERATED = re.compile(r"\b(VIRTUAL|STORED|PERSISTENT|ROW START|ROW END)\b")
 
 
-def list_items(console: SqlConsole) -> ItemStates:
-    """Return all items, sorted, without their statements and rows. Raises what `SqlConsole.rows` does."""
+def list_items(console: SqlConsole, expected: Iterable[SqlItem] = ()) -> ItemStates:
+    """Return all items, sorted, without their statements and rows. Raises what `SqlConsole.rows` does.
+
+    Those of the `expected` tables that only InnoDB has are listed too, as unreadable.
+    """
     console.announce("read MySQL's catalog")
+    conditions = dict.fromkeys(("statistics", "partitions"), _not_federated(console))
     queries = (
-        f"SELECT '{source}', {', '.join(fields)} FROM information_schema.{source} WHERE {_not_system(fields[1])};\n"
+        f"SELECT '{source}', {', '.join(fields)} FROM information_schema.{source}"
+        f" WHERE {_not_system(fields[1])}{conditions.get(source, '')};\n"
         for source, fields in _SOURCES.items()
     )
     facts: dict[SqlItem, dict[str, list[list[str]]]] = defaultdict(lambda: defaultdict(list))
     for source, kind, database, name, *values in console.rows("".join(queries)):
-        # Up to 5.7, a directory such as lost+found is listed as a database, with the prefix #mysql50#.
-        if kind in KINDS and not database.startswith((STAGING, UNFINISHED, "#mysql50#")):
+        if kind in KINDS and not database.startswith((STAGING, UNFINISHED, _FOREIGN)):
             facts[SqlItem(kind, database, name)][source].append(values)
-    listed = (item for item in sorted(facts) if item.kind not in ("table", "view") or "tables" in facts[item])
-    return {item: _state(item, facts[item]) for item in listed}
+    listed = (item for item in facts if item.kind not in ("table", "view") or "tables" in facts[item])
+    states = {item: _state(item, facts[item]) for item in listed}
+    if missing := set(expected) - states.keys():
+        states |= {item: ItemState(item, problem=ORPHANED) for item in missing & orphaned_tables(console)}
+    return dict(sorted(states.items()))
 
 
 def _not_system(column: str) -> str:
-    return f"CAST({column} AS BINARY) NOT IN {_SYSTEM}"  # a database may be named `Sys`
+    return f"CAST({column} AS BINARY) NOT IN {SYSTEM}"  # a database may be named `Sys`
+
+
+def _not_federated(console: SqlConsole) -> str:
+    """Return a further condition. In 5.7, a query for indexes fails as a whole if a remote server does not answer."""
+    rows = console.rows(
+        "SELECT HEX(table_schema), HEX(table_name) FROM information_schema.tables"
+        f" WHERE engine = 'FEDERATED' AND {_not_system('table_schema')};"
+    )
+    return "".join(
+        f" AND NOT (BINARY table_schema = x'{database}' AND BINARY table_name = x'{name}')" for database, name in rows
+    )
 
 
 def _state(item: SqlItem, facts: dict[str, list[list[str]]]) -> ItemState:
@@ -156,4 +177,8 @@ def never_saved(console: SqlConsole) -> Iterator[str]:
         "SELECT 'foreign server', server_name FROM mysql.servers;\n"
         "SELECT 'role', user FROM mysql.user WHERE user = 'PUBLIC' AND host = '';"
     )
-    return (f"{kind} {name}: this kind is not saved" for kind, name in sorted(rows))
+    yield from (f"{kind} {name}: this kind is not saved" for kind, name in sorted(rows))
+    yield from (f"{table}: {ORPHANED}" for table in sorted(orphaned_tables(console)))
+    for (name,) in console.rows("SELECT DISTINCT table_schema FROM information_schema.tables ORDER BY 1;"):
+        if name.startswith(_FOREIGN):
+            yield f"database {name}: the name of its directory is not valid"

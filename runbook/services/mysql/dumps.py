@@ -14,7 +14,7 @@ from runbook.errors import HostUnreachable, NotReady
 from runbook.remote.hosts import Hosts
 from runbook.remote.session import SshSession
 from runbook.remote.shell import heredoc, quote
-from runbook.remote.streams import read_stream
+from runbook.remote.streams import read_stream, write_stream
 from runbook.services.mysql.client import CONNECT_TIMEOUT, Account
 from runbook.services.mysql.host import DataHost
 from runbook.services.mysql.items import SqlItem, encoded
@@ -71,6 +71,14 @@ class ContainedServer:
     def dump(self, table: SqlItem) -> Iterator[bytes]:
         """Yield what mysqldump prints of a table, for a comparison with a backup of format 1."""
         return read_stream(self.session, self.dump_script(table), f"compare {table}")
+
+    def copy_file(self, source: str, target: str) -> None:
+        """Copy a file in the container, with its owner, unless `target` exists. The caller holds the host's lock."""
+        write_stream(self.session, self.copy_script(source, target), (), f"create {target}", exclusive=False)
+
+    def copy_script(self, source: str, target: str) -> str:
+        """Return the sh text of `copy_file`."""
+        return f"cat >/dev/null\ndocker exec -i {quote(self.container)} cp -pn {quote(source)} {quote(target)}\n"
 
     def ping_script(self) -> str:
         """Return the sh text of `ping`."""

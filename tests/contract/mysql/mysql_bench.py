@@ -45,6 +45,12 @@ class Bench:
     def save(self) -> Backup:
         return saved(self.part(lock_tables=True), self.store)
 
+    def save_overwritten(self, backup: Backup) -> Backup:
+        """Return the backup that undoes a restore of `backup`."""
+        with Store.open(self.store).writer("test", Recipients()) as writer:
+            writer.parts["database"] = self.part().save_overwritten(writer, self.part().plan(backup))
+            return writer.finish()
+
     def save_format_1(self) -> Backup:
         """Return a backup with mysqldump's output, with the options of format 1."""
         options = "--routines --events --triggers --hex-blob --add-drop-database --no-tablespaces --skip-dump-date"
@@ -84,7 +90,7 @@ class Bench:
         return sorted(name for (name,) in self.sql("SHOW DATABASES") if name not in _SYSTEM)
 
     def clear(self) -> None:
-        users = self.sql("SELECT user, host FROM mysql.user WHERE user NOT REGEXP '^(root$|mysql[.]|mariadb[.])'")
+        users = self.sql("SELECT user, host FROM mysql.user WHERE user NOT REGEXP '^(root$|mysql[.][si]|mariadb[.])'")
         self.sql(
             "SET foreign_key_checks = 0",
             *(f"DROP DATABASE {quoted(name)}" for name in self.databases()),

@@ -16,6 +16,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+import pymysql
 import pytest
 import real_mariadb
 from backup_parts import restored, saved, summaries
@@ -32,7 +33,7 @@ from runbook.secrets import Secret
 from runbook.services.mysql import console, rows
 from runbook.services.mysql.client import Account
 from runbook.services.mysql.dumps import ContainedServer
-from runbook.store import Identities, Recipients, Store
+from runbook.store import Identities, Store
 
 pytestmark = pytest.mark.timeout(600, func_only=True)  # the download has a limit of its own
 
@@ -142,9 +143,7 @@ def test_damage_is_named_restored_and_undone(bench: Bench) -> None:
         "CREATE DATABASE other",
     )
     damaged, grants = bench.contents(), bench.sql("SHOW GRANTS FOR reader")
-    with Store.open(bench.store).writer("test", Recipients()) as writer:
-        writer.parts["database"] = bench.part().save_overwritten(writer, bench.part().plan(backup))
-        undo = writer.finish()
+    undo = bench.save_overwritten(backup)
 
     plan = restored(bench.part(), backup)
     assert summaries(plan) == {
@@ -515,3 +514,141 @@ def test_digests_of_format_2_stay_the_same(bench: Bench) -> None:
     facts = sorted([state[key] for key in ("item", "described", "printed", "total")] for state in items)
     digest = hashlib.sha256(json.dumps(facts, sort_keys=True).encode()).hexdigest()
     assert digest == "d50457323c61f798532d16eee1bf8c3712d7e6c59319965e916c6df916892431", facts
+
+
+@pytest.mark.parametrize("flavor", ["5.7", "mariadb"], indirect=True)
+@pytest.mark.parametrize("damage", ["corrupt", "deleted"])
+def test_table_with_a_damaged_frm_is_restored_behind_the_gates(bench: Bench, damage: str) -> None:
+    bench.sql(
+        "USE `-empty`",
+        "CREATE TABLE `冰` (a INT) PARTITION BY HASH (a) PARTITIONS 2",
+        "CREATE TABLE `écrits` (a TEXT, FULLTEXT (a))",
+    )
+    before, backup = bench.contents(), bench.save()
+    assert backup.manifest.uncovered == ()
+    bench.sql("FLUSH TABLES")
+    for pattern in ("shop/sale.frm", "shop/odd*.frm", "*empty/@51b0.frm"):
+        [file] = bench.mysqld.data.glob(pattern)
+        if damage == "deleted":
+            file.unlink()
+        else:
+            file.write_bytes(b"x" * 1024)
+    tables = {"table shop.sale", "table shop.odd `name", "table -empty.冰"}
+
+    manifest = bench.save().manifest
+    named = " ".join([*manifest.uncovered, *manifest.parts["database"]["lacks"]])
+    assert [table for table in tables if table not in named] == []
+    plan = restored(bench.part(), backup)
+    assert tables <= {item.subject for item in plan.differences if item.unreadable}
+    assert tables <= {row["item"] for row in plan.requests[0].rows}
+    assert bench.changed_since(before) == {}
+
+
+@pytest.mark.parametrize("flavor", ["5.7"], indirect=True)
+def test_tables_in_a_directory_with_an_invalid_name_are_named(empty: Bench) -> None:
+    empty.sql("CREATE DATABASE d", "CREATE TABLE d.t (a INT) ENGINE = MyISAM", "FLUSH TABLES")
+    shutil.copytree(empty.mysqld.data / "d", empty.mysqld.data / "d-old")
+    (empty.mysqld.data / "lost+found").mkdir()
+    [text] = empty.save().manifest.uncovered
+    assert "d-old" in text
+
+
+@on_5_7
+def test_account_is_half_restored_until_its_table_loads(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
+    backup, grants = bench.save(), bench.sql("SHOW GRANTS FOR reader")
+    bench.clear()
+    with monkeypatch.context() as patch:
+        patch.setattr(database.SavedDatabase, "rows", lambda *_: iter(()))
+        assert "a grant failed" in bench.restore(backup)["account 'reader'@'%'"]
+    assert summaries(restored(bench.part(), backup))["account 'reader'@'%'"] == "half restored"
+    assert bench.sql("SHOW GRANTS FOR reader") == grants
+
+
+def test_stale_grants_cost_no_other_privilege(empty: Bench) -> None:
+    empty.sql(
+        "CREATE DATABASE d",
+        "USE d",
+        "CREATE TABLE t (`order` INT, gone INT, hidden INT)",
+        "CREATE TABLE old (a INT)",
+        "CREATE USER 'mysql.app' IDENTIFIED BY 'stoat'",
+        "GRANT SELECT (`order`, gone), INSERT, SHOW VIEW ON t TO 'mysql.app'",
+        "GRANT SELECT ON old TO 'mysql.app'",
+        "ALTER TABLE t DROP gone",
+        "DROP TABLE old",
+    )
+    outcome = empty.part().prove(empty.save())
+    assert outcome.holds, outcome.text
+    assert "'mysql.app'@'%' on d.old" in outcome.text
+    login = {"user": "mysql.app", "password": "stoat"}
+    assert empty.sql("INSERT INTO d.t VALUES (1, 2)", "SELECT `order` FROM d.t", **login) == [(1,)]
+    with pytest.raises(pymysql.OperationalError, match="denied"):
+        empty.sql("SELECT hidden FROM d.t", **login)
+
+
+@on_5_7
+def test_plan_names_an_account_with_another_password(bench: Bench) -> None:
+    backup = bench.save()
+    bench.sql("ALTER USER reader IDENTIFIED BY 'polecat'")
+    [note] = bench.part().plan(backup).notes
+    assert "'reader'@'%'" in note
+
+
+@on_5_7
+def test_undo_gives_a_dropped_routine_its_grants(bench: Bench) -> None:
+    backup = bench.save()
+    bench.sql("CREATE PROCEDURE shop.Later() SELECT 7", "GRANT EXECUTE ON PROCEDURE shop.Later TO reader")
+    undo = bench.save_overwritten(backup)
+    restored(bench.part(), backup)
+    restored(bench.part(), undo)
+    assert bench.sql("CALL shop.Later()", user="reader", password="otter") == [(7,)]
+    bench.sql("DROP USER reader")
+    assert bench.part().compare(undo) == ()
+
+
+@on_5_7
+def test_extra_table_stays_until_all_tables_are_in_place(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
+    backup = bench.save()
+    bench.sql("USE shop", "CREATE TABLE moved LIKE sale", "INSERT INTO moved SELECT * FROM sale", "DELETE FROM sale")
+    monkeypatch.setattr(console, "LOCK_WAIT", 3)
+    with bench.connect() as other:
+        other.begin()
+        other.query("SELECT * FROM shop.sale")
+        assert sorted(bench.restore(backup)) == ["table shop.moved", "table shop.sale"]
+    assert bench.sql("SELECT item FROM shop.moved") == [(1,)]
+
+
+def test_extra_tables_give_up_their_names_and_constraints(empty: Bench) -> None:
+    empty.sql(
+        "CREATE DATABASE d",
+        "USE d",
+        "CREATE TABLE p (id INT PRIMARY KEY)",
+        "CREATE TABLE q (id INT PRIMARY KEY)",
+        "CREATE TABLE c (a INT, CONSTRAINT positive CHECK (a > 0))",
+        "CREATE TABLE f (a INT, CONSTRAINT known FOREIGN KEY (a) REFERENCES q (id))",
+        "CREATE VIEW v AS SELECT 1 AS a",
+    )
+    before, backup = empty.contents(), empty.save()
+    empty.sql(
+        "USE d",
+        "DROP VIEW v",
+        "RENAME TABLE c TO v, f TO g",
+        "CREATE VIEW f AS SELECT a FROM g",
+        "ALTER TABLE p MODIFY id BIGINT",
+        "CREATE TABLE wide (a BIGINT, FOREIGN KEY (a) REFERENCES p (id))",
+    )
+    restored(empty.part(), backup)
+    assert empty.changed_since(before) == {}
+
+
+@pytest.mark.parametrize("flavor", ["5.7"], indirect=True)
+def test_table_with_rows_stays_if_the_saved_remote_one_cannot_be_created(empty: Bench) -> None:
+    options = f"HOST '127.0.0.1', PORT {empty.mysqld.port}, USER 'x', DATABASE 'a'"
+    empty.sql(
+        "CREATE DATABASE d",
+        f"CREATE SERVER far FOREIGN DATA WRAPPER mysql OPTIONS ({options})",
+        "CREATE TABLE d.t (a INT) ENGINE = FEDERATED CONNECTION 'far'",
+    )
+    backup = empty.save()
+    empty.sql("DROP TABLE d.t", "DROP SERVER far", "CREATE TABLE d.t (a INT)", "INSERT INTO d.t VALUES (1)")
+    assert "the present one is kept" in empty.restore(backup)["table d.t"]
+    assert empty.sql("SELECT a FROM d.t") == [(1,)]

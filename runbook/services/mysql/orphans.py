@@ -1,0 +1,45 @@
+"""Tables that InnoDB still has, with their rows, while their .frm file is gone. No other table can take their name.
+
+MySQL 5.7 also leaves one when it drops a table whose .frm is corrupt. MySQL 8 has no such files.
+Sources: 'Troubleshooting InnoDB Data Dictionary Operations' and 'Mapping of Identifiers to File Names' of MySQL 5.7.
+"""
+
+from __future__ import annotations
+
+import re
+
+from runbook.services.mysql.console import SqlConsole
+from runbook.services.mysql.items import SqlItem
+
+ORPHANED = "InnoDB has it, but its .frm file is missing"
+
+_FILE = r"(?:\w|@[0-9a-f]{4})+"
+"""Accented, Greek and Cyrillic letters have other codes, which 5.7 does not decode for a client. Those are left out."""
+_STORED = re.compile(rf"({_FILE})/(?!FTS_[0-9a-f]{{16}}_)({_FILE})(?:#[Pp]#.*)?")
+"""A table or a partition in the dictionary, but no temporary table and no part of a full-text index."""
+
+
+def orphaned_tables(console: SqlConsole) -> set[SqlItem]:
+    """Return the tables of InnoDB's dictionary that the server does not list. Raises SqlFailed."""
+    if not console.rows("SHOW TABLES FROM information_schema LIKE 'INNODB_SYS_TABLES';"):
+        return set()
+    stored = console.rows("SELECT name FROM information_schema.innodb_sys_tables;")
+    listed = console.rows("SELECT table_schema, table_name FROM information_schema.tables;")
+    matches = (_STORED.fullmatch(name) for (name,) in stored)
+    tables = {SqlItem("table", _sql_name(match[1]), _sql_name(match[2])) for match in matches if match}
+    return tables - {SqlItem("table", *row) for row in listed}
+
+
+def make_droppable(console: SqlConsole, orphan: SqlItem, model: SqlItem) -> None:
+    """Give an orphan a copy of the .frm file of `model`, a table of InnoDB. Raises StepFailed."""
+    [[directory]] = console.rows("SELECT @@datadir;")
+    source, target = (f"{directory}{_file_name(item.database)}/{_file_name(item.name)}.frm" for item in (model, orphan))
+    console.server.copy_file(source, target)
+
+
+def _sql_name(file_name: str) -> str:
+    return re.sub(r"@(....)", lambda match: chr(int(match[1], 16)), file_name)
+
+
+def _file_name(sql_name: str) -> str:
+    return re.sub(r"[^A-Za-z0-9_]", lambda match: f"@{ord(match[0]):04x}", sql_name)
