@@ -15,7 +15,7 @@ import paramiko
 
 from runbook.errors import AuthenticationRefused, HostKeyChanged, HostKeyUnknown, HostUnreachable
 from runbook.remote.identities import Authentication, SecondFactor
-from runbook.remote.known_hosts import HostKeyPolicy, KnownKeys, known_keys
+from runbook.remote.known_hosts import HostKeyPolicy, KnownKeys, known_keys, place_for_key
 from runbook.remote.login import Login
 from runbook.remote.proxy import ProxySocket
 from runbook.remote.transport import CERTIFICATE, RSA, Transport, new_transport
@@ -124,7 +124,7 @@ def _incompatible(login: Login, known: KnownKeys, error: Exception) -> HostUnrea
         )
     message = f"{login} has no host key of a type that {login.known_hosts} contains ({', '.join(sorted(known.types))})"
     if known.other_port:
-        return HostKeyUnknown(message, f"add its key to {login.known_hosts} (`{login.keyscan}` prints the line)")
+        return HostKeyUnknown(message, f"add its key to {place_for_key(login)}")
     return HostKeyChanged(message, "compare the host's keys with those in known_hosts; a reinstalled host has new ones")
 
 

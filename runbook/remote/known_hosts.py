@@ -13,6 +13,7 @@ import base64
 import hmac
 import os
 import re
+import shlex
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
@@ -201,6 +202,12 @@ def _other_file(login: Login) -> str:
     return f"correct ssh.known_hosts; `{login.keyscan}` prints the host's keys, to be compared before they are added"
 
 
+def place_for_key(login: Login) -> str:
+    """Return, for a hint, the file to which a host's key belongs and the command that prints it."""
+    file = "a file that you name in ssh.known_hosts" if login.known_hosts == Path(os.devnull) else login.known_hosts
+    return f"{file} (`{login.keyscan}` prints the line)"
+
+
 def fingerprint(key: paramiko.PKey) -> str:
     """Return the fingerprint of a key as OpenSSH prints it: `ssh-ed25519 SHA256:…`."""
     return f"{key.get_name()} {key.fingerprint}"
@@ -218,6 +225,8 @@ class HostKeyPolicy(paramiko.MissingHostKeyPolicy):
         self._known = known
 
     def missing_host_key(self, client: paramiko.SSHClient, hostname: str, key: paramiko.PKey) -> None:
+        if self._login.proxy is not None:  # it may have just written the key, as FreeIPA's sss_ssh_knownhostsproxy does
+            self._known = known_keys(self._login)
         login, known, presented = self._login, self._known, key.asbytes()
         if any(presented == revoked.asbytes() for revoked in known.revoked):
             raise HostKeyRevoked(
@@ -233,7 +242,7 @@ class HostKeyPolicy(paramiko.MissingHostKeyPolicy):
                 f"{login} presents another host key than {login.known_hosts} has: {fingerprint(key)} instead of "
                 f"{' or '.join(map(fingerprint, known.keys))}",
                 "find out why first: the host was reinstalled, or someone intercepts the connection; "
-                f"`ssh-keygen -R {login.host_key_name} -f {login.known_hosts}` removes the old key",
+                f"`ssh-keygen -R {login.host_key_name} -f {shlex.quote(str(login.known_hosts))}` removes the old key",
             )
         if known.damaged:
             raise HostKeyUnknown(
@@ -241,11 +250,14 @@ class HostKeyPolicy(paramiko.MissingHostKeyPolicy):
             )
         lines = ", ".join(map(str, known.authorities))
         authorities = f"; {defect} (@cert-authority, line {lines})" if lines else ""
+        ignored = (
+            f"; unlike ssh, the runbook does not follow {', '.join(login.other_trust)}" if login.other_trust else ""
+        )
         raise HostKeyUnknown(
             f"{login.host_key_name} presents a host key that is not in {login.known_hosts}: {fingerprint(key)}"
-            f"{authorities}",
+            f"{authorities}{ignored}",
             "compare the fingerprint with the host's own (ssh-keygen -lf /etc/ssh/ssh_host_*_key.pub on its console), "
-            f"then add the key to {login.known_hosts} (`{login.keyscan}` prints the line)",
+            f"then add the key to {place_for_key(login)}",
         )
 
     def _certificate_defect(self, key: paramiko.PKey) -> str | None:

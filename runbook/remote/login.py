@@ -47,6 +47,7 @@ class Login:
     agent: str | None = None
     host_key_alias: str | None = None
     proxy: ProxyCommand | None = None
+    other_trust: tuple[str, ...] = field(default=(), compare=False)
 
     @classmethod
     def of(cls, host: HostParameters) -> Login:
@@ -87,6 +88,7 @@ class Login:
             agent=route.agent,
             host_key_alias=route.host_key_alias,
             proxy=route.proxy,
+            other_trust=route.other_trust,
         )
 
     def __str__(self) -> str:

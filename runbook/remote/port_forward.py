@@ -20,7 +20,8 @@ def forward_command(host: HostParameters, port: int) -> str:
     ssh = host.ssh
     words = ["ssh", "-N", "-L", f"localhost:{local_port(port)}:{host.address}:{port}", *_options(ssh, ssh)]
     if (via := ssh.gateway) is not None:  # `-J` would not pass the key and the known hosts on
-        proxy = shlex.join(["ssh", "-W", "%h:%p", *_options(ssh, via), f"{via.user}@{via.address}"])
+        login = shlex.join([*_options(ssh, via), f"{via.user}@{via.address}"])
+        proxy = f"ssh -W %h:%p {login.replace('%', '%%')}"
         words += ["-o", f"ProxyCommand={proxy}"]
     return shlex.join([*words, f"{ssh.user}@{ssh.alias or host.address}"])
 

@@ -38,11 +38,15 @@ def presence_of(error: BaseException) -> Presence:
     A time-out, a reset and a missing route also happen to a server that runs. Behind a tunnel that failed, a refusal
     is that of an SSH server.
     """
-    causes = list(_causes(error))
-    if any(isinstance(cause, TunnelFailed) for cause in causes):
+    if failed_tunnel(error) is not None:
         return Presence.UNKNOWN
-    refused = any(isinstance(cause, ConnectionRefusedError) for cause in causes)
+    refused = any(isinstance(cause, ConnectionRefusedError) for cause in _causes(error))
     return Presence.ABSENT if refused else Presence.UNKNOWN
+
+
+def failed_tunnel(error: BaseException) -> TunnelFailed | None:
+    """Return the failure of a tunnel that is, or caused, `error`; None if there is none."""
+    return next((cause for cause in _causes(error) if isinstance(cause, TunnelFailed)), None)
 
 
 def _causes(error: BaseException) -> Iterator[BaseException]:

@@ -13,7 +13,7 @@ from kazoo.handlers.threading import SequentialThreadingHandler
 
 from runbook.concurrency import run_concurrently
 from runbook.errors import TunnelFailed
-from runbook.remote.routes import open_connection
+from runbook.remote.routes import open_connection, pinned
 
 CONNECT_TIMEOUT = 3.0
 """Seconds to wait for the connection to one member. kazoo would wait as long as the session lasts, and so lose it."""
@@ -54,10 +54,11 @@ class _Handler(SequentialThreadingHandler):  # type: ignore[misc]
     def __init__(self, connect: Connect | None = None) -> None:
         super().__init__()
         self._connect = connect
+        self._open = pinned()
 
     def create_connection(self, address: tuple[str, int], **_: Any) -> socket.socket:
         try:
-            return self._connect(CONNECT_TIMEOUT) if self._connect else open_connection(*address, CONNECT_TIMEOUT)
+            return self._connect(CONNECT_TIMEOUT) if self._connect else self._open(*address, CONNECT_TIMEOUT)
         except TunnelFailed as error:
             raise OSError(error.message) from error  # kazoo then tries the next member
 

@@ -10,6 +10,7 @@ A connection through SSH is opened by the first of these SSH servers that is abl
 3. the gateway.
 
 A refused connection is evidence that a service is stopped. A broken tunnel is not: it raises TunnelFailed.
+SSH is never replaced by a direct connection: in the network of this machine, the address may be another cluster's.
 """
 
 from __future__ import annotations
@@ -17,6 +18,8 @@ from __future__ import annotations
 import atexit
 import socket
 import threading
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
 from functools import partial
 from itertools import islice
 
@@ -28,6 +31,9 @@ from runbook.site import HostParameters, Site
 
 NEIGHBOURS = 2
 """How many other hosts are tried. Each one that is down costs the time limit of a login."""
+
+Opener = Callable[[str, int, float], socket.socket]
+"""A function like `open_connection`."""
 
 
 def use(site: Site) -> None:
@@ -50,15 +56,15 @@ def open_connection(address: str, port: int, timeout: float) -> socket.socket:
     Raises OSError as `socket.create_connection` does, whichever the route. Raises TunnelFailed if the route is SSH and
     nothing was learnt about the service.
     """
-    host = _table.entrance(address)
-    if host is not None:
-        try:
-            return _through_ssh(host, address, port, timeout)
-        except ForwardingForbidden as forbidden:
-            if host.ssh.tunnel == "always":
-                raise
-            return _despite(forbidden, address, port, timeout)
-    return _directly(address, port, timeout)
+    return _open(_table.sites, address, port, timeout)
+
+
+def pinned() -> Opener:
+    """Return `open_connection` with the routes of this moment, for a client that connects again later.
+
+    Two sites behind different gateways can have the same addresses. A client of one must not follow `use` to the other.
+    """
+    return partial(_open, _table.sites)
 
 
 def open_on_loopback(host: HostParameters, port: int, timeout: float) -> socket.socket:
@@ -73,17 +79,27 @@ def is_tunnelled(host: HostParameters) -> bool:
 
 def neighbours(host: HostParameters) -> list[HostParameters]:
     """Return a few other hosts that are reached through SSH, behind the same gateway as `host`."""
-    return _table.neighbours(host)
+    return _table.neighbours(host, _table.sites)
 
 
 def through_ssh(address: str) -> bool:
     """Return whether connections to an address go through SSH. They then prove nothing about a firewall."""
-    return _table.entrance(address) is not None
+    return _table.entrance(address, _table.sites) is not None
 
 
 def route_note(address: str) -> str:
     """Return ` (through SSH)` or nothing, for evidence that would otherwise suggest a route from this machine."""
     return " (through SSH)" if through_ssh(address) else ""
+
+
+def _open(sites: _Sites, address: str, port: int, timeout: float) -> socket.socket:
+    is_named_since = address not in sites.hosts and address in _table.sites.hosts
+    if sites.last is None or is_named_since:
+        sites = _table.sites
+    host = _table.entrance(address, sites)
+    if host is None:
+        return _directly(address, port, timeout)
+    return _through_ssh(host, sites, address, port, timeout)
 
 
 def _directly(address: str, port: int, timeout: float) -> socket.socket:
@@ -92,7 +108,7 @@ def _directly(address: str, port: int, timeout: float) -> socket.socket:
     return connection
 
 
-def _through_ssh(host: HostParameters, address: str, port: int, timeout: float) -> socket.socket:
+def _through_ssh(host: HostParameters, sites: _Sites, address: str, port: int, timeout: float) -> socket.socket:
     """Connect from `host` or, if its SSH server does not try, from the next one that does."""
     try:
         return _table.tunnel(host).open(address, port, timeout)
@@ -100,7 +116,7 @@ def _through_ssh(host: HostParameters, address: str, port: int, timeout: float) 
         failure = error
     forbidden = isinstance(failure, ForwardingForbidden)
     causes = [failure.message]
-    for tunnel in _table.detours(host):
+    for tunnel in _table.detours(host, sites):
         try:
             return tunnel.open(address, port, timeout)
         except TunnelFailed as error:
@@ -115,39 +131,28 @@ def _through_ssh(host: HostParameters, address: str, port: int, timeout: float) 
     raise type(failure)(f"no tunnel to {address}:{port}: {'; '.join(causes)}", failure.hint)
 
 
-def _despite(forbidden: ForwardingForbidden, address: str, port: int, timeout: float) -> socket.socket:
-    """Connect directly where SSH may not forward, and keep to that route if it exists."""
-    try:
-        connection = _directly(address, port, timeout)
-    except ConnectionRefusedError:
-        _table.direct.add(address)
-        raise
-    except OSError as error:
-        message = f"{forbidden.message}; a direct connection failed too: {error.strerror or error}"
-        raise ForwardingForbidden(message, forbidden.hint) from error
-    _table.direct.add(address)
-    return connection
+@dataclass(frozen=True)
+class _Sites:
+    """The site that was used `last`, and for each address the host and the last site that named it."""
+
+    last: Site | None = None
+    hosts: Mapping[str, tuple[HostParameters, Site]] = field(default_factory=dict)
 
 
 class _Table:
     """The hosts of all sites that this process uses, by address, and the SSH connections to them."""
 
     def __init__(self) -> None:
-        self.direct: set[str] = set()
-        """Addresses that answer directly, and to which SSH may not forward."""
+        self.sites = _Sites()
         self._changing = threading.RLock()
-        self._site: Site | None = None
-        self._hosts: dict[str, HostParameters] = {}
         self._tunnels: dict[tuple[str, Login], Tunnel] = {}
         self._gateways: dict[Login, Gateway] = {}
 
     def use(self, site: Site) -> None:
         with self._changing:
-            if site is not self._site:
-                hosts = {host.address: host for host in site.hosts}
-                self.direct -= {address for address in self.direct if hosts.get(address) != self._hosts.get(address)}
-                self._site = site
-                self._hosts |= hosts
+            if site is not self.sites.last:
+                hosts = {host.address: (host, site) for host in site.hosts}
+                self.sites = _Sites(site, {**self.sites.hosts, **hosts})
 
     def close(self) -> None:
         with self._changing:
@@ -159,16 +164,15 @@ class _Table:
     def clear(self) -> None:
         with self._changing:
             self.close()
-            self._site, self._hosts, self._tunnels, self._gateways, self.direct = None, {}, {}, {}, set()
+            self.sites, self._tunnels, self._gateways = _Sites(), {}, {}
 
-    def entrance(self, address: str) -> HostParameters | None:
+    def entrance(self, address: str, sites: _Sites) -> HostParameters | None:
         """Return the host whose SSH server is asked first for a connection to `address`; None for a direct route."""
         with self._changing:
-            if address in self.direct:
-                return None
-            if (host := self._hosts.get(address)) is not None:
+            if address in sites.hosts:
+                host, _ = sites.hosts[address]
                 return host if is_tunnelled(host) else None
-            return next(iter(self._tunnelled()), None)
+            return next(iter(self._tunnelled(sites.last)), None)
 
     def tunnel(self, host: HostParameters) -> Tunnel:
         login = Login.of(host)
@@ -176,26 +180,27 @@ class _Table:
             log_in = partial(self._gateway(login.gateway).connect if login.gateway else connect, login)
             return self._tunnels.setdefault((host.name, login), Tunnel(host.name, log_in))
 
-    def detours(self, host: HostParameters) -> list[Tunnel]:
+    def detours(self, host: HostParameters, sites: _Sites) -> list[Tunnel]:
         """Return the tunnels that can replace that of a host: those of its neighbours, then that of its gateway."""
         via = Login.of(host).gateway
         with self._changing:
-            tunnels = [self.tunnel(other) for other in self.neighbours(host)]
+            tunnels = [self.tunnel(other) for other in self.neighbours(host, sites)]
             if via is not None:
                 name = f"the gateway {via.address}"
                 tunnels.append(self._tunnels.setdefault((name, via), Tunnel(name, self._gateway(via).connection)))
             return tunnels
 
-    def neighbours(self, host: HostParameters) -> list[HostParameters]:
+    def neighbours(self, host: HostParameters, sites: _Sites) -> list[HostParameters]:
+        _, site = sites.hosts.get(host.address, (host, sites.last))
         via = Login.of(host).gateway
         with self._changing:
-            others = (other for other in self._tunnelled() if other.address != host.address)
+            others = (other for other in self._tunnelled(site) if other.address != host.address)
             return list(islice((other for other in others if Login.of(other).gateway == via), NEIGHBOURS))
 
-    def _tunnelled(self) -> list[HostParameters]:
-        """Return the hosts of the current site that are reached through SSH, those with an open tunnel first."""
+    def _tunnelled(self, site: Site | None) -> list[HostParameters]:
+        """Return the hosts of a site that are reached through SSH, those with an open tunnel first."""
         connected = {name for (name, _), tunnel in self._tunnels.items() if tunnel.is_open}
-        hosts = filter(is_tunnelled, self._site.hosts if self._site else ())
+        hosts = filter(is_tunnelled, site.hosts if site else ())
         return sorted(hosts, key=lambda host: host.name not in connected)
 
     def _gateway(self, login: Login) -> Gateway:

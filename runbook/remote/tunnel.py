@@ -103,10 +103,12 @@ class Tunnel:
             if refusal.code == paramiko.common.OPEN_FAILED_CONNECT_FAILED:
                 number = _NUMBERS.get(refusal.text, errno.EHOSTUNREACH)
                 raise OSError(number, f"{refusal.text} (tried from {self.name}, over SSH)") from None
+            # OpenSSH 6.6 answers "administratively prohibited" for all three (serverloop.c, server_input_channel_open).
             raise ForwardingForbidden(
-                f"the SSH server of {self.name} forbids forwarding",
-                "allow it on the hosts or on the gateway (AllowTcpForwarding and PermitOpen in sshd_config, "
-                "no-port-forwarding in authorized_keys); if this machine has a route, set `ssh.tunnel: never`",
+                f"the SSH server of {self.name} forbids forwarding, or cannot resolve or route to {address}",
+                "allow forwarding on the hosts or on the gateway (AllowTcpForwarding and PermitOpen in sshd_config, "
+                "no-port-forwarding in authorized_keys), and check the address there; if the same addresses lead "
+                "from this machine to this cluster, set `ssh.tunnel: never`",
             ) from None
         except _BROKEN as error:
             if _answers(transport):

@@ -1,14 +1,16 @@
 """The lock of a cluster in its own ZooKeeper ensemble, which excludes rollouts on other machines.
 
 The lock is an ephemeral znode of kazoo's Lock recipe: ZooKeeper removes it when the session of its holder ends. Before
-chapter 1 there is no ensemble yet, so a rollout without this lock continues with a note.
+chapter 1 there is no ensemble yet, and one that is down must be repairable. So a rollout continues without this lock,
+with a note, but only on evidence that the ensemble serves no other machine either.
 """
 
 from __future__ import annotations
 
 import contextlib
 import logging
-from collections.abc import Callable, Collection, Iterable
+import re
+from collections.abc import Callable, Collection, Mapping
 from typing import Any
 
 from kazoo.exceptions import (
@@ -29,7 +31,8 @@ from kazoo.security import ACL, CREATOR_ALL_ACL
 from runbook._released import locks
 from runbook.concurrency import poll
 from runbook.errors import ForwardingForbidden, LockHeld, LockUnavailable, TunnelFailed
-from runbook.remote import routes
+from runbook.remote import routes, serving
+from runbook.remote.presence import Presence
 from runbook.remote.routed_kazoo import KazooClient, connection_errors
 from runbook.rollout.holder import Holder, lock_held
 from runbook.site import Site
@@ -38,6 +41,8 @@ SESSION = 10.0
 """Session timeout in seconds: ZooKeeper releases the lock of a holder that has been silent for this long."""
 PATIENCE = 3.0
 """Seconds to wait for a connection, and for a lock whose holder is alive."""
+ATTEMPTS = 3
+"""How often the lock is tried while the ensemble may serve: an election can end between the attempt and the probe."""
 NODE = "lock-cluster"
 """The znode of the lock, below `zookeeper.lock_path`."""
 NOT_ANSWERING = (
@@ -49,6 +54,8 @@ NOT_ANSWERING = (
     SessionExpiredError,
 )
 """Errors which mean that the ensemble does not answer; any other error of kazoo is a refusal."""
+
+_Errors = Mapping[str, OSError | TunnelFailed | None]
 
 logging.getLogger("kazoo").addHandler(logging.NullHandler())  # lost connections are reported as notes
 
@@ -99,7 +106,7 @@ class EnsembleLock:
         """Take the lock. Return None, or the reason why no ensemble is available to hold it.
 
         Raises LockHeld if another rollout holds the lock, and LockUnavailable if ZooKeeper answers but refuses the
-        znode, or if the only route to it is a tunnel that SSH forbids.
+        znode, if SSH forbids the tunnel to it, or if it is out of reach and not known to be down.
         """
         self.release()
         self._path = self._paths[0]
@@ -108,16 +115,17 @@ class EnsembleLock:
             return "the parameters name no ensemble"
         if self._site.zookeeper.lock_path is None:
             return "zookeeper.lock_path is null in the parameters"
-        errors = _connection_errors(self._site)
-        listening = [member for member, error in errors.items() if error is None]
-        if not listening:  # kazoo would retry until PATIENCE is over
-            return self._out_of_reach(errors.values())
-        try:
-            self._take(listening)
-        except NOT_ANSWERING as error:
-            self.release()
-            return f"the ensemble {members} does not answer ({type(error).__name__})"
-        return None
+        for attempt in range(ATTEMPTS):
+            errors = _connection_errors(self._site)
+            reason = self._attempt(errors, max(PATIENCE, self._session) if attempt else PATIENCE)
+            if reason is None:
+                return None
+            doubts = _may_serve(self._site, errors)
+            if not doubts:
+                return reason
+            if None not in errors.values() and doubts[0].presence is Presence.UNKNOWN:
+                break  # neither the ports nor the hosts answer
+        raise self._out_of_reach(str(reason), doubts)
 
     def release(self) -> None:
         """Release the lock by ending the ZooKeeper session. A second call does nothing."""
@@ -127,18 +135,40 @@ class EnsembleLock:
             self.client.close()
             self.client = None
 
-    def _out_of_reach(self, errors: Iterable[Exception | None]) -> str:
-        """Return why no member can be reached. Raises LockUnavailable if an ensemble that runs could not be either."""
-        failures = [error for error in errors if isinstance(error, TunnelFailed)]
+    def _attempt(self, errors: _Errors, seconds: float) -> str | None:
+        """Take the lock, waiting `seconds` for a session. Return None, or why there was none. Raises like `take`."""
+        members = self._site.zookeeper_hosts
+        if listening := [member for member, error in errors.items() if error is None]:
+            try:
+                self._take(listening, seconds)
+            except NOT_ANSWERING as error:
+                self.release()
+                return f"the ensemble {members} does not answer ({type(error).__name__})"
+            return None
+        failures = [error for error in errors.values() if isinstance(error, TunnelFailed)]
         for failure in failures:
             if isinstance(failure, ForwardingForbidden):
                 raise LockUnavailable(f"{self._place}: the lock cannot be taken: {failure.message}", failure.hint)
-        return failures[0].message if failures else f"no member of {self._site.zookeeper_hosts} accepts connections"
+        return failures[0].message if failures else f"no member of {members} accepts connections"
 
-    def _take(self, listening: Collection[str]) -> None:
+    def _out_of_reach(self, reason: str, doubts: list[serving.Serving]) -> LockUnavailable:
+        """Return the error for an ensemble in which another machine may hold the lock."""
+        evidence = "; ".join(doubt.evidence for doubt in doubts)
+        message = f"{self._place}: the lock cannot be taken: {reason}"
+        if doubts[0].presence is Presence.PRESENT:
+            port = self._site.zookeeper.client_port
+            hint = f"open port {port} of the members for this machine, or set `ssh.tunnel: always`"
+            return LockUnavailable(f"{message}, although the ensemble runs: {evidence}", hint)
+        return LockUnavailable(
+            f"{message}; whether the ensemble runs is unknown: {evidence}",
+            f"{doubts[0].hint or 'check these members'}; if the ensemble is down and no one else applies, set "
+            "`zookeeper.lock_path: null` for the repair",
+        )
+
+    def _take(self, listening: Collection[str], seconds: float) -> None:
         client = self.client = new_client(self._site, self._session, listening)
         try:
-            client.start(PATIENCE)
+            client.start(seconds)
             client.add_listener(self._watch)
             self._nodes = [self._wait_for_lock(client, path) for path in self._paths]
         except NOT_ANSWERING:
@@ -246,6 +276,27 @@ def accepts_connections(site: Site) -> bool:
 def _connection_errors(site: Site) -> dict[str, OSError | TunnelFailed | None]:
     routes.use(site)
     return connection_errors(site.zookeeper_hosts, PATIENCE)
+
+
+def _may_serve(site: Site, errors: _Errors) -> list[serving.Serving]:
+    """Return the members that serve, or else the unknown ones if they could be a quorum. Empty: the ensemble is down.
+
+    A firewall can refuse a connection as a closed port does, so a refusal decides only if the host itself cannot tell.
+    """
+    members, port = site.having("zookeeper"), site.zookeeper.client_port
+    refused = {host.name for host in members if isinstance(errors[f"{host.address}:{port}"], ConnectionRefusedError)}
+    asked = [host for host in members if not (host.name in refused and _is_this_machine(host.address))]
+    answers = serving.ask(site, asked) if asked else {}
+    if present := [answer for answer in answers.values() if answer.presence is Presence.PRESENT]:
+        return present
+    voters = [host.name for host in members if not host.observer]
+    unknown = [answers[name] for name in voters if name not in refused and answers[name].presence is Presence.UNKNOWN]
+    return unknown if len(unknown) > len(voters) // 2 else []
+
+
+def _is_this_machine(address: str) -> bool:
+    """Return whether connections to an address cross no network."""
+    return bool(re.fullmatch(r"127\.[\d.]+", address)) and not routes.through_ssh(address)
 
 
 def _describe(holder: Holder) -> str:

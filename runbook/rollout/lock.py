@@ -34,7 +34,7 @@ class SiteLock:
 
     `note` is called with messages for the operator: that the lock of a killed process was removed or is being waited
     for, why there is no lock in ZooKeeper, or that it was taken later. Taking the lock raises LockHeld if another
-    process holds it, and LockUnavailable if ZooKeeper refuses it.
+    process holds it, and LockUnavailable if ZooKeeper refuses it, or is out of reach and not known to be down.
     """
 
     def __init__(self, site: Site, holder: Holder, note: Callable[[str], None] | None = None) -> None:

@@ -54,6 +54,7 @@ from runbook.site.values import (
     Sha256,
     Slug,
     Switch,
+    SystemUser,
     User,
     Version,
     ZnodePath,
@@ -64,6 +65,7 @@ from runbook.site.values import (
 Gate = Literal[
     "change-quorum",
     "activate-foreign-flags",
+    "drop-settings",
     "reset-slave-metadata",
     "kill-task",
     "change-app",
@@ -167,7 +169,7 @@ class GatewayParameters(Parameters):
     """An SSH host through which other hosts are reached (ProxyJump of OpenSSH)."""
 
     address: Address  # its address as seen from this machine
-    user: User = "root"  # login name
+    user: SystemUser = "root"  # login name
     port: Port = 22  # of its SSH server
     key: LocalPath | None = None  # private key; null: the keys of the SSH agent and ~/.ssh
 
@@ -178,7 +180,7 @@ class SshParameters(Parameters):
     # OpenSSH's configuration, usually ~/.ssh/config, which supplies the fields that are not set here; null: none
     config: LocalPath | None = None
     alias: Alias | None = None  # only for one host: its name in `config`; null: its address
-    user: User = "root"  # login name; the document works as root throughout
+    user: SystemUser = "root"  # login name; the document works as root throughout
     port: Port = 22  # of the SSH server
     key: LocalPath | None = None  # private key; null: the keys of the SSH agent and ~/.ssh
     passphrase: SecretReference | None = None  # opens key files; null: they have none, or the SSH agent holds them
@@ -247,7 +249,8 @@ class ZooKeeperParameters(Parameters):
     pid_dir: HostPath = "/var/lib/zookeeper"  # the directory of zookeeper_server.pid; zkServer.sh defaults to dataDir
     # the key of Apache's archive under `artifacts`; if it is declared there, chapter 1 installs it in `home`
     artifact: Slug = "zookeeper"
-    user: User | None = None  # the user as which it runs; null: each member keeps its user, and a new one runs as root
+    # the user as which it runs; null: each member keeps its user, and a new one runs as root
+    user: SystemUser | None = None
     start_at_boot: Switch = False  # write and enable a systemd unit for it; false: leave how it starts as it is
     client_port: Port = 2181  # for clients (1.1)
     quorum_port: Port = 2888  # at which followers connect to the leader (2.2.2)
@@ -446,6 +449,8 @@ class RegistryParameters(Parameters):
     # the user that the registry requires with `security: tls` (htpasswd); null: no authentication
     user: User | None = None
     password: SecretReference | None = None  # the password of `user`
+    # further variables and `docker run` options of the container that are not drift, such as [REGISTRY_LOG_*, memory]
+    allowed_settings: tuple[SettingName, ...] = ()
 
 
 class RegistryWebParameters(Parameters):
@@ -457,6 +462,7 @@ class RegistryWebParameters(Parameters):
     container_port: Port = 8080  # in the container
     # the variables that the image reads: REGISTRY_HOST and REGISTRY_PORT (8.2), or from version 0.1.0 REGISTRY_URL
     variables: Literal["host_port", "url"] = "host_port"
+    allowed_settings: tuple[SettingName, ...] = ()  # as `registry.allowed_settings`
 
 
 # uploads and apps

@@ -24,7 +24,7 @@ from runbook.errors import COMMAND_LINE, ParameterError, Problem
 from runbook.paths import read_regular
 from runbook.signing.allowed_signers import matches
 from runbook.site.errors import did_you_mean
-from runbook.site.ssh_keywords import CHOICES, IGNORED, LISTS, SINGLE, USED
+from runbook.site.ssh_keywords import ALIASES, CHOICES, IGNORED, LISTS, OTHER_TRUST, SINGLE, USED
 
 PERSONAL = Path("~/.ssh/config")
 SYSTEM = Path("/etc/ssh/ssh_config")
@@ -37,6 +37,9 @@ EXEC_TIMEOUT = 30.0
 """Seconds that the command of a `Match exec` may take."""
 
 _CRITERIA = ("all", "canonical", "final", "exec", "host", "originalhost", "user", "localuser", "tagged")
+_NAME = re.compile(r"\w[\w.+-]*")
+_INERT = re.compile(r"(?!-)[\w.+@:%/-]+")
+"""Text that is one literal word and no option for a shell, within any quotes or none."""
 _WORD = re.compile(r"""(?:\\["'\\ ]|"(?:\\["'\\]|[^"])*+"|'(?:\\["'\\]|[^'])*+'|[^ \t"'])++""")
 _QUOTED = re.compile(r"""\\(["'\\ ])|"((?:\\["'\\]|[^"])*+)"|'((?:\\["'\\]|[^'])*+)'""")
 
@@ -58,8 +61,9 @@ class Directive:
 
     @property
     def name(self) -> str:
-        """The keyword in lower case."""
-        return self.keyword.lower()
+        """The keyword in lower case, under its current name."""
+        name = self.keyword.lower()
+        return ALIASES.get(name, name)
 
     def error(self, message: str, hint: str) -> ParameterError:
         """Return the error for a mistake in this line."""
@@ -152,6 +156,20 @@ class Options:
             "u": getpass.getuser(),
         }
 
+    def command(self, directive: Directive, text: str, allowed: str | None = None) -> str:
+        """Return a command or a list of jump hosts with its tokens expanded. `allowed`: their letters; default: all.
+
+        Raises ParameterError if a token would insert a given name that a shell could interpret. Quoting cannot help,
+        because the token may stand within quotes. The values of the configuration itself are trusted, as by `ssh`.
+        """
+        tokens = {name: value for name, value in self.tokens.items() if allowed is None or name in allowed}
+        given = {"h": self.alias, "k": self.alias, "n": self.alias, "r": self.given_user}
+        for token in re.findall("%(.?)", text):
+            if (value := given.get(token)) and not _INERT.fullmatch(value):
+                message = f"%{token} would put {value!r} into a command"
+                raise directive.error(message, "use a name of letters, digits and _ . + @ -")
+        return directive.expand(text, tokens)
+
 
 class _Blocks:
     """The directives of one file, indexed by the names in its Host lines: a file may have a block for each host."""
@@ -205,7 +223,7 @@ class SshConfig:
 
     def locate(self, name: str) -> tuple[str, str | None]:
         """Return address and alias of a host that a person named by either. The alias is None if none is needed."""
-        if not re.fullmatch(r"\w[\w.+-]*", name):  # a cluster may announce any text, and `Match exec` is a shell
+        if not _NAME.fullmatch(name):  # a cluster may announce any text
             return name, None
         if not re.fullmatch(r"[\d.]+", name):
             options = self.options(name)
@@ -224,7 +242,7 @@ class SshConfig:
 
     def user_of(self, names: Iterable[str]) -> str | None:
         """Return the User that is configured for the first of these hosts that has one."""
-        users = (self.options(self.locate(name)[1] or name).word("user") for name in names)
+        users = (self.options(self.locate(name)[1] or name).word("user") for name in names if _NAME.fullmatch(name))
         return next(filter(None, users), None)
 
     def options(self, alias: str, user: str | None = None, port: int | None = None) -> Options:
@@ -255,7 +273,7 @@ class SshConfig:
             elif active and name == "include":
                 for file in directive.included:
                     self._apply(file, options)
-            elif active and name in USED:
+            elif active and (name in USED or name in OTHER_TRUST):
                 key = "proxy" if name in ("proxyjump", "proxycommand") else name
                 options.directives.setdefault(key, []).append(directive)
 
@@ -266,7 +284,7 @@ class SshConfig:
             case "canonical" | "final":
                 return options.final_name is not None
             case "exec":
-                return self._succeeds(directive, directive.expand(argument, options.tokens))
+                return self._succeeds(directive, options.command(directive, argument))
             case "host":
                 return matches(argument.lower(), options.hostname.lower())
             case "originalhost":
@@ -362,7 +380,8 @@ def _read(path: Path, base: Path, depth: int) -> tuple[Directive, ...]:
         parts = re.fullmatch(r"([^ \t=]*)[ \t]*=?[ \t]*(.*)", line.strip(" \t\r\f"), re.DOTALL)
         if parts is None or not parts[0] or parts[0].startswith("#"):
             continue
-        bare = Directive(path, number, parts[1], parts[2])
+        keyword = re.sub(r'^(\w*)"(\w+)"$', r"\1\2", parts[1])  # strdelim in misc.c
+        bare = Directive(path, number, keyword, parts[2])
         words = _words(bare)
         included = tuple(_included(bare, words, base, depth)) if bare.name == "include" else ()
         directives.append(Directive(path, number, bare.keyword, bare.text, words, included))

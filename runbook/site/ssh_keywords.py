@@ -28,6 +28,18 @@ USED = {
 }
 """The keywords that are evaluated."""
 
+ALIASES = {"identityfile2": "identityfile"}
+"""Former names of keywords."""
+
+OTHER_TRUST = {
+    "gssapikeyexchange": ("no", "false"),
+    "knownhostscommand": ("none",),
+    "nohostauthenticationforlocalhost": ("no", "false"),
+    "stricthostkeychecking": ("yes", "true", "ask"),
+    "verifyhostkeydns": ("no", "false", "ask"),
+}
+"""Ignored keywords by which `ssh` accepts a host that is in no file, each with the values that switch that off."""
+
 _IGNORED = """
 addkeystoagent addressfamily afstokenpassing batchmode bindaddress bindinterface canonicalizepermittedcnames
 casignaturealgorithms challengeresponseauthentication channeltimeout checkhostip cipher ciphers clearallforwardings
@@ -36,7 +48,7 @@ dsaauthentication dynamicforward enableescapecommandline enablesshkeysign escape
 fingerprinthash forkafterauthentication forwardagent forwardx11 forwardx11timeout forwardx11trusted gatewayports
 globalknownhostsfile2 gssapiauthentication gssapiclientidentity gssapidelegatecredentials gssapikexalgorithms
 gssapikeyexchange gssapirenewalforcesrekey gssapiserveridentity gssapitrustdns hashknownhosts
-hostbasedacceptedalgorithms hostbasedauthentication hostbasedkeytypes hostkeyalgorithms identityfile2 ipqos
+hostbasedacceptedalgorithms hostbasedauthentication hostbasedkeytypes hostkeyalgorithms ipqos
 kbdinteractiveauthentication kbdinteractivedevices keepalive kerberosauthentication kerberostgtpassing kexalgorithms
 knownhostscommand localcommand localforward loglevel logverbose macs nohostauthenticationforlocalhost
 numberofpasswordprompts obscurekeystroketiming passwordauthentication permitlocalcommand permitremoteopen

@@ -11,12 +11,14 @@ from pathlib import Path
 from runbook.errors import ParameterError
 from runbook.site.schema import GatewayParameters, HostParameters, SshParameters
 from runbook.site.ssh_config import Directive, Options, SshConfig, port_number
+from runbook.site.ssh_keywords import OTHER_TRUST
 from runbook.site.ssh_route import ProxyCommand, Route
 from runbook.site.yaml_source import ParameterFile
 
 LONGEST_CHAIN = 16
 """Maximum number of jump hosts before a host."""
 
+_PROXY_TOKENS = "hknpr"
 _HOP = re.compile(r"(?:ssh://)?(?:(?P<user>.+)@)?(?:\[(?P<literal>[^]]+)]|(?P<name>[\w.][\w.-]*))(?::(?P<port>\w+))?")
 _KNOWN_HOSTS = {
     "userknownhostsfile": ("~/.ssh/known_hosts", "~/.ssh/known_hosts2"),
@@ -77,6 +79,7 @@ class _Resolver:
             certificate_files=_files(options, "certificatefile"),
             agent=_agent(options),
             host_key_alias=options.word("hostkeyalias").lower() or None,
+            other_trust=_other_trust(options),
         )
 
     def _proxied(self, route: Route, options: Options, depth: int) -> Route:
@@ -86,16 +89,16 @@ class _Resolver:
         """
         if (proxy := options.proxy) is None:
             return route
-        tokens = {name: value for name, value in options.tokens.items() if name in "hknpr"}
         if proxy.name == "proxycommand":
             if options.enabled("proxyusefdpass"):
                 raise proxy.error("ProxyUseFdpass is not supported", "use a command that relays the data, like nc")
-            return replace(route, proxy=ProxyCommand(proxy.expand(proxy.text, tokens), f"{proxy.file}:{proxy.line}"))
+            command = options.command(proxy, proxy.text, _PROXY_TOKENS)
+            return replace(route, proxy=ProxyCommand(command, f"{proxy.file}:{proxy.line}"))
         if depth >= LONGEST_CHAIN:
             hint = f"exclude the jump host: `ProxyJump none` in an earlier `Host {options.alias}`"
             raise proxy.error(f"the jump hosts form a loop at {options.alias}", hint)
         jump = None
-        for text in proxy.expand(proxy.words[0], tokens).split(","):
+        for text in options.command(proxy, proxy.words[0], _PROXY_TOKENS).split(","):
             hop = self._hop(proxy, text)
             plain = self._route(hop, None)
             jump = replace(plain, jump=jump) if jump else self._proxied(plain, hop, depth + 1)
@@ -123,6 +126,12 @@ def _known_hosts(options: Options) -> tuple[Path, ...]:
         else:
             paths += [Path(default).expanduser() for default in defaults]
     return tuple(paths) or (Path(os.devnull),)
+
+
+def _other_trust(options: Options) -> tuple[str, ...]:
+    lines = (options.first(name) for name in OTHER_TRUST)
+    active = (line for line in lines if line and line.words and line.words[0].lower() not in OTHER_TRUST[line.name])
+    return tuple(f"{line.keyword} ({line.file}:{line.line})" for line in active)
 
 
 def _agent(options: Options) -> str | None:

@@ -24,6 +24,7 @@ class Route:
 
     identity_files: empty for the default keys.
     agent: the socket of ssh-agent; None for $SSH_AUTH_SOCK, empty for no agent.
+    other_trust: the options, with their places, by which only `ssh` accepts a host key that is in no file.
     """
 
     hostname: str
@@ -37,11 +38,13 @@ class Route:
     host_key_alias: str | None = None
     jump: Route | None = None
     proxy: ProxyCommand | None = None
+    other_trust: tuple[str, ...] = ()
 
     def recorded(self) -> dict[str, Any]:
         """Return the route as JSON-like data, without empty values and without the text of a ProxyCommand."""
         values = {
             name: list(map(str, value)) if isinstance(value, tuple) else value for name, value in vars(self).items()
         }
+        del values["other_trust"]  # only explains a refusal
         values |= {"jump": self.jump and self.jump.recorded(), "proxy": self.proxy and self.proxy.place}
         return {name: value for name, value in values.items() if value}

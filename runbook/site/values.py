@@ -171,6 +171,12 @@ def _plain_punctuation(text: str) -> str:
     return text
 
 
+def _no_shell_syntax(text: str) -> str:
+    if special := re.search(r"[`;&|<>(){}\[\]*?]|\$(?!\Z)", text):  # useradd(8) allows $ at the end
+        raise refusal(f"{text!r} is not a user name", f"remove {special[0]!r}, which a shell would interpret")
+    return text
+
+
 Slug = Annotated[
     str,
     _matching(r"(?=.{1,63}\Z)[a-z0-9]+([-_][a-z0-9]+)*", "a plain name", "use a-z and 0-9, with - or _ between them"),
@@ -195,6 +201,9 @@ User = Annotated[
     AfterValidator(_plain_punctuation),
 ]
 """A login name. A colon would end it in passwd(5), htpasswd and HTTP basic authentication."""
+
+SystemUser = Annotated[User, AfterValidator(_no_shell_syntax)]
+"""The name of an account on a host."""
 
 Alias = Annotated[str, _matching(r"\w[\w.+-]{0,254}", "an alias of ssh_config", "write the name in its Host line")]
 

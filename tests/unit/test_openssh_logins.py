@@ -104,6 +104,20 @@ def test_a_proxy_command_carries_the_connection_and_ends_with_it(fleet: Fleet) -
         os.kill(int(Path("node1.pid").read_text()), 0)
 
 
+def test_a_host_key_that_the_proxy_command_fetches_is_known_at_once(fleet: Fleet) -> None:
+    Path("netcat.py").write_text(NETCAT)
+    fleet.known_hosts.rename("directory")
+    log_in(login(fleet, f"ProxyCommand sh -c 'cp directory known_hosts; exec {sys.executable} netcat.py %h %p pid'"))
+    assert fleet["node1"].connections == 1
+
+
+@pytest.mark.parametrize("line", ["KnownHostsCommand /bin/true %H", "StrictHostKeyChecking no"])
+def test_an_unknown_key_names_the_option_by_which_ssh_accepts_it(fleet: Fleet, line: str) -> None:
+    with pytest.raises(HostKeyUnknown, match=rf"does not follow {line.split()[0]} \(.*config:1\)") as raised:
+        log_in(login(fleet, f"{line}\nUserKnownHostsFile /dev/null"))
+    assert "add the key to a file that you name in ssh.known_hosts" in str(raised.value.hint)
+
+
 def test_a_proxy_command_that_fails_is_quoted(fleet: Fleet) -> None:
     with pytest.raises(HostUnreachable, match=r"ProxyCommand in .*config:1.*printed: token expired"):
         log_in(login(fleet, "ProxyCommand sh -c 'echo token expired >&2'"))

@@ -231,8 +231,8 @@ def test_a_plan_does_not_take_a_marathon_out_of_reach_for_an_empty_one(
     def fail(*_: object) -> NoReturn:
         raise error
 
-    step = "_PlainConnection.connect" if isinstance(error, ssl.SSLError) else "open_connection"
-    monkeypatch.setattr(f"runbook.services.common.routed_pools.{step}", fail)
+    handshake = "runbook.services.common.routed_pools._PlainConnection.connect"
+    monkeypatch.setattr(handshake if isinstance(error, ssl.SSLError) else "runbook.remote.routes._directly", fail)
     cluster.open("plan", {"web": app()}).own_apps()
     assert cluster.statuses == {"/web": outcome}
 

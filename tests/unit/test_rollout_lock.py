@@ -20,6 +20,8 @@ from kazoo.exceptions import ConnectionLoss, LockTimeout
 
 from runbook.errors import LockHeld
 from runbook.records import lock_notes
+from runbook.remote import serving
+from runbook.remote.presence import Presence
 from runbook.rollout import ensemble_lock, lock, lock_files
 from runbook.rollout.holder import Holder
 from runbook.rollout.lock import SiteLock
@@ -352,6 +354,7 @@ def test_held_znode_is_a_refusal_even_if_its_holder_cannot_be_read(site: Site, m
 def test_silent_ensemble_is_not_waited_for(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ensemble_lock, "PATIENCE", 0.2)
     monkeypatch.setattr(ensemble_lock, "SESSION", 0.5)
+    monkeypatch.setattr(serving, "ask", lambda site, members: {"node1": serving.Serving(Presence.ABSENT, "it hangs")})
     with socket.create_server(("127.0.0.1", 0)) as silent:
         text = SITE.read_text().replace("client_port: 9", f"client_port: {silent.getsockname()[1]}, tick_time: 250")
         began = time.monotonic()

@@ -149,6 +149,19 @@ def test_site_brings_its_routes_along(
     assert (fleet["node1"].connections, direct) == (1, [])
 
 
+def test_clients_keep_their_route_when_another_site_has_the_same_address(fleet: Fleet, direct: list[Any]) -> None:
+    behind(fleet)
+    with (
+        service(replying("HTTP/1.0 200 OK\r\n\r\nok")) as port,
+        Endpoint(f"http://{NODE1}:{port}", timeouts=TIMEOUTS) as web,
+    ):
+        zookeeper = KazooClient(f"{NODE1}:{port}")
+        behind(fleet, gateway=False)
+        assert web.get("/").text == "ok"
+        zookeeper.handler._open(NODE1, port, PATIENT).close()
+    assert (fleet["node1"].forwarded, direct) == ([(NODE1, port)] * 2, [])
+
+
 def test_redirect_to_a_host_name_stays_in_the_tunnel(fleet: Fleet, direct: list[Any]) -> None:
     behind(fleet)
     with service(replying("HTTP/1.0 200 OK\r\n\r\nleader")) as leader:
@@ -302,33 +315,23 @@ def test_gateway_connects_if_the_hosts_may_not(fleet: Fleet, closed: int, direct
     assert (carriers(fleet, port), direct) == (["node3"], [])
 
 
-def test_auto_takes_a_route_that_exists_if_no_server_may_connect(fleet: Fleet, direct: list[Any]) -> None:
-    behind(fleet)
-    with service(imok) as port:
-        forbid(fleet, port)
-        assert four_letter_word(NODE1, port, "ruok", PATIENT) == "imok"
-    assert (direct, routes.through_ssh(NODE1)) == ([(NODE1, port)], False)
-
-
-def test_auto_names_both_causes_if_there_is_no_route(
-    fleet: Fleet, closed: int, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("client", CLIENTS)
+def test_forbidden_tunnel_is_never_replaced_by_a_direct_connection(
+    fleet: Fleet, closed: int, direct: list[Any], client: str
 ) -> None:
-    def dropped(*_: object) -> socket.socket:
-        raise TimeoutError("timed out")
-
-    monkeypatch.setattr(routes, "_directly", dropped)
     behind(fleet)
     forbid(fleet, closed)
-    with pytest.raises(ForwardingForbidden, match=r"node1 forbids forwarding.*direct connection failed too") as raised:
-        four_letter_word(NODE1, closed, "ruok", PATIENT)
-    assert "AllowTcpForwarding" in str(raised.value)
+    with pytest.raises(ForwardingForbidden, match="node1 forbids forwarding, or cannot resolve") as raised:
+        CLIENTS[client](closed)
+    assert "ssh.tunnel: never" in str(raised.value.hint)
+    assert (listening(NODE1, closed, PATIENT), direct) == (Presence.UNKNOWN, [])
 
 
 def test_no_apply_without_the_lock_because_forwarding_is_forbidden(
     fleet: Fleet, closed: int, direct: list[Any]
 ) -> None:
     forbid(fleet, closed)
-    lock = EnsembleLock(behind(fleet, "always", port=closed), Holder.here("record"), print)
+    lock = EnsembleLock(behind(fleet, port=closed), Holder.here("record"), print)
     with pytest.raises(LockUnavailable, match="forbids forwarding"):
         lock.take()
     assert not direct

@@ -42,6 +42,7 @@ CONFIGS = {
     "ProxyCommand none": "Host node1\n ProxyCommand none\nHost node*\n ProxyJump j\n",
     "ProxyJump none": "Host node1\n ProxyJump none\nHost node*\n ProxyJump j\n",
     "ProxyCommand as it is written": 'Host *\n ProxyCommand=nc "%h" %p # kept\n',
+    "a former and a quoted keyword": 'IdentityFile2 /a\nIdentityFile /b\n"User" x\n',
     "options without effect": "IgnoreUnknown Fancy*\nFancyColours yes\nServerAliveInterval 5\nUser a\n",
 }
 MISTAKES = {
@@ -224,3 +225,37 @@ def test_a_host_is_not_compared_with_the_blocks_of_other_hosts(config: Path, mon
     monkeypatch.setattr(ssh_config, "matches", lambda words, name: compared.append(words) or matches(words, name))
     options = SshConfig(config).options("node7")
     assert (options.user, options.port, compared) == ("user7", 2, ["node7", "*"])
+
+
+# names from other files are no code
+
+
+@pytest.mark.parametrize("user", ["$(id)", "`id`", "a;b", "a|b", "a>b", "${HOME}", "$HOME"])
+def test_a_user_name_with_shell_syntax_is_refused(config: Path, user: str) -> None:
+    for ssh in ({"user": user}, {"gateway": {"address": "bastion", "user": user}}):
+        with pytest.raises(ParameterError, match="is not a user name"):
+            load(config, "", **ssh)
+
+
+@pytest.mark.parametrize("line", ["ProxyCommand true %r@%h", "ProxyJump %r@jump", 'Match exec "true %r"'])
+@pytest.mark.parametrize("user", ["a,b", "machine$", "~a"])
+def test_a_token_inserts_only_a_literal_word(config: Path, line: str, user: str) -> None:
+    assert login(config, "", user=user).user == user
+    with pytest.raises(ParameterError, match="%r would put"):
+        load(config, line, user=user)
+
+
+def test_a_user_of_a_domain_reaches_the_proxy_command(config: Path) -> None:
+    proxy = login(config, "ProxyCommand true %r", user="ann.b@example.org").proxy
+    assert proxy is not None
+    assert proxy.command == "true ann.b@example.org"
+
+
+@pytest.mark.parametrize("token", "hkn")
+def test_a_host_name_does_not_run_in_match_exec(config: Path, tmp_path: Path, token: str) -> None:
+    config.write_text(f'Match exec "true %{token}"\n User a\n')
+    name = f"$(touch {tmp_path}/ran)"
+    assert SshConfig(config).user_of([name]) is None
+    with pytest.raises(ParameterError, match="would put"):
+        SshConfig(config).options(name)
+    assert not (tmp_path / "ran").exists()

@@ -12,14 +12,18 @@ import urllib3
 from urllib3.connection import HTTPConnection, HTTPSConnection
 from urllib3.exceptions import ConnectTimeoutError, LocationParseError, NewConnectionError
 
-from runbook.remote.routes import open_connection
+from runbook.remote.routes import Opener, pinned
 
 
 class _PlainConnection(HTTPConnection):
+    def __init__(self, *arguments: Any, opener: Opener, **options: Any) -> None:
+        super().__init__(*arguments, **options)
+        self._opener = opener
+
     def _new_conn(self) -> socket.socket:
         assert isinstance(self.timeout, int | float)
         try:
-            return open_connection(self.host, self.port, self.timeout)
+            return self._opener(self.host, self.port, self.timeout)
         except UnicodeError as error:  # an empty or overlong label
             raise LocationParseError(self.host) from error
         except TimeoutError as error:
@@ -41,8 +45,17 @@ class _TlsPool(urllib3.HTTPSConnectionPool):
 
 
 class RoutedPools(urllib3.PoolManager):
-    """A pool manager whose requests must have a time limit for connecting. They can also raise TunnelFailed."""
+    """A pool manager whose requests must have a time limit for connecting. They can also raise TunnelFailed.
+
+    It keeps the routes that applied when it was created.
+    """
 
     def __init__(self, **options: Any) -> None:
         super().__init__(**options)
         self.pool_classes_by_scheme = {"http": _PlainPool, "https": _TlsPool}
+        self._opener = pinned()
+
+    def _new_pool(self, *arguments: Any, **options: Any) -> urllib3.HTTPConnectionPool:
+        pool = super()._new_pool(*arguments, **options)
+        pool.conn_kw["opener"] = self._opener
+        return pool

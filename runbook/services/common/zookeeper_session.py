@@ -27,7 +27,7 @@ def session(members: str, timeout: float = 10.0, *, digests: Iterable[Secret] = 
     """Open a session with one of `members` (`a:2181,b:2181`), and close it afterwards.
 
     `digests`: `user:password` of each identity that the session has.
-    Raises NotReady if no member listens or none opens a session within `timeout` seconds, TunnelFailed if SSH
+    Raises NotReady if no member is reached or none opens a session within `timeout` seconds, TunnelFailed if SSH
     leaves that unknown, and ServiceError for an error of ZooKeeper within the context.
     """
     ensemble = f"ZooKeeper at {members}"
@@ -38,6 +38,10 @@ def session(members: str, timeout: float = 10.0, *, digests: Iterable[Secret] = 
         for failure in errors.values():
             if isinstance(failure, TunnelFailed):
                 raise type(failure)(f"{ensemble}: {failure.message}", failure.hint)
+        for member, failure in errors.items():
+            if not isinstance(failure, ConnectionRefusedError):
+                message = f"{ensemble}: no member can be reached ({member}: {failure})"
+                raise NotReady(message, "check that the hosts are up, and that no firewall blocks this port")
         raise NotReady(f"{ensemble}: no member listens", hint)
     identities = {("digest", digest.reveal()) for digest in digests}
     client = KazooClient(members, timeout=timeout, logger=LOG, first=listening, auth_data=identities)

@@ -1,0 +1,79 @@
+"""Ask the members of ZooKeeper on their own hosts whether they serve clients.
+
+From this machine, an ensemble behind a firewall or a failed tunnel looks like one that is down.
+Source: the word `srvr` in the ZooKeeper Administrator's Guide, "The Four Letter Words".
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from runbook.concurrency import run_concurrently
+from runbook.remote.hosts import Hosts, Output
+from runbook.remote.presence import Presence
+from runbook.remote.probes import LISTENERS, listeners, values
+from runbook.remote.shell import quote
+from runbook.site import HostParameters, Site
+
+DEADLINE = 30.0
+"""Seconds for the login and the probe."""
+SILENCE = 5
+"""Seconds after which a member that accepted a connection on its own host, and sent nothing, counts as hung."""
+
+# /dev/tcp is bash's own. Behind NAT a host may not reach its own address. timeout(1) exits with 124.
+_ASK = """\
+for target in "$address" 127.0.0.1; do
+  answer=$(timeout "$silence" bash -c 'exec 3<>"/dev/tcp/$0/$1" && echo connected && printf srvr >&3 && cat <&3' \\
+    "$target" "$port" 2>/dev/null) && status=0 || status=$?
+  [ -n "$answer" ] || continue
+  printf '%s\\n' "$answer" | sed 's/^/srvr=/'
+  [ "$status" != 124 ] || echo hung=yes
+  break
+done
+"""
+
+
+@dataclass(frozen=True)
+class Serving:
+    """Whether a member serves clients. `evidence` names the host; `hint` is that of a failed login."""
+
+    presence: Presence
+    evidence: str
+    hint: str | None = None
+
+
+def script(address: str, port: int) -> str:
+    """Return the sh text that prints the answer of the host's member to `srvr`, and the ports that listen."""
+    return f"address={quote(address)} port={port} silence={SILENCE}\n{_ASK}{LISTENERS}"
+
+
+def ask(site: Site, members: Sequence[HostParameters]) -> dict[str, Serving]:
+    """Return for each member, by host name, whether it serves. One that cannot be asked is unknown."""
+    port = site.zookeeper.client_port
+    with Hosts.of(site) as hosts:
+
+        def ask_one(host: HostParameters) -> tuple[str, Serving]:
+            outputs = hosts.only(host.name).run(script(host.address, port), DEADLINE)
+            return host.name, judge(host.name, port, outputs[host.name])
+
+        return dict(run_concurrently(ask_one, members))
+
+
+def judge(host: str, port: int, output: Output) -> Serving:
+    """Return what the output of `script` shows about the member on `host`."""
+    if not output.ok:
+        hint = output.error.hint if output.error else None
+        return Serving(Presence.UNKNOWN, f"{host} cannot be asked over SSH ({output.failure()})", hint)
+    answer = "\n".join(values(output.stdout, "srvr"))
+    if mode := re.search(r"(?m)^Mode: (leader|follower|observer|standalone)$", answer):
+        return Serving(Presence.PRESENT, f"{host} serves as {mode[1]}")
+    if "not currently serving requests" in answer or "Mode: read-only" in answer:
+        return Serving(Presence.ABSENT, f"{host} is not part of a quorum")
+    if values(output.stdout, "hung"):
+        return Serving(Presence.ABSENT, f"ZooKeeper on {host} hangs")
+    listening = listeners(output.stdout)
+    if answer or listening is None or any(listener.port == port for listener in listening):
+        return Serving(Presence.UNKNOWN, f"{host} may listen at port {port}, but reports no mode")
+    return Serving(Presence.ABSENT, f"nothing listens at port {port} of {host}")
