@@ -30,6 +30,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Self
 
+from runbook.rollout import kernel_app
 from runbook.rollout.startup import skip_iri_grammar
 
 ENVIRONMENT = ("PATH", "HOME", "USER", "LOGNAME", "LANG", "LC_", "TZ", "TMPDIR", "PYTHON", "VIRTUAL_ENV", "LD_LIBRARY_")
@@ -282,11 +283,9 @@ def _report(running: dict[int, socket.socket]) -> None:
 
 def run_kernel(request: Request) -> None:
     """Turn this process, a copy of the server, into a Jupyter kernel as `kernel_app` starts it."""
-    from runbook.rollout.kernel_app import PlainKernelApp
-
     arguments = request.accept()
     sys.argv = ["ipykernel_launcher", *arguments]
-    application: Any = PlainKernelApp.instance(parent_handle=os.getppid())
+    application = kernel_app.application_class().instance(parent_handle=os.getppid())
     application.initialize(arguments)
     request.ready()
     application.start()
@@ -301,8 +300,7 @@ def _serve_kernels(control: socket.socket, preloaded: Sequence[str] = ()) -> Non
 
 def prepare() -> socket.socket:
     """Prepare this process for the imports of a server. Return the socket whose descriptor is the first argument."""
-    if sys.path[0] in ("", os.getcwd()):  # as ipykernel_launcher does
-        del sys.path[0]
+    kernel_app.hide_working_directory()
     skip_iri_grammar()
     return socket.socket(fileno=int(sys.argv[1]))
 

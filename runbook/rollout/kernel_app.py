@@ -5,20 +5,31 @@ A startup file or a profile of IPython could change the working directory, the c
 
 from __future__ import annotations
 
+import os
+import sys
 from typing import Any
 
-from ipykernel.kernelapp import IPKernelApp
+
+def application_class() -> Any:
+    """Import ipykernel, and return the class of a kernel that is configured by its command line alone."""
+    from ipykernel.kernelapp import IPKernelApp
+
+    class PlainKernelApp(IPKernelApp):
+        def load_config_file(self, *args: Any, **kwargs: Any) -> None:
+            """Read no configuration, of the profile or of the system."""
+
+        def _run_startup_files(self) -> None:
+            """Run neither PYTHONSTARTUP nor the files in the `startup` directories, for which IPython has no option."""
+
+    return PlainKernelApp
 
 
-class PlainKernelApp(IPKernelApp):
-    """A kernel that is configured by its command line alone."""
-
-    def load_config_file(self, *args: Any, **kwargs: Any) -> None:
-        """Read no configuration, of the profile or of the system."""
-
-    def _run_startup_files(self) -> None:
-        """Run neither PYTHONSTARTUP nor the files in the `startup` directories. IPython has no option for those."""
+def hide_working_directory() -> None:
+    """Keep the files of the working directory from being imported as libraries. IPython adds it again for the cells."""
+    if sys.path[0] in ("", os.getcwd()):
+        del sys.path[0]
 
 
 if __name__ == "__main__":
-    PlainKernelApp.launch_instance()
+    hide_working_directory()
+    application_class().launch_instance()

@@ -8,8 +8,8 @@ from jupyter_client.kernelspec import NATIVE_KERNEL_NAME, KernelSpec, KernelSpec
 
 from runbook.rollout import startup
 
-KERNEL = [sys.executable, "-P", "-m", "runbook.rollout.kernel_app"]
-"""The command of a kernel. With `-P`, no file of the working directory is taken for a library during its start."""
+KERNEL = [sys.executable, "-m", "runbook.rollout.kernel_app"]
+"""The command of a kernel."""
 
 
 class OwnPython(KernelSpecManager):
@@ -22,10 +22,11 @@ class OwnPython(KernelSpecManager):
     def get_kernel_spec(self, kernel_name: str) -> KernelSpec:
         """Return the kernelspec of this name. Raises NoSuchKernel."""
         if kernel_name.lower() == NATIVE_KERNEL_NAME:
-            spec = KernelSpecManager(kernel_dirs=[]).get_kernel_spec(kernel_name)  # falls back to ipykernel's own
+            from ipykernel.kernelspec import RESOURCES, get_kernel_dict
+
+            spec = KernelSpec(resource_dir=RESOURCES, **get_kernel_dict())
             spec.argv = [*KERNEL, "-f", "{connection_file}", f"--ext={startup.__name__}"]
-            spec.metadata["kernel_provisioner"] = {
-                "provisioner_name": "local-provisioner"
-            }  # not the operator's default
+            # The operator may have another default, which starts kernels elsewhere.
+            spec.metadata["kernel_provisioner"] = {"provisioner_name": "local-provisioner"}
             return spec
         return super().get_kernel_spec(kernel_name)

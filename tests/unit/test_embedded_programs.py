@@ -10,6 +10,7 @@ import requests
 from console_server import free_port, serving
 from fleet_commands import machine
 from fleet_sites import applied, working_directory
+from loopback import Loopback, answer
 from nbformat.v4 import new_code_cell, new_notebook
 from notebook_runs import FIXTURES
 from open_site import opened
@@ -54,7 +55,7 @@ def trace(tmp_path, monkeypatch):
 def test_a_fleet_and_its_forked_kernels(trace, tmp_path):
     with machine(tmp_path / "work", PYTHONPATH=str(FIXTURES)) as here:
         working_directory(here.directory, a="")
-        here.start("apply", "sites", "--yes").ended(0)
+        here.start("apply", "sites").ended(0)
         assert applied(here.directory) == {"a": 1}
     assert not trace.exists()
 
@@ -77,7 +78,8 @@ def test_jupyterlab_starts_its_kernels_here(trace, tmp_path):
 
 
 def test_a_served_page(trace, tmp_path):
-    with serving(tmp_path, free_port(), "plan") as console:
+    ping = answer(200, {"repositories": []}, **{"Docker-Distribution-Api-Version": "registry/2.0"})
+    with Loopback(lambda request: [ping]) as registry, serving(tmp_path, registry.port, "plan") as console:
         assert requests.get(console.url, timeout=240).ok
         assert console.records
     assert not trace.exists()
