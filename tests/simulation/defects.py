@@ -24,7 +24,7 @@ from runbook.services.mesos.workload import MesosWorkload
 from runbook.services.versions import order
 from runbook.services.zookeeper.checks import Ensemble
 
-from . import search
+from . import bastion, search
 from .simulation import Patching, simulated
 
 
@@ -123,6 +123,8 @@ DEFECTS = {
     "a silent master counts as stopped": Defect(_silent_master, "2", "quorum", rare=True),
     "a rerun does not look at earlier hosts": Defect(_no_earlier_hosts, "3", "rolling"),
     "a slave is upgraded before the masters": Defect(_no_order, "23", "order"),
+    "a forbidden tunnel is replaced by a direct connection": Defect(bastion.falls_back, "routes", "route"),
+    "an ensemble out of reach counts as down": Defect(bastion.out_of_reach_is_down, "routes", "lock"),
     "a restore saves nothing first": Defect(_nothing_saved_first, "backup", "restore"),
     "a backup with a failed part is called complete": Defect(_failure_forgotten, "backup", "backup"),
     "the empty schedule of a restarted master is saved": Defect(_any_master_answers, "backup", "backup", rare=True),

@@ -14,7 +14,7 @@ from .simulation import Simulation
 Choose = Callable[[Sequence[Any]], Any]
 """Returns one of the alternatives: `random.Random.choice`, or a draw of Hypothesis."""
 
-SUBJECTS = (*"1111112222223366", "123", "23", "drain", "drain", "members", "backup", "backup")
+SUBJECTS = (*"1111112222223366", "123", "23", "drain", "drain", "members", "backup", "backup", "routes")
 """What scenarios are about. The cheap ones are drawn more often."""
 
 _WITH_APPS = Parameters(marathons="1", mysql="1")
@@ -64,6 +64,9 @@ def _rarely(choose: Choose, one_in: int) -> bool:
 
 def setup(choose: Choose, subjects: Sequence[str] = SUBJECTS) -> Setup:
     subject = choose(subjects)
+    if subject == "routes":
+        direct = setup(choose, "11236")
+        return replace(direct, parameters=replace(direct.parameters, bastion=True))
     drawn = Setup(subject, choose(_SITES[subject]), bare=subject in ("1", "123") and _rarely(choose, 6))
     if subject in ("3", "drain"):
         return replace(drawn, web=choose([1, 2, 3, 4]), files=_rarely(choose, 4), packs=_rarely(choose, 4))
@@ -181,6 +184,8 @@ def _transition(choose: Choose, parameters: Parameters) -> Iterator[Move]:
 
 def incident(choose: Choose, simulation: Simulation) -> Incident:
     subject, parameters = simulation.setup.subject, simulation.parameters
+    if parameters.bastion and _rarely(choose, 2):
+        return Incident(choose(["forbid", "sever"]), choose(["", choose(parameters.hosts)]))
     kinds = ["kill", "kill", "timeout", "cut", "spoil", "slow", "firewall", "repair"]
     kinds += ["spoil"] * 2 if subject == "3" else []
     kinds += [] if subject == "1" else ["failover"]

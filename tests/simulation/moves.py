@@ -8,6 +8,8 @@ from dataclasses import dataclass
 from .model import MASTER, SLAVE, ZOO_CFG, Cluster, Refused
 from .parameters import Parameters, sparse_repr
 
+FORWARDING = "forwarding"
+"""The key in `Host.silent` for the tunnels of the host's SSH server."""
 _APPS = ("/web", "/files")
 
 
@@ -53,6 +55,7 @@ class Incident:
     | `timeout`, `cut` | it works, but does not answer the operator's machine |
     | `spoil` | after its next start it runs, but does not take part |
     | `firewall` | nothing on the host answers the operator's machine |
+    | `forbid`, `sever` | the SSH server of the host, or of every host, forbids or loses tunnels; scripts still run |
     | `slow` | the daemons and tasks of the host take `number` seconds to become ready |
     | `lose` | the host is switched off for good |
     | `failover` | the leading master restarts |
@@ -85,6 +88,9 @@ class Incident:
                 host.spoiled.add(self.daemon)
             case "firewall":
                 host.firewalled = True
+            case "forbid" | "sever":
+                for server in [host] if host else cluster.hosts.values():
+                    server.silent[FORWARDING] = self.kind
             case "slow":
                 host.delay = float(self.number)
             case "lose":

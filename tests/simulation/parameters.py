@@ -44,6 +44,7 @@ class Parameters:
     volume: str = "/srv/mysql"
     mem: int = 1024
     mesos: str = FIRST_MESOS
+    bastion: bool = False
 
     __repr__ = sparse_repr
 
@@ -74,6 +75,8 @@ class Parameters:
             f"cpus: {self.cpus}, mem: 16000, executor_registration_timeout: {self.timeout}, "
             f"containerizers: '{'docker,mesos' if self.mysql else 'mesos'}'}}}}",
         ]
+        if self.bastion:
+            lines.append(f"ssh: {{gateway: {{address: {address_of('node9')}}}}}")
         if self.mysql:
             lines += [
                 f"mysql: {{app: {MYSQL}, host: node{self.mysql}, volume: {self.volume}, mem: {self.mem}, cpus: 0.5, "

@@ -17,9 +17,10 @@ from pathlib import Path
 
 import pytest
 
+from runbook.remote import routes
 from runbook.services.marathon.checks import UNFINISHED
 
-from . import backups, commands, seams, shortcuts
+from . import backups, bastion, commands, seams, shortcuts
 from .commands import Record, Run
 from .contents import TREE, Shelf
 from .invariants import check_data, require
@@ -40,7 +41,7 @@ _CHAPTERS = {ZOOKEEPER: "1", MASTER: "2", SLAVE: "3"}
 def simulated(*patches: Patching) -> Iterator[None]:
     """Put the model behind the product, and drop what the product prints. Scenarios run inside this context."""
     with seams.installed() as patch, redirect_stdout(io.StringIO()), redirect_stderr(io.StringIO()):
-        for install in (shortcuts.install, commands.install, *patches):
+        for install in (shortcuts.install, commands.install, bastion.install, *patches):
             install(patch)
         with _afresh() if patches else nullcontext():
             yield
@@ -87,6 +88,7 @@ class Simulation:
     def __init__(self, setup: Setup, counts: Counter[str]) -> None:
         self.setup, self.counts, self.parameters = setup, counts, setup.parameters
         self.cluster: Cluster = Cluster(NODES) if setup.bare else pickle.loads(_rolled_out(setup.parameters))
+        routes.forget()  # those of an earlier scenario
         self.cluster.packs = setup.packs
         self.moves: list[Move] = []
         self.runs: list[Run] = []

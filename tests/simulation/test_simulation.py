@@ -21,7 +21,18 @@ from .parameters import Parameters
 from .search import replay
 from .simulation import Simulation, simulated
 
-SCENARIOS = {"1": 40, "2": 40, "3": 25, "6": 25, "123": 8, "23": 20, "drain": 25, "members": 15, "backup": 15}
+SCENARIOS = {
+    "1": 40,
+    "2": 40,
+    "3": 25,
+    "6": 25,
+    "123": 8,
+    "23": 20,
+    "drain": 25,
+    "members": 15,
+    "backup": 15,
+    "routes": 15,
+}
 """How many scenarios are played about each subject."""
 FOUND = {
     "a rerun does not succeed while a slow master is missing": (
