@@ -3,6 +3,7 @@
 #   number, address, name: of this node; `name` as its slave reports it
 #   addresses, members: of all nodes, and of those with ZooKeeper, a master and Marathon
 #   registry, marathon: ADDRESS:PORT;  userland_image, mysql_image, registry_image: tags;  uploads: a directory
+#   marathon_rpm: a file, which the index of the repository leaves out
 # shellcheck shell=bash disable=SC2154,SC2034
 set -euo pipefail
 umask 022
@@ -55,7 +56,7 @@ stage_daemons() {
     start docker
     lay_out_mesos
     if [[ " $members " == *" $address "* ]]; then
-        yum install -qy marathon
+        rpm -i "$marathon_rpm"
         lay_out_zookeeper
         lay_out_marathon
         start mesos-master marathon

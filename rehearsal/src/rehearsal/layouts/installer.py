@@ -9,7 +9,7 @@ from typing import Any
 
 import yaml
 
-from rehearsal import keys
+from rehearsal import keys, rpms
 from rehearsal.archive import Entry, pack
 from rehearsal.cluster import Lab
 from rehearsal.engine import Output, Progress, last_lines
@@ -52,7 +52,9 @@ class _Installer:
     def __init__(self, lab: Lab, layout: Layout) -> None:
         self.lab = lab
         self.layout = layout
-        self.images = yaml.safe_load(lab.site_file.read_text(encoding="utf-8"))["images"]
+        parameters = yaml.safe_load(lab.site_file.read_text(encoding="utf-8"))
+        self.images = parameters["images"]
+        self.marathon_rpm = Path(parameters["artifacts"]["marathon"]["file"]).name
         self.database_node = lab.node("node2")
         self.registry_node = lab.node(layout.registry)
         self.registry = f"{self.registry_node.address}:5000"
@@ -105,6 +107,7 @@ class _Installer:
             "members": " ".join(addresses[: self.layout.members]),
             "registry": self.registry,
             "marathon": f"{addresses[0]}:{self.layout.marathon_port}",
+            "marathon_rpm": f"{rpms.MOUNT}/current/{self.marathon_rpm}",
             "uploads": UPLOADS,
             **{f"{name}_image": self.images[name]["tag"] for name in IMAGES},
         }
