@@ -13,6 +13,7 @@ from runbook.errors import StepFailed
 from runbook.remote.shell import decoded, facts, quote
 from runbook.secrets import mask
 from runbook.services.docker.client import failure
+from runbook.services.mesos.flags import SLAVE, directories
 
 if TYPE_CHECKING:
     from runbook.remote.hosts import Hosts
@@ -36,9 +37,11 @@ echo "output=$(tail -c {count} "$f" | base64 | tr -d '\\n')"
 
 def tail(hosts: Hosts, host: str, task: str, stream: Stream) -> str:
     """Return the end of what a task has printed, without secrets. Raises StepFailed, and HostUnreachable."""
-    work_dir = quote(hosts.site.mesos.slave.work_dir)
-    script = _TAIL.format(work_dir=work_dir, task=quote(task), stream=stream, count=BYTES)
-    output = hosts.only(host).run(script, deadline=20.0)[host]
+
+    def script(work_dir: str) -> str:
+        return _TAIL.format(work_dir=quote(work_dir), task=quote(task), stream=stream, count=BYTES)
+
+    output = directories(hosts.site, SLAVE, "work_dir").run(hosts.only(host), script, deadline=20.0)[host]
     if output.error is not None:
         raise output.error
     if not output.ok:

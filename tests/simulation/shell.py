@@ -18,8 +18,9 @@ from collections.abc import Iterator
 from runbook.remote.step import Change, Step
 from runbook.services.common.daemon import AllowUnitStart, BlockUnitStart
 from runbook.services.common.daemon_drift import StrayDaemons
+from runbook.services.common.fitting import RefusedSettings
 from runbook.services.common.flag_directory import FlagDirectory
-from runbook.services.common.flags import ForeignFlags
+from runbook.services.common.flags import ForeignFlags, OwnUnit
 from runbook.services.marathon.restore_guard import IS_BLOCKED, BlockStartForRestore
 from runbook.services.mesos.flags import ListFlag
 from runbook.services.mesos.packaging import SlavePackaging
@@ -49,7 +50,7 @@ from .model import (
 from .network import EPOCH, NotModelled
 
 SETTLED = (
-    *(AllowUnitStart, BlockUnitStart, ContainerDirectory, FlagDirectory, ForeignFlags, Image, PackagedUnit),
+    *(AllowUnitStart, BlockUnitStart, ContainerDirectory, FlagDirectory, ForeignFlags, Image, OwnUnit, PackagedUnit),
     *(BlockStartForRestore, ClosedToOthers, RetiredSecrets, SlavePackaging, StrayDaemons, SafePaths),
 )
 """Steps about things that the model lacks. They never find a difference."""
@@ -68,7 +69,7 @@ def _encoded(text: str) -> str:
 def probe(cluster: Cluster, host: Host, step: Step) -> str:
     """Return the output of a step's probe."""
     match step:
-        case _ if isinstance(step, SETTLED):
+        case _ if isinstance(step, (*SETTLED, RefusedSettings)):
             return ""
         case Package():
             return f"installed={host.files.get(PACKAGE, FIRST_MESOS)}\n"
@@ -84,7 +85,8 @@ def probe(cluster: Cluster, host: Host, step: Step) -> str:
         case Service():
             return _unit(cluster, host, step.name, step.restart_if_newer)
         case CommandService():
-            return _member(cluster, host, step.restart_if_newer)
+            launch = "launch=read\nlaunch_unit=\nruns=java\n" if ZOOKEEPER in host.processes else ""
+            return launch + _member(cluster, host, step.restart_if_newer)
         case ResetSlaveMetadata() | EndLeftoverTasks():
             return _executors(cluster, host)
         case Command() if step.name.endswith(" aside"):
@@ -132,8 +134,8 @@ def _file(host: Host, path: str, mode: str = "644") -> str:
     state = f"form=file\nhas={_WORK_DIR}\nmoves=no\n{_content(host.files.get(path), mode)}"
     if path != QUORUM:
         return state
-    master, ran = host.processes.get(MASTER), "yes" if LOG in host.data else "no"
-    return f"{state}ran={ran}\nquorum={master.quorum if master else ''}\nwritten={host.files.get(path, '').strip()}\n"
+    ran = "yes" if LOG in host.data else "no"
+    return f"{state}ran={ran}\nwritten={host.files.get(path, '').strip()}\n"
 
 
 @functools.lru_cache(1000)
@@ -158,12 +160,28 @@ def _unit(cluster: Cluster, host: Host, name: str, watched: tuple[str, ...] = ()
         state = "ActiveState=activating\nSubState=auto-restart"
     if PACKAGE in host.modified:
         state += f"\ninstalled={_installed_at(host)}"
-    if process and name == MASTER:
-        state += f"\nscript=mesos-init-wrapper\nruns=--quorum={process.quorum}"
+    if name in (MASTER, SLAVE):
+        state += f"\n{_flags(host, name)}"
     return (
         f"LoadState=loaded\n{state}\nUnitFileState={'enabled' if name in host.enabled else 'disabled'}\n"
         f"MainPID={process.pid if process else 0}\n{_age(cluster, host, name, watched)}"
     )
+
+
+def _flags(host: Host, name: str) -> str:
+    """Return the flags in the files of a daemon. Of its process, only the quorum of a master is modelled."""
+    files = {path.rpartition("/")[2]: text for path, text in host.files.items() if path.startswith(f"/etc/{name}/")}
+    lines = [
+        "launch=read",
+        *(f"given={flag} {text.strip()}" for flag, text in ({"work_dir": _WORK_DIR} | files).items()),
+    ]
+    if name == SLAVE and "/etc/default/mesos-slave" in host.files:
+        url = host.files.get("/etc/mesos/zk", "").strip()
+        for place, value in {"/etc/default/mesos LOGS": "/var/log/mesos", f"/etc/default/{name} MASTER": url}.items():
+            lines += [f"assigned={place}", f"variable={place} {value}", "sourced=yes"]
+    if name == MASTER and (process := host.processes.get(name)):
+        lines += [f"launch_pid={process.pid}", f"runs=--quorum={process.quorum}"]
+    return "\n".join([*lines, ""])
 
 
 def _installed_at(host: Host) -> int:
@@ -206,6 +224,14 @@ def _executors(cluster: Cluster, host: Host) -> str:
 
 def answer(cluster: Cluster, host: Host, script: str) -> str:
     """Return the output of a read-only script."""
+    if "printf srvr" in script:
+        if host.name in cluster.serving():
+            return f"srvr=Mode: {'leader' if host.name == cluster.zookeeper_leader else 'follower'}\n"
+        return "srvr=This ZooKeeper instance is not currently serving requests\n" * (ZOOKEEPER in host.processes)
+    if "touched_at" not in script and (daemon := re.search(r"; name=(mesos-\w+|marathon);", script)):
+        _, end, rest = script.partition("end of the flags\n")
+        more = answer(cluster, host, rest) if rest else "log=yes\n" * (LOG in host.data)
+        return _flags(host, daemon[1]) + end + more
     if "libmesos-" in script:
         return "".join(_versions(cluster, host))
     if "currentEpoch" in script:
@@ -233,8 +259,6 @@ def answer(cluster: Cluster, host: Host, script: str) -> str:
     if "'initialised=%s" in script:
         paths = re.match(r"for d in (.*?); do", script)[1].split()
         return "".join(f"initialised={path}\n" for path in paths if path in host.data)
-    if script.startswith(f"systemctl show -p MainPID {MASTER}"):
-        return _unit(cluster, host, MASTER) + "log=yes\n" * (LOG in host.data)
     if unit := re.fullmatch(r"systemctl is-active (\S+) \|\| :", script):
         return re.search("ActiveState=(.*\n)", _unit(cluster, host, unit[1]))[1]
     if path := re.fullmatch(r"\[ ! -e (\S+) \] \|\| cat \1", script):
@@ -285,7 +309,6 @@ def _slave_settings(host: Host) -> Iterator[str]:
     yield f"work_dir={flags.get('/etc/mesos-slave/work_dir', _WORK_DIR).strip()}\nlatest={_latest(host)}\n"
     yield "boot=1\nbooted=1\ndocker=yes\nmachine=4 33554432 26214400 4096\n"
     yield f"touched_at={max((host.modified[path] for path in flags), default=0)}\n"
-    yield from (f"flag={path.rpartition('/')[2]} {_encoded(text)}\n" for path, text in flags.items())
     if host.registration:
         yield f"registered_at={host.registration.at}\n"
     if host.registration and host.refused:

@@ -44,6 +44,7 @@ from runbook.operations.cluster_check import hosts as check_hosts
 from runbook.operations.cluster_check import zookeeper as check_zookeeper
 from runbook.operations.collect import gathering
 from runbook.operations.collect import sources as collect_sources
+from runbook.operations.collect.sources import log_directories
 from runbook.operations.drills import faults
 from runbook.operations.drills.scenario import DRILLS
 from runbook.operations.members import steps as member_steps
@@ -68,7 +69,9 @@ from runbook.services.common import logs
 from runbook.services.common.addresses import connection_file, lookup_script
 from runbook.services.common.configured import in_place
 from runbook.services.common.daemon import AllowUnitStart, BlockUnitStart, ConfiguredDaemon, PackagedDaemon
+from runbook.services.common.fitting import RefusedSettings
 from runbook.services.common.flag_directory import FlagDirectory
+from runbook.services.common.flags import OwnUnit
 from runbook.services.docker import client as docker_client
 from runbook.services.docker import diagnose as docker_diagnose
 from runbook.services.docker import steps as docker_steps
@@ -83,7 +86,7 @@ from runbook.services.mesos import forecast, workload
 from runbook.services.mesos import steps as mesos_steps
 from runbook.services.mesos.chapter import MesosMasters
 from runbook.services.mesos.checks import REPLICA, master_probe
-from runbook.services.mesos.diagnose import DESTROYED, REGISTRATION
+from runbook.services.mesos.diagnose import DESTROYED
 from runbook.services.mesos.flags import ListFlag, flag_source
 from runbook.services.mesos.packaging import SlavePackaging
 from runbook.services.mesos.reset import EndLeftoverTasks, EndSlaveTasks, ResetSlaveMetadata
@@ -202,6 +205,8 @@ def steps_of(site: Site) -> Iterator[Step]:
     yield from mesos_steps.install(site)
     yield mesos_steps.quorum(site)
     yield SlavePackaging(site.mesos)
+    yield OwnUnit(flag_source(mesos_steps.SLAVE))
+    yield RefusedSettings("mesos-slave", "unknown", "")
     yield from mesos_steps.master_settings(site)
     yield mesos_steps.master_service(site, "restart-master", "a master is away")
     for program in (mesos_steps.MASTER, mesos_steps.SLAVE):
@@ -349,7 +354,7 @@ class _Fleet:
     def __iter__(self) -> Iterator[Any]:
         return iter(self.site.hosts)
 
-    def run(self, script: str, **_: Any) -> NoReturn:
+    def run(self, script: str, *_: Any, **__: Any) -> NoReturn:
         self.sent.append(script)
         raise _Asked
 
@@ -425,13 +430,10 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
         "rollout.anchors.log": lambda: anchors.log_script(anchor),
         "rollout.anchors.logged": lambda: anchors.LOGGED,
         "services.versions.inventory.Inventory.ask": ask(Inventory.ask),
-        "services.common.logs.links": ask(lambda hosts: logs.links(hosts, directory, masters)),
+        "services.common.logs._run": ask(lambda hosts: logs.links(hosts, directory, masters)),
         "services.common.logs.last_lines": ask(lambda hosts: logs.last_lines(hosts, directory, (masters,), 5)),
         "services.common.configured.in_place": ask(
             lambda hosts: in_place(hosts, host.name, [mesos_steps.quorum(site)], "")
-        ),
-        "services.common.logs.reached_milestones": ask(
-            lambda hosts: logs.milestones_table(hosts, directory, "mesos-slave", REGISTRATION)
         ),
         "services.common.logs.explain": ask(lambda hosts: logs.explain(hosts, marathon, ())),
         "services.docker.checks.DockerSnapshot.recovered": lambda: docker_workload.FORGET,
@@ -451,12 +453,12 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
         "services.marathon.temporary.can_run_clock": ask(lambda hosts: temporary.can_run_clock(hosts, "x:1")),
         "services.marathon.temporary.without_nc": ask(temporary.without_nc),
         "services.mesos.chapter.MesosChapter._versions": ask_in(MesosMasters, "_versions"),
-        "services.mesos.forecast.forecasts": lambda: forecast.probe_of(site),
-        "services.mesos.checks.MasterEnsemble.ask": lambda: master_probe(site),
+        "services.common.directories.DaemonDirectories.run_probe": lambda: forecast.probe_of(site),
+        "services.common.flags.Flags.ask": lambda: master_probe(site),
+        "services.common.launch.LaunchQuery.ask": ask(flag_source(masters).query.ask),
+        "operations.collect.sources.log_directories": ask(lambda hosts: log_directories(hosts, host)),
         "services.mesos.checks.catching_up": lambda: logs.milestones_probe(directory, masters, REPLICA),
-        "services.mesos.slaves._RollingSlaves.is_back": lambda: logs.milestones_probe(
-            "/var/log", "x", {"x": DESTROYED}
-        ),
+        "services.mesos.slaves.RollingSlaves.is_back": lambda: logs.milestones_probe("/var/log", "x", {"x": DESTROYED}),
         "services.mysql.chapter.MySql._in_container": lambda: mysql_client.exec_script(ID, 3306, account, ("x",)),
         "services.mysql.durability.DurabilityTest.perform": lambda: f"docker kill {ID}",
         "services.mesos.workload.MesosWorkload.ask": lambda: workload.PROBE,
@@ -642,7 +644,7 @@ def kinds() -> set[type[Step]]:
 HOSTS_RUN = (
     r"(?!(?:asyncio|invocation|preflight|subprocess|running|action|api|step|registry|web)\.)"
     r"(?!self\.(?:_client|dispatcher)\.)"
-    r"(?!(?:FleetAttempt|Invocation\.of|_RollingSlaves|DeployedApp|ScaledApp|MovedTasks|AppImage)\().*\.run(_checked)?"
+    r"(?!(?:FleetAttempt|Invocation\.of|RollingSlaves|DeployedApp|ScaledApp|MovedTasks|AppImage)\().*\.run(_checked)?"
 )
 """Calls of `Hosts.run`; other things in the package have a `run` as well."""
 

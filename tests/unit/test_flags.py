@@ -17,7 +17,7 @@ from mesos_site import site
 
 from runbook.remote.step import Change
 from runbook.services.common.daemon import PackagedDaemon
-from runbook.services.common.flags import ACTIVATE, Flags, FlagSource, ForeignFlags
+from runbook.services.common.flags import ACTIVATE, DROP, Flags, FlagSource, ForeignFlags
 from runbook.services.marathon import steps as marathon
 from runbook.services.mesos.flags import MASTER, SLAVE, flag_source
 from runbook.services.mesos.steps import master_service, slave_service
@@ -53,9 +53,10 @@ class Daemon:
         variables += [("/etc/default/mesos-master", pair) for pair in self.own.items()]
         return "\n".join(
             [
-                f"script=ExecStart={self.script} ",
+                "launch=read",
+                f"script=ExecStart={self.script}",
                 "unit_Environment=",
-                *(f"manager={name}" for name in self.manager),
+                *(f"launch_manager={name} 1" for name in self.manager),
                 *(f"given={name} {text}" for name, text in self.files.items()),
                 *(f"assigned={file} {name}" for file, (name, _) in variables),
                 *(f"variable={file} {name} {value}" for file, (name, value) in variables),
@@ -118,7 +119,8 @@ def test_the_probe_prints_what_the_tests_describe(host: DriftHost) -> None:
     # the process is a shell with the words of the master as its arguments
     printed = {line for line in lines if line[:5] != "runs=" or line.startswith("runs=--")}
     expected = set(str(replace(described, manager=("MESOS_QUORUM",))).splitlines())
-    assert {line.partition("=")[0] for line in printed ^ expected} <= {"files"}
+    assert {line.partition("=")[0] for line in expected - printed} <= {"files"}
+    assert all(line.startswith(("launch_", "files=", "environ=PATH ")) for line in printed - expected)
     assert "geheim" not in secret
     assert "given=authentication_secret secret:" in secret
 
@@ -224,7 +226,11 @@ def test_a_process_with_other_flags_is_restarted(
     change = changed(
         planned(replace(healthy, words=(*healthy.words, *words), environment={**healthy.environment, **environment}))
     )
-    assert (change.actions, change.gate, change.diff) == (("restart",), None, diff)
+    assert (change.actions, change.gate, change.diff) == (
+        ("restart",),
+        DROP if "no file sets it" in diff else None,
+        diff,
+    )
 
 
 def test_a_process_without_a_flag_of_its_files_is_restarted() -> None:
@@ -315,6 +321,7 @@ def test_a_start_shows_the_foreign_flags_that_it_activates() -> None:
 # Marathon
 
 MARATHON = """\
+launch=read
 script=ExecStart={ path=/usr/bin/marathon ; argv[]=/usr/bin/marathon }
 given=hostname 198.51.100.11
 assigned=/etc/default/marathon LIBPROCESS_IP

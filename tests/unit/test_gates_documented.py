@@ -18,7 +18,7 @@ from runbook.operations.lost import ABANDON
 from runbook.operations.members.chapter import MEMBERS
 from runbook.operations.move_registry.chapter import MOVE
 from runbook.operations.move_registry.steps import OVERWRITE, RETIRE
-from runbook.services.common.flags import ACTIVATE
+from runbook.services.common.flags import ACTIVATE, DROP
 from runbook.services.docker.steps import RESTART
 from runbook.services.marathon.app_data import MOVE_DATA, RESTART_STATEFUL
 from runbook.services.marathon.deployments import CHANGE
@@ -43,7 +43,7 @@ def test_every_gate_is_documented() -> None:
     assert listed == {
         *(QUORUM, ACTIVATE, RESET, KILL, CHANGE, DELETE_APP, RESTART, RECREATE, DELETE_TAG, COLLECT),
         *(ABDICATE, DRAIN, INTERRUPT, MEMBERS, MOVE, RETIRE, OVERWRITE, ABANDON, RESTART_STATEFUL, MOVE_DATA),
-        UPGRADE,
+        *(UPGRADE, DROP),
         *(RESTORE_CONFIGURATION, RESTORE_TAGS, RESTORE_DATABASE, RESTORE_DATA, RESTORE_UNSAVED),
         *(RESTORE_ZNODES, RESTORE_MESOS),
         *(off(program, "")[-1].gate for program in ROLES),

@@ -49,13 +49,19 @@ def output(
         *(["ticks=30000", "hertz=100"] if running else []),
         *("now=1000000", "uptime=1000", f"work_dir={work_dir}", f"latest={slave_id}", "boot=a", f"booted={booted}"),
         *("registered_at=200.5", f"touched_at={touched_at}"),
-        *(f"flag={name} {encoded(value)}" for name, value in flags.items()),
-        *(f"entry=resources {name} {encoded(value)}" for name, value in (entries or {}).items()),
+        *(f"given={name} {value}" for name, value in (flags | {"work_dir": work_dir}).items()),
+        "launch=read",
+        *_VARIABLES,
+        *(f"part=resources {name}:{value}" for name, value in (entries or {}).items()),
         *("docker=yes", f"machine={MACHINE}", f"refusal={encoded(refusal)}"),
     ]
     return Output("\n".join(lines) + "\n", "", 0)
 
 
+_VARIABLES = (
+    *("assigned=/etc/default/mesos LOGS", "variable=/etc/default/mesos LOGS /var/log/mesos", "sourced=yes"),
+    *("assigned=/etc/default/mesos-slave MASTER", f"variable=/etc/default/mesos-slave MASTER {SITE.mesos_zk}"),
+)
 _STATES = {True: ("active", "running"), False: ("inactive", "dead")}
 
 
@@ -179,7 +185,7 @@ def test_a_host_that_does_not_answer_has_no_forecast() -> None:
 
 def test_the_probe_prints_everything_that_the_forecast_reads() -> None:
     probe = probe_of(SITE)
-    for key in ("work_dir", "latest", "boot", "booted", "registered_at", "touched_at", "flag", "machine", "refusal"):
+    for key in ("work_dir", "latest", "boot", "booted", "registered_at", "touched_at", "given", "machine", "refusal"):
         assert f"{key}=" in probe, key
 
 

@@ -35,6 +35,8 @@ from runbook.services.mesos.slave_info import Incompatibility
 from runbook.services.mesos.slave_tasks import live_tasks
 from runbook.steps import Absent, File
 
+FLAGS = "launch=read\nend of the flags\n"
+"""What a host without any flags prints before a log."""
 SITE = site()
 START, RESTART, STOP = (Change("", actions=(action,)) for action in ("start", "restart", "stop"))
 
@@ -83,7 +85,7 @@ def master_logs(monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest)
     """What hosts answer instead of an empty log. A test with the fixture `fleet` has real hosts."""
     outputs: dict[str, Output] = {}
     if "fleet" not in request.fixturenames:
-        empty = Output("", status=0)
+        empty = Output(FLAGS, status=0)
         monkeypatch.setattr(Hosts, "run", lambda hosts, *_: {h.name: outputs.get(h.name, empty) for h in hosts})
     return outputs
 
@@ -91,9 +93,9 @@ def master_logs(monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest)
 @pytest.mark.parametrize(
     ("host", "log", "votes"),
     [
-        ("node2", Output("", "no mesos-master.INFO yet", 2), True),
-        ("node2", Output("Replica is in EMPTY status\n", status=0), False),
-        ("node2", Output("", "grep: Permission denied", 1), False),
+        ("node2", Output(FLAGS, "no mesos-master.INFO yet", 2), True),
+        ("node2", Output(f"{FLAGS}Replica is in EMPTY status\n", status=0), False),
+        ("node2", Output(FLAGS, "grep: Permission denied", 1), False),
         ("node2", Output(error=HostUnreachable("no route")), False),
         ("node1", Output(error=HostUnreachable("no route")), True),  # the leader
     ],
@@ -132,9 +134,9 @@ def test_a_master_without_an_answer_is_touched_only_if_it_is_absent(
 def test_a_master_that_still_copies_the_log_is_no_vote() -> None:
     empty, joined = "Replica is in EMPTY status\n", "Successfully joined the Paxos group\n"
     outputs = {
-        "node1": Output("", status=0),
-        "node2": Output(empty + joined, status=0),
-        "node3": Output(empty, status=0),
+        "node1": Output(FLAGS, status=0),
+        "node2": Output(FLAGS + empty + joined, status=0),
+        "node3": Output(FLAGS + empty, status=0),
     }
     ensemble = replace(masters(2, 2, 2), catching_up=catching_up(SITE, Mock(run=lambda *_: outputs)))
     assert [ensemble.can_spare(host).holds for host in outputs] == [False, False, True]
@@ -280,7 +282,7 @@ class Rollout:
         monkeypatch.setattr(MasterEnsemble, "ask", lambda *_: masters(2, 2, 2))
         monkeypatch.setattr(slaves, "registration", lambda _, **options: CheckOutcome(True, "registered"))
         monkeypatch.setattr(Registrations, "ask", lambda _: Registrations({}, self.leader, entries={"node1": {}}))
-        monkeypatch.setattr(Hosts, "run_checked", lambda *_: {"node1": self.log})
+        monkeypatch.setattr(Hosts, "run", lambda *_: {"node1": Output(FLAGS + self.log, status=0)})
         self.applied: list[Step] = []
         monkeypatch.setattr(Hosts, "apply", lambda _, steps, name: self.applied.extend(steps))
         monkeypatch.setattr(Hosts, "rolling", lambda _, steps, **more: vars(self).update(more, steps=steps))
@@ -369,7 +371,9 @@ def test_a_slave_is_not_restarted_into_a_refusal(rollout: Rollout) -> None:
 
 def test_a_slave_without_a_forecast_is_not_started(rollout: Rollout) -> None:
     rollout.forecast = Forecast("node1", problem="timed out")
-    assert [outcome.holds for outcome in evaluated(rollout.begin(), START)] == [False]
+    (step,) = slaves.start_steps(SITE, SITE.hosts[0], rollout.forecast, Mode.APPLY)
+    with pytest.raises(StepFailed, match="timed out"):
+        step.plan("")
 
 
 # what runs on the host
@@ -383,7 +387,7 @@ EXECUTORS = (
     f"process=12 {OLD} /w/slaves/{OLD}/frameworks/F/executors/mysql.1/runs/c1 mysql.1 mesos-docker-executor\n"
     f"container=mesos-{OLD}.c1 mysql\nmounts=/mesos-{OLD}.c1 {json.dumps(MOUNTS)}\n"
 )
-ACTIVE = "LoadState=loaded\nActiveState=active\nSubState=running\nUnitFileState=enabled\n"
+ACTIVE = "launch=read\nLoadState=loaded\nActiveState=active\nSubState=running\nUnitFileState=enabled\n"
 
 
 @pytest.mark.parametrize(
@@ -424,7 +428,7 @@ def test_every_task_ends_before_its_slave_gets_a_new_id(forecast: Forecast) -> N
     assert step.script(change).startswith("systemctl stop mesos-slave")
 
 
-STOPPED = "LoadState=loaded\nActiveState=inactive\nSubState=dead\nUnitFileState=enabled\n"
+STOPPED = "launch=read\nLoadState=loaded\nActiveState=inactive\nSubState=dead\nUnitFileState=enabled\n"
 
 
 @pytest.mark.parametrize("tasks", [RESTARTING.tasks, None])

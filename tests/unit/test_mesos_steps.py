@@ -19,7 +19,9 @@ from runbook.hashing import sha256
 from runbook.remote.shell import facts
 from runbook.remote.step import Change, Step
 from runbook.services.common.daemon import AllowUnitStart, BlockUnitStart
-from runbook.services.mesos.flags import MASTER, ListFlag
+from runbook.services.common.fitting import fitted
+from runbook.services.common.flags import Flags
+from runbook.services.mesos.flags import MASTER, ListFlag, flag_source
 from runbook.services.mesos.reset import RESET, EndLeftoverTasks, EndSlaveTasks, ResetSlaveMetadata
 from runbook.services.mesos.slave_info import Incompatibility
 from runbook.services.mesos.steps import (
@@ -83,12 +85,12 @@ def test_units_of_an_installed_package_are_not_blocked() -> None:
 # 2.2.3: the quorum
 
 
-def quorum_state(written: int, *, ran: bool, running: int | None = None, desired: int = 2) -> str:
-    """The output of the probe if the file contains `written` and the master runs with `running`."""
+def quorum_state(written: int, *, ran: bool, desired: int = 2) -> str:
+    """The output of the probe if the file contains `written`."""
     content = f"{written}\n".encode()
     lines = [f"kind=file\nmode=644\nowner=root\ngroup=root\nuid=0\ngid=0\nsize=2\nsha256={sha256(content)}"]
     lines += [] if written == desired else [f"content={base64.b64encode(content).decode()}"]
-    lines += [f"ran={'yes' if ran else 'no'}", f"quorum={running or ''}", f"written={written}"]
+    lines += [f"ran={'yes' if ran else 'no'}", f"written={written}"]
     return "\n".join(lines) + "\n"
 
 
@@ -104,13 +106,17 @@ def test_the_quorum_needs_a_gate_only_after_the_first_start() -> None:
     later = changed(quorum(site(masters=5)).plan(quorum_state(2, ran=True, desired=3)))
     assert later.gate == QUORUM
     assert "more than 3 masters with a quorum of 2 can corrupt the log" in later.consequence
-    assert quorum(site()).plan(quorum_state(2, ran=True, running=2)) is None
+    assert quorum(site()).plan(quorum_state(2, ran=True)) is None
 
 
-@pytest.mark.parametrize("state", [quorum_state(1, ran=True), quorum_state(2, ran=True, running=1)])
-def test_single_master_mode_cannot_be_left(state: str) -> None:
+@pytest.mark.parametrize(
+    ("written", "process"), [(1, ""), (2, "runs=--quorum=1"), (2, "runs=m\nenviron=MESOS_QUORUM 1")]
+)
+def test_single_master_mode_cannot_be_left(written: int, process: str) -> None:
+    flags = Flags.read(flag_source(MASTER), f"launch=read\ngiven=quorum {written}\n{process}\n")
+    (step,) = fitted([quorum(site())], flags)
     with pytest.raises(StepFailed, match=r"(?s)single-master mode.*replicated_log away"):
-        quorum(site()).plan(state)
+        step.plan(quorum_state(written, ran=True))
 
 
 def test_the_quorum_changes_only_by_one() -> None:
@@ -119,16 +125,12 @@ def test_the_quorum_changes_only_by_one() -> None:
         quorum_consequence(2, 4)
 
 
-def test_the_probe_of_the_quorum_reads_log_file_and_process(host: DriftHost) -> None:
+def test_the_probe_of_the_quorum_reads_log_and_file(host: DriftHost) -> None:
     host.file("/etc/mesos-master/quorum", "3\n")
     host.file("/work/replicated_log/CURRENT", "")
     step = Quorum("/etc/mesos-master/quorum", "3\n", work_dir=f"{host.root}/work")
     stopped = facts(host.state(step))
-    assert (stopped["ran"], stopped["quorum"], stopped["written"]) == ("yes", "", "3")
-    with subprocess.Popen(["sh", "-c", "sleep 60; :", "--quorum=2", "--port=8150"]) as master:
-        host.properties["MainPID"] = str(master.pid)
-        assert facts(host.state(step))["quorum"] == "2"
-        master.kill()
+    assert (stopped["ran"], stopped["written"]) == ("yes", "3")
 
 
 # 2.2.4 and 2.2.5: address, port and directories
@@ -187,7 +189,7 @@ def test_without_a_cluster_name_the_flag_is_removed() -> None:
 def daemon_state(started: float, installed: int, now: int = 1_700_000_000, up: int = 10_000) -> str:
     """The output of the probe of a service that started `started` seconds after boot."""
     lines = ["LoadState=loaded", "ActiveState=active", "SubState=running", "UnitFileState=enabled", "MainPID=7"]
-    lines += ["ActiveEnterTimestampMonotonic=0", f"ticks={int(started * 100)}", "hertz=100"]
+    lines += ["ActiveEnterTimestampMonotonic=0", f"ticks={int(started * 100)}", "hertz=100", "launch=read"]
     return "\n".join([*lines, f"now={now}", f"uptime={up}", f"installed={installed}"])
 
 

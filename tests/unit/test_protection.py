@@ -213,14 +213,14 @@ def test_daemons_that_report_their_digest_have_the_desired_url() -> None:
     [
         "given=http_credentials secret:00\n",
         "assigned=/etc/sysconfig/marathon MESOSPHERE_HTTP_CREDENTIALS\n",
-        "unit_Environment=A=1 MARATHON_HTTP_CREDENTIALS=x\n",
+        "script=argv[]=/usr/bin/marathon ;\nunit_Environment=A=1 MARATHON_HTTP_CREDENTIALS=x\n",
     ],
 )
 def test_a_protected_marathon_starts_only_where_it_asks_for_credentials(state: str) -> None:
     step = marathon_steps.drift(site(marathon={"credentials": LOGIN}))[0]
-    assert step.plan(state) is None
+    assert step.plan(f"launch=read\nsourced=yes\n{state}") is None
     with pytest.raises(StepFailed, match="would let anyone in"):
-        step.plan("given=hostname node1\n")
+        step.plan("launch=read\ngiven=hostname node1\n")
     assert not any(isinstance(step, AsksForCredentials) for step in marathon_steps.drift(site()))
 
 
@@ -232,14 +232,16 @@ def test_a_protected_marathon_starts_only_where_it_asks_for_credentials(state: s
         ("given=authenticate_http false\n", False),
         ("assigned=/etc/m MESOS_AUTHENTICATE_HTTP\nvariable=/etc/m MESOS_AUTHENTICATE_HTTP false\n", False),
         ("script=mesos-init-wrapper master\nruns=--authenticate_http\n", False),  # its file was removed
-        ("script=mesos-init-wrapper master --authenticate_http\nruns=--authenticate_http\n", True),
-        ("script=mesos-init-wrapper\nruns=--authenticate_http\nenviron=MESOS_AUTHENTICATE_HTTP true\n", True),
+        ("script=argv[]=/usr/sbin/mesos-master --authenticate_http ;\n", True),
+        ("script=argv[]=/usr/sbin/mesos-master ;\ngiven=authenticate_http true\n", False),  # nothing reads the file
+        ("script=argv[]=/usr/bin/mesos-init-wrapper ;\nunit_Environment=MESOS_AUTHENTICATE_HTTP=true\n", True),
+        ("runs=--port=1\nenviron=MESOS_AUTHENTICATE_HTTP true\n", False),
     ],
 )
 def test_a_master_must_be_protected_after_its_next_start(state: str, protected: bool) -> None:
     step = mesos_steps.drift(site(mesos={"credentials": LOGIN}), "mesos-master")[0]
     with nullcontext() if protected else pytest.raises(StepFailed, match="would let anyone in"):
-        assert step.plan(state) is None
+        assert step.plan(f"launch=read\nsourced=yes\n{state}") is None
 
 
 # adopt

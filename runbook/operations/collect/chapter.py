@@ -18,7 +18,7 @@ from runbook.findings import Finding, Findings
 from runbook.operations.collect import findings, gathering, page, znodes
 from runbook.operations.collect.bundle import Bundle
 from runbook.operations.collect.masking import masked
-from runbook.operations.collect.sources import sources, variables
+from runbook.operations.collect.sources import log_directories, sources, variables
 from runbook.operations.collect.timeline import HostClock, Incident, incidents
 from runbook.remote.hosts import Output
 from runbook.remote.probes import skew
@@ -133,7 +133,10 @@ class CollectDiagnostics(Chapter):
         return [result for result in run_concurrently(gather, [None, *extent.hosts], name="collect") if result]
 
     def _gather_host(self, bundle: Bundle, extent: Extent, host: HostParameters) -> Collected:
-        settings = variables(self.site, host, extent.since, extent.until)
+        settings = {
+            **variables(self.site, host, extent.since, extent.until),
+            **log_directories(self.hosts(), host),
+        }
         script = gathering.script(sources(self.site, host), settings, extent.seconds, extent.most)
         deadline = extent.seconds + gathering.TRANSFER
         output = self.hosts().only(host.name).run(script, deadline=deadline)[host.name]

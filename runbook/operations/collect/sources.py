@@ -9,10 +9,13 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
+from runbook.remote.hosts import Hosts
 from runbook.remote.shell import quote
 from runbook.services.common.protection import Protection
 from runbook.services.marathon.client import instance_url
 from runbook.services.mesos.client import master_url, slave_url
+from runbook.services.mesos.flags import directories
+from runbook.services.mesos.steps import ROLES
 from runbook.site import HostParameters, Site
 
 
@@ -38,6 +41,22 @@ def variables(site: Site, host: HostParameters, since: int, until: int) -> Mappi
         "program_logs": site.syslog.log_dir,
         "window": _WINDOW,
     }
+
+
+def log_directories(hosts: Hosts, host: HostParameters) -> dict[str, str]:
+    """Return the variables with the log directories that Mesos uses on a host, besides that of the parameters.
+
+    One that cannot be read is left out: the rest of a damaged host is still worth collecting.
+    """
+    paths: dict[str, str] = {}
+    for program in (program for program, role in ROLES.items() if role in host.roles):
+        log_dir = directories(hosts.site, program, "log_dir")
+        output = log_dir.run(hosts.only(host.name), lambda path: f"printf %s {quote(path)}\n", 10.0)[host.name]
+        if not output.ok:
+            break
+        if output.stdout not in (hosts.site.mesos.master.log_dir, *paths.values()):
+            paths[f"{ROLES[program]}_logs"] = output.stdout
+    return paths
 
 
 # Prints the lines of a log between `begin` and `end` (MMDDhh:mm:ss in the host's time), with the lines without a time
@@ -113,6 +132,9 @@ for f in {files}; do
   tail -c 100000000 "$f" | awk -v begin="$begin" -v end="$end" "$window"
 done
 """
+_MESOS_LOGS = " ".join(
+    f'"${{{name}_logs:-/nonexistent}}"/*.log.INFO.*' for name in ("mesos", "mesos_master", "mesos_slave")
+)
 _DOCKER = r"""
 command -v docker >/dev/null 2>&1 || exit 0
 docker version; docker info; docker ps -a --no-trunc; docker images
@@ -146,7 +168,7 @@ ALWAYS: tuple[HostSource, ...] = (
     HostSource("journal.txt", _JOURNAL),
     HostSource("messages.txt", _LOGS.format(files="/var/log/messages")),
     HostSource("programs.txt", _LOGS.format(files='"$program_logs"/*.log')),
-    HostSource("mesos-logs.txt", _LOGS.format(files='"$mesos_logs"/*.log.INFO.*')),
+    HostSource("mesos-logs.txt", _LOGS.format(files=_MESOS_LOGS)),
     HostSource("zookeeper-logs.txt", _LOGS.format(files='"$zookeeper_logs"/*.log "$zookeeper_logs"/*.out')),
     HostSource("configuration.txt", _CONFIGURATION),
     HostSource("docker.txt", _DOCKER),

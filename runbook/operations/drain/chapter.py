@@ -15,6 +15,7 @@ from runbook.operations.drain.command import LABEL, command_lock, refuse_running
 from runbook.operations.drain.placement import DrainForecast, Effect, moves_table
 from runbook.operations.drain.plan import DRAIN, INTERRUPT, DrainPlan, scaling_back
 from runbook.operations.drain.quorums import can_do_without, takes_part
+from runbook.operations.drain.settings import survive_restart
 from runbook.operations.drain.steps import MovedTasks, ScaledBack, started_slave
 from runbook.operations.drain.surplus import SIZES, OriginalSizes, Scaling, Surplus
 from runbook.operations.operation import Operation
@@ -69,6 +70,7 @@ class SlaveOperation(Operation):
         machine = MachineState.ask(masters.leader(), host)
         if machine.mode == "down":
             return DrainPlan(host.name, is_down=True)
+        self._require(survive_restart(self.on([host]), host, ["mesos_slave"]))
         if not machine.is_active or len(machine.connected) > 1:
             probe = partial(self._is_drainable, masters, host)
             self._require(Precondition(f"{host.name} can be drained", probe, REGISTRATION))
@@ -278,6 +280,7 @@ class DrainSlaves(SlaveOperation):
                     self._planned = ()  # the earlier hosts are back
                     for later in pending if host is pending[0] else [host]:
                         self._require(self._dispensable(later))
+                        self._require(survive_restart(self.on([later]), later, later.roles))  # the command may reboot
                 self._drain(self.site, host)
                 if self.arguments.command:
                     self._maintain(host)

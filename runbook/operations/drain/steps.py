@@ -160,9 +160,10 @@ def started_slave(forecast: Forecast) -> Service:
 
     It refuses a start under a new id while tasks run: they would run beside their replacements. Chapter 3 ends them.
     """
-    if not (forecast.problem or forecast.abandons_tasks):
-        return gated(Service(SLAVE), forecast, forecast.has_destroyed)
-    text = forecast.problem or f"it has no registration: {describe_loss(forecast.tasks, forecast.executors)}"
+    problem = forecast.problem or (forecast.flags.elsewhere if forecast.flags else "")
+    if not (problem or forecast.abandons_tasks):
+        return gated(Service(SLAVE, has_guards=True), forecast, forecast.has_destroyed)
+    text = problem or f"it has no registration: {describe_loss(forecast.tasks, forecast.executors)}"
     refusal = CheckOutcome(False, text, hint="start the slave with chapter 3, then run this again", final=True)
     claim = Precondition(f"the slave on {forecast.host} can start", lambda: refusal)
-    return Service(SLAVE, guard=lambda host, change: [claim] if starts(change) else [])
+    return Service(SLAVE, has_guards=True, guard=lambda host, change: [claim] if starts(change) else [])

@@ -22,14 +22,16 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.services.common.addresses import ip_of
 from runbook.services.common.deployments import before_interruption
+from runbook.services.common.flags import OwnUnit
 from runbook.services.docker.chapter import DockerHosts
 from runbook.services.marathon.chapter import MarathonChapter
 from runbook.services.marathon.checks import Instances
 from runbook.services.marathon.client import Marathon
+from runbook.services.marathon.steps import flag_source as marathon_flags
 from runbook.services.marathon.steps import restart_stalled
 from runbook.services.mesos.chapter import MesosMasters, MesosSlaves
 from runbook.services.mesos.checks import MasterEnsemble, masters_of
-from runbook.services.mesos.flags import SLAVE
+from runbook.services.mesos.flags import SLAVE, flag_source
 from runbook.services.mesos.maintenance import MachineState, MaintenanceMode
 from runbook.services.mesos.steps import QUORUM, quorum_consequence, replicated_log
 from runbook.services.mesos.workload import MesosWorkload
@@ -102,6 +104,9 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
             announced = MasterEnsemble.ask(self.site).answering
             unstarted = self.on(host for host in joining if host.name not in announced)
             steps.require_empty(unstarted, replicated_log(self.site.mesos.master.work_dir))
+            for name, work_dir in steps.master_work_dirs(unstarted).items():
+                if work_dir != self.site.mesos.master.work_dir:
+                    steps.require_empty(unstarted.only(name), replicated_log(work_dir))
             self.include(MesosMasters, self.site, joining).install()  # before any old master is stopped
         if joining and not leaving:
             self._count_voters(change.previous.having("mesos_master"), self.site.quorum)
@@ -124,7 +129,16 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
         if affected := change.affected("marathon"):
             self.include(MarathonChapter, site, affected).start()
         self.on(change.alive(change.leaving("marathon"))).rolling(
-            [Service("marathon", running=False, enabled=False, guard=lambda _, stop: before_interruption(site, stop))],
+            [
+                OwnUnit(marathon_flags(site)),
+                Service(
+                    "marathon",
+                    running=False,
+                    enabled=False,
+                    has_guards=True,
+                    guard=lambda _, stop: before_interruption(site, stop),
+                ),
+            ],
             before=lambda host: Instances.ask(site).can_spare(host.name),
             until=lambda host: Instances.ask(site).led(),
         )
@@ -236,7 +250,9 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
         """Stop a master for good, provided that the site's masters and those replaced `later` keep the quorum."""
         change, address = self._transition, f"{ip_of(host)}:{self.site.mesos.master.port}"
         self._count_voters((*self.site.having("mesos_master"), *change.alive(later)), change.previous.quorum)
-        self.on(change.alive([host])).apply(steps.fenced_master(change.overlap("mesos_master"), self.hosts().record))
+        alive, site = self.on(change.alive([host])), change.overlap("mesos_master")
+        for work_dir in steps.master_work_dirs(alive).values():
+            alive.apply(steps.fenced_master(site, self.hosts().record, work_dir))
         self.wait_until(f"the master on {host.name} has left", lambda: masters.has_left(self.site, address))
 
     def _start_masters(self, hosts: Members) -> None:
@@ -251,6 +267,7 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
 
     def _remove_slave(self, host: HostParameters) -> None:
         site = self._transition.overlap("mesos_slave")
+        self.on([host]).apply([OwnUnit(flag_source(SLAVE, site))])
         state = self.on([host]).run_checked(SLAVE_RUNS)[host.name].strip()
         if not state:
             hint = f"check `systemctl status {SLAVE}` there, then run this again"
@@ -265,7 +282,9 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
                 self._drain(site, host)
             else:  # executors outlive their slave
                 self.check(idle.claim, idle.probe, deadline=0)
-            self.on([host]).apply([Service(SLAVE, running=False, enabled=False, guard=lambda *_: [idle])])
+            self.on([host]).apply(
+                [Service(SLAVE, running=False, enabled=False, has_guards=True, guard=lambda *_: [idle])]
+            )
             if MachineState.ask(clients.leader(), host).scheduled is not None:
                 self.run_step(MaintenanceMode(host, "up"), clients)
 

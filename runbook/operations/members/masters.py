@@ -14,7 +14,7 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.presence import Presence
 from runbook.services.common import logs
 from runbook.services.mesos.checks import REPLICA, MasterEnsemble, masters_of
-from runbook.services.mesos.flags import MASTER
+from runbook.services.mesos.flags import MASTER, directories
 from runbook.site import HostParameters, Site
 
 VOTING = {"votes": REPLICA["votes"]}
@@ -26,7 +26,7 @@ def voters(site: Site, hosts: Hosts, needed: int) -> CheckOutcome:
     if ensemble.leader is None:
         return CheckOutcome(False, "no master leads", ensemble.table().frame, "repair the masters first (chapter 2)")
     online = hosts.only(*(name for name in ensemble.answering if ensemble.addresses[name] in ensemble.replicas))
-    outputs = online.run(logs.milestones_probe(site.mesos.master.log_dir, MASTER, VOTING))
+    outputs = directories(site, MASTER, "log_dir").run(online, lambda path: logs.milestones_probe(path, MASTER, VOTING))
     with masters_of(site) as masters:
         voting = [
             master.name

@@ -10,7 +10,9 @@ from runbook.errors import StepFailed
 from runbook.remote.hosts import Hosts
 from runbook.remote.shell import quote
 from runbook.remote.step import Step
+from runbook.services.common.flags import Flags
 from runbook.services.mesos.flags import MASTER
+from runbook.services.mesos.flags import directories as mesos_directories
 from runbook.services.mesos.guards import before_stop_of_master
 from runbook.services.mesos.steps import QUORUM_FILE, replicated_log
 from runbook.services.zookeeper import boot
@@ -54,13 +56,25 @@ def retired_member(
     return stopped, *disabled, Absent(zookeeper.myid_path(site)), *set_aside
 
 
-def fenced_master(site: Site, record: str) -> tuple[Step, ...]:
+def fenced_master(site: Site, record: str, work_dir: str = "") -> tuple[Step, ...]:
     """Return the steps that stop a master for good: without its file `quorum`, it cannot be started by hand.
 
-    It stops only if the other masters on the hosts of `site` keep their quorum.
+    It stops only if the other masters on the hosts of `site` keep their quorum. `work_dir`: the one that it uses.
     """
-    stopped = Service(MASTER, running=False, enabled=False, guard=partial(before_stop_of_master, site))
-    return stopped, Absent(QUORUM_FILE), _set_aside(replicated_log(site.mesos.master.work_dir), record)
+    stopped = Service(MASTER, running=False, enabled=False, has_guards=True, guard=partial(before_stop_of_master, site))
+    return stopped, Absent(QUORUM_FILE), _set_aside(replicated_log(work_dir or site.mesos.master.work_dir), record)
+
+
+def master_work_dirs(hosts: Hosts) -> dict[str, str]:
+    """Return the work_dir of the master on each host. Raises StepFailed if one is unknown or has another unit."""
+    work_dir, paths = mesos_directories(hosts.site, MASTER, "work_dir"), {}
+    for host, flags in Flags.ask(work_dir.source, hosts).items():
+        try:
+            flags.require_own_unit()
+            (paths[host],) = work_dir.of(flags)
+        except StepFailed as error:
+            raise StepFailed(f"{host}: {error.message}", error.hint) from error
+    return paths
 
 
 def _set_aside(path: str, record: str) -> Step:

@@ -8,8 +8,8 @@ from dataclasses import dataclass, field, replace
 from runbook.remote.diff import unified_diff
 from runbook.remote.probes import values
 from runbook.remote.shell import Facts, facts, heredoc, quote
-from runbook.remote.step import Change, Step
-from runbook.services.common.flags import ACTIVATE, Flags, FlagSource
+from runbook.remote.step import ANYTHING, Change, Step
+from runbook.services.common.flags import ACTIVATE, DROP, ZK_FILE, Flags, FlagSource
 from runbook.steps import Service
 from runbook.steps.services import starts
 from runbook.wording import plural
@@ -155,12 +155,7 @@ def activating(change: Change, foreign: Iterable[object], consequence: str) -> C
     lines = "".join(f"+foreign {item}\n" for item in foreign)
     if not lines:
         return change
-    return replace(
-        change,
-        diff=change.diff + lines,
-        gate=change.gate or ACTIVATE,
-        consequence="; ".join(filter(None, [change.consequence, consequence])),
-    )
+    return replace(change, diff=change.diff + lines).with_gate(ACTIVATE, consequence)
 
 
 @dataclass(frozen=True)
@@ -169,7 +164,8 @@ class ConfiguredDaemon(PackagedDaemon):
 
     The daemon is restarted if process and files differ, or if a file changed after the start. It is not restarted just
     to activate foreign flags. If a restart is needed anyway and would activate foreign flags, it needs the gate
-    `activate-foreign-flags`.
+    `activate-foreign-flags`. One that loses a setting of the process needs `drop-settings`. A daemon that runs under
+    another unit is reported, and any change of it is refused.
     `allowed`: names of flags and variables that the parameters accept.
     """
 
@@ -180,11 +176,18 @@ class ConfiguredDaemon(PackagedDaemon):
         return super().probe() + self.flags.probe
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+        flags = Flags.read(self.flags, state)
+        if flags.elsewhere:
+            assert flags.launch.process is not None
+            is_due = ANYTHING in pending or not pending.isdisjoint(self.restart_if_newer)
+            if is_due or not self.running or not flags.launch.process.unit or flags.differences(self.allowed):
+                flags.require_own_unit()
+            return Change(f"{flags.elsewhere}; the runbook leaves it as is", kept=True)
         change = super().plan(state, pending)
         if change is None:
             return None
-        flags = Flags.read(self.flags, state)
-        if flags.running is None:
+        flags.require_known()
+        if flags.launch.process is None:
             if starts(change):
                 foreign = "".join(f"+foreign {flag}\n" for flag in flags.foreign(self.allowed))
                 return replace(change, diff=change.diff + foreign)
@@ -193,15 +196,28 @@ class ConfiguredDaemon(PackagedDaemon):
             return change
         waiting = flags.waiting(self.allowed)
         consequence = f"the restart activates {plural(len(waiting), 'foreign flag')}: {', '.join(map(str, waiting))}"
-        return activating(change, waiting, consequence)
+        change = activating(change, waiting, consequence)
+        own_variables = {place.rpartition(":")[2] for place in self.flags.own_variables}
+        if lost := flags.lost(self.flags.own | own_variables if flags.uses_script else frozenset()):
+            return change.with_gate(DROP, f"the restart drops {', '.join(lost)}, which only the running process has")
+        return change
 
     def _runs_differently(self, present: Facts, state: str) -> dict[str, tuple[str, str]]:
         return Flags.read(self.flags, state).differences(self.allowed)
 
     def _stale(self, present: Facts, state: str, pending: frozenset[str]) -> list[str]:
         reasons = super()._stale(present, state, pending)
-        if pending.intersection(reasons) or not all(map(self.flags.reads, reasons)):
+        if not reasons:
             return reasons
         flags = Flags.read(self.flags, state)
+        reasons = [reason for reason in reasons if not _is_unread(reason, flags)]
+        if pending.intersection(reasons) or not all(map(self.flags.reads, reasons)):
+            return reasons
         only_foreign = flags.sourced and flags.waiting(self.allowed) and not flags.differences(self.allowed)
         return [] if only_foreign else reasons
+
+
+def _is_unread(path: str, flags: Flags) -> bool:
+    """Return whether a path is one of the package's that the start of this daemon does not read."""
+    is_optional = path == ZK_FILE or (flags.source.reads(path) and not flags.uses_script)
+    return is_optional and not flags.names(path)

@@ -5,22 +5,18 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 
 from runbook.remote.diff import Differences
-from runbook.remote.probes import HOST_PROCESSES, values
+from runbook.remote.probes import values
 from runbook.remote.shell import facts, quote
 from runbook.remote.step import Change
+from runbook.services.common.launch import DAEMON_PROCESSES
 from runbook.steps.units import ReportOnlyStep, SafePaths
 
-# A process with MESOS_SANDBOX is a task. Children of the daemon have its name until they call exec; they are in the
-# cgroup of its unit, or in the slice of the executors.
 _STRAYS = """\
 main=$(systemctl show -p MainPID {unit} 2>/dev/null | sed -n 's/^MainPID=//p')
-for f in $(grep -lxE {names} /proc/[0-9]*/comm 2>/dev/null); do
-  p=${{f%/comm}}
-  [ "$p" != "/proc/$main" ] && ! in_container "${{p#/proc/}}" || continue
-  ! grep -qsE {cgroups} "$p/cgroup" && ! grep -qsz '^MESOS_SANDBOX=' "$p/environ" || continue
-  words=$(tr '\\0' '\\n' 2>/dev/null < "$p/cmdline")
-  [ -n "$words" ] && printf '%s\\n' "$words" | grep -qxE {word} || continue
-  ! printf '%s\\n' "$words" | grep -qxE -e '--(help|version)' || continue
+for pid in $(daemon_processes {names} {word}); do
+  p=/proc/$pid
+  [ "$pid" != "$main" ] && ! grep -qsE {cgroups} "$p/cgroup" || continue
+  words=$(tr '\\0' '\\n' 2>/dev/null < "$p/cmdline") || continue
   port=$(printf '%s\\n' "$words" | tr '\\n' ' ' | sed -n 's/.* --\\(http_\\)\\{{0,1\\}}port[= ]\\([0-9]*\\).*/\\2/p')
   echo "stray=${{p#/proc/}} $(stat -c %U "$p" 2>/dev/null) $port"
 done
@@ -44,8 +40,8 @@ class StrayDaemons(ReportOnlyStep):
         return f"processes of {self.unit}"
 
     def probe(self) -> str:
-        cgroups = f"/({self.unit}[.]service|mesos_executors[.]slice)(/|$)"
-        return HOST_PROCESSES + _STRAYS.format(
+        cgroups = f"/{self.unit}[.]service(/|$)"
+        return DAEMON_PROCESSES + _STRAYS.format(
             unit=quote(self.unit), names=quote(self.names), word=quote(self.word), cgroups=quote(cgroups)
         )
 

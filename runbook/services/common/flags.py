@@ -4,6 +4,9 @@ The packages of Mesos and Marathon start their daemons with a script that builds
 directory and from the variables in /etc/default. So any file there changes the daemon at its next start, and a process
 may run with flags that no file contains any more.
 
+Other tools start them with units and wrappers of their own (launch.py). `Flags.effective` and `Flags.upcoming` are the
+flags from all these places, in the program's order of precedence.
+
 `ForeignFlags` reports flags and variables that no parameter names; `ConfiguredDaemon` (daemon.py) restarts a process
 whose flags differ from those in its files; `FlagDirectory` (flag_directory.py) refuses flags that keep a daemon from
 starting.
@@ -14,17 +17,29 @@ Sources: Mesosphere's mesos-deb-packaging, mesos-init-wrapper; Marathon's bin/ma
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 
+from runbook.errors import StepFailed
+from runbook.remote.hosts import Hosts
 from runbook.remote.probes import values
 from runbook.remote.shell import facts, quote
 from runbook.remote.step import Change
-from runbook.steps.units import PROCESS, ReportOnlyStep, shown
+from runbook.services.common.launch import Launch, LaunchQuery, hidden
+from runbook.services.common.start_script import UNKNOWN, Shell
+from runbook.steps.units import ReportOnlyStep, shown, split_words
 
 ACTIVATE = "activate-foreign-flags"
 """The gate before a restart that activates a flag or drop-in which no parameter names."""
+
+DROP = "drop-settings"
+"""The gate before a restart after which a daemon lacks a setting that its process has."""
+
+ZK_FILE = "/etc/mesos/zk"
+
+_SETTINGS = "LIBPROCESS_[A-Z_]+|GLOG_[a-z_]+|JAVA_OPTS|MESOSPHERE_[A-Z_]+"
+"""Variables that configure these daemons without being flags."""
 
 _SHELL_VARIABLES = frozenset(
     {"PATH", "HOME", "PWD", "OLDPWD", "SHLVL", "USER", "LOGNAME", "SHELL", "TERM", "LD_LIBRARY_PATH", "_"}
@@ -39,8 +54,8 @@ class FlagSource:
     `unit`: the systemd unit, and the name of the program. `directory`: each file in it becomes a flag (empty: none).
     `lists`: directories in it whose files form one flag, `name:content;name:content`. `defaults`: files of variables in
     the order in which the script reads them. `variables`: maps a flag to the variable from which the script sets it.
-    `prefix`: the prefix of variables that the program reads as flags. `script`: a text that ExecStart contains if the
-    unit uses the start script.
+    `prefix`: the prefix of variables that the program reads as flags. `script`: a regular expression that is found
+    in the path of the start script.
 
     `own`: the flags that the runbook writes. `own_variables`: its variables, as `file:NAME`. `shipped`: variables of
     the package with their values.
@@ -62,6 +77,27 @@ class FlagSource:
     """Variables with this prefix have no effect."""
     variables_only: bool = False
     """Whether the program reads its flags from variables itself, so that its command line has none."""
+    names: str = ""
+    word: str = ".*"
+    programs: str = "-"
+    """With `names` and `word`: how to recognise the daemon (`LaunchQuery`)."""
+    options: str = ""
+    """A file whose words the start script adds to the command line."""
+    implied: Mapping[str, str] = field(default_factory=dict)
+    """The program's defaults for flags that the runbook writes."""
+    same: Callable[[str, str, str], bool] = field(default=lambda _, value, other: value == other, repr=False)
+    """Returns whether the program treats two values of the named flag as equal."""
+
+    @property
+    def query(self) -> LaunchQuery:
+        """The question of how the daemon is launched."""
+        files = (*self.defaults, *filter(None, [self.options]))
+        return LaunchQuery(self.unit, self.names, self.word, f".*({self.script})|{self.programs}", files)
+
+    def read_as_flag(self, variable: str) -> str | None:
+        """Return the flag that a variable with the prefix stands for, or None."""
+        is_flag = variable.startswith(self.prefix) and not self.ignores(variable)
+        return variable.removeprefix(self.prefix).lower() if is_flag else None
 
     def reads(self, path: str) -> bool:
         """Return whether the daemon reads flags or variables from a path: a file, or the directory of flags."""
@@ -73,35 +109,31 @@ class FlagSource:
 
     def flag_of(self, variable: str) -> str | None:
         """Return the flag that the start script sets from a variable, or None."""
-        if self.separate and variable.startswith(self.prefix) and not self.ignores(variable):
-            return variable.removeprefix(self.prefix).lower()
+        if self.separate:
+            return self.read_as_flag(variable)
         return next((flag for flag, name in self.variables.items() if name == variable), None)
 
     @property
     def probe(self) -> str:
-        """The sh text whose output `Flags.read` parses. `$unit` must contain MainPID as `systemctl show` prints it."""
-        names = f"{self.prefix}[A-Za-z0-9_]+|LIBPROCESS_[A-Z_]+|GLOG_[a-z_]+|JAVA_OPTS|LD_[A-Z_]+"
-        return PROCESS + _PROBE.format(
-            unit=quote(self.unit),
+        """The sh text whose output `Flags.read` parses."""
+        return self.query.probe + _PROBE.format(
             directory=quote(self.directory or "/nonexistent"),
             lists=" ".join(map(quote, self.lists)) or '""',
             depth="" if self.separate else "-maxdepth 1",
             defaults=" ".join(map(quote, self.defaults)),
-            names=quote(names),
         )
 
 
 # A subshell sources the files of variables, as the start script does. `eval` receives only names.
 _PROBE = """\
-script=$(systemctl show -p ExecStart {unit} 2>/dev/null | tr '\\n' ' ')
-echo "script=$script"
-systemctl show -p Environment {unit} 2>/dev/null | sed 's/^/unit_/'
-systemctl show-environment 2>/dev/null | grep -E "^("{names}")=" | sed 's/=.*//; s/^/manager=/'
 d={directory}
 if [ -d "$d" ]; then
   find "$d/" {depth} -type f ! -name '.*' | LC_ALL=C sort | while IFS= read -r f; do
     hide "given=${{f##*/}} " "${{f##*/}}" "$(cat "$f" 2>/dev/null)"
+    read -r line < "$f" || echo "unterminated=$f"
+    case $line in (file://*) file_values "$f";; esac
   done
+else echo flag_directory=absent
 fi
 for list in {lists}; do
   [ -n "$list" ] || continue
@@ -113,10 +145,9 @@ assigned() {{
   sed -n 's/^[[:space:]]*\\(export[[:space:]]\\{{1,\\}}\\)\\{{0,1\\}}\\([A-Za-z_][A-Za-z0-9_]*\\)=.*/\\2/p' "$1" |
     sort -u
 }}
-all=
 for file in {defaults}; do
   [ -f "$file" ] || continue
-  for name in $(assigned "$file"); do all="$all|$name"; echo "assigned=$file $name"; done
+  for name in $(assigned "$file"); do echo "assigned=$file $name"; done
 done
 (
   set -a
@@ -129,9 +160,7 @@ done
     done
   done
   echo sourced=yes
-) 2>/dev/null
-pid=$(printf '%s\\n' "$unit" | sed -n 's/^MainPID=//p')
-[ "${{pid:-0}}" = 0 ] || process "$pid" {names}"$all"
+) 2>/dev/null || :
 """
 
 
@@ -173,7 +202,7 @@ class Flags:
     """The flags and variables of one daemon on one host, both in its files and in its running process.
 
     `running` and `environment` are the flags and variables of the process. Both are None if there is no process, or if
-    the unit does not use the start script, so that the files have no effect.
+    the unit does not use the start script, so that the files have no effect. `effective` covers that case too.
     """
 
     source: FlagSource
@@ -188,6 +217,22 @@ class Flags:
     open_files: str
     sourced: bool
     """Whether a shell could read the files of variables."""
+    launch: Launch = field(default_factory=lambda: Launch("the daemon", "it was not read"))
+    unterminated: tuple[str, ...] = ()
+    """The files of flags that lack a final newline."""
+    lacks_directory: bool = False
+    """Whether the daemon is installed, and the directory of flags was removed."""
+
+    @classmethod
+    def ask(cls, source: FlagSource, hosts: Hosts) -> dict[str, Flags]:
+        """Read the daemon on these hosts, by host name. For a host that does not answer, `launch` has a problem."""
+        unknown = cls.read(source, "")
+        return {
+            host: cls.read(source, output.stdout)
+            if output.ok
+            else replace(unknown, launch=Launch(source.unit, output.failure()))
+            for host, output in hosts.run(source.probe).items()
+        }
 
     @classmethod
     def read(cls, source: FlagSource, state: str) -> Flags:
@@ -206,22 +251,172 @@ class Flags:
             started, words = bool(words and values(state, "environ")), ()
         else:
             started = any(word.startswith("--") for word in words)
-        runs_script = started and source.script in output.get("script", "")
+        launch = source.query.read(state)
+        runs_script = started and _uses_script(source, launch)
+        manager = (name for name, _ in map(_pair, values(state, "launch_manager")))
         return cls(
             source,
-            _configured(source, state, variables),
+            _configured(source, state, (*_inherited(source, launch), *variables)),
             variables,
             _running(words, separate=source.separate) if runs_script else None,
             dict(_pair(line) for line in values(state, "environ")) if runs_script else None,
-            values(state, "manager"),
+            tuple(name for name in manager if re.fullmatch(f"({source.prefix}|LD_).+|{_SETTINGS}", name)),
             output.get("unit_Environment", ""),
             output.get("files", ""),
             "sourced" in output,
+            launch,
+            values(state, "unterminated"),
+            "flag_directory" in output and launch.next_start is not None,
         )
+
+    @property
+    def uses_script(self) -> bool:
+        """Whether the next start reads the package's files. So will that of a daemon that is not installed yet."""
+        return _uses_script(self.source, self.launch)
+
+    @property
+    def elsewhere(self) -> str:
+        """A description of the process if the expected unit does not control it; otherwise empty."""
+        process, unit = self.launch.process, self.source.unit
+        if process is None or process.unit == unit:
+            return ""
+        place = f"under {process.unit}.service instead of" if process.unit else "outside"
+        return f"{unit} runs as process {process.pid} {place} {unit}.service"
+
+    def require_known(self) -> None:
+        """Raise StepFailed if the daemon or its files of variables could not be read."""
+        self.launch.require_known()
+        if self.uses_script and self.variables and not self.sourced:
+            files = " or ".join(self.source.defaults)
+            message = f"could not determine the settings of {self.source.unit}: a shell cannot read {files}"
+            raise StepFailed(message, "correct the file; `sh -n FILE` shows errors of syntax")
+
+    def require_own_unit(self) -> None:
+        """Raise StepFailed unless a start or stop of the expected unit is known to be one of this daemon."""
+        self.launch.require_known()
+        if self.elsewhere:
+            hint = f"make the change by hand, or move the daemon with its settings to {self.source.unit}.service"
+            raise StepFailed(f"{self.elsewhere}: the runbook neither stops it nor starts a second one", hint)
+
+    def names(self, path: str) -> bool:
+        """Return whether the unit, a wrapper, a file of variables or a `file://` value may name a path."""
+        files = self.launch.files
+        unread = () if self.uses_script else self.source.defaults
+        texts = [text for file, text in files.items() if file not in unread]
+        texts += [flag.word for flag in self.configured.values() if self.uses_script]
+        return not files or any(re.search(rf"(?m)^[^#\n]*{re.escape(path)}", text) for text in texts)
+
+    def value(self, name: str) -> str | None:
+        """Return the effective value of a flag; None if nothing sets it. Raises StepFailed if that is unknown."""
+        flag, start = self.effective.get(name), self.launch.next_start
+        is_open = UNKNOWN in flag.value if flag else not self._of_process and start and not start.complete
+        if is_open and start:
+            message = f"could not determine --{name} of {self.source.unit} without running {start.place}"
+            raise StepFailed(message, "write the value there as plain text, or start the daemon by hand")
+        return flag.value if flag else None
+
+    @cached_property
+    def effective(self) -> Mapping[str, ConfiguredFlag]:
+        """The flags of the process by name, or those of the next start if none runs. Raises StepFailed if unknown."""
+        if not self._of_process:
+            self.require_known()
+            return self.upcoming
+        alike = {name: flag for name, flag in self.upcoming.items() if self._is_running(flag)}
+        return {**self._of_process, **alike}
+
+    def _is_running(self, flag: ConfiguredFlag) -> bool:
+        running = self._of_process.get(flag.name)
+        return running is not None and _normalized(running.word).rstrip("=") == _normalized(flag.word).rstrip("=")
+
+    @cached_property
+    def _of_process(self) -> Mapping[str, ConfiguredFlag]:
+        process = self.launch.process
+        if process is None:
+            return {}
+        variables = (_variable(name, value, "its environment") for name, value in process.environment.items())
+        return self._resolved(self._of_variables(variables) | self._of_words(process.arguments, "its command line"))
+
+    @cached_property
+    def upcoming_variables(self) -> Mapping[str, ConfiguredFlag]:
+        """The variables of the next start, by name."""
+        variables = (*_inherited(self.source, self.launch), *(self.variables if self.uses_script else ()))
+        return {item.name: _variable(item.name, item.value, item.source) for item in variables}
+
+    @cached_property
+    def upcoming(self) -> Mapping[str, ConfiguredFlag]:
+        """The flags of the next start, by name. A value may contain `UNKNOWN`."""
+        source, launch, start = self.source, self.launch, self.launch.next_start
+        if launch.process and not launch.process.unit and start is None:
+            return {}
+        flags = self._of_variables(self.upcoming_variables.values())
+        if self.uses_script:
+            options = re.sub(r"(?m)^\s*(#|-[DJ]).*", "", launch.files.get(source.options, ""))
+            for name, flag in self._of_words(split_words(options), source.options).items():
+                flags[name] = replace(flag, word=f"--{name}={hidden(name, flag.value)}") if flag.value else flag
+            flags |= self.configured
+        if start is None:
+            return self._resolved(flags)
+        if not (self.uses_script and source.variables):  # mesos-init-wrapper passes no arguments on
+            flags |= self._of_words(start.arguments, start.place)
+        for name, running in self._of_process.items():  # an unchanged wrapper computes the same values again
+            found = flags.get(name)
+            if (found is None or UNKNOWN in found.word) and launch.keeps(running.word, found and found.word):
+                flags[name] = replace(found or ConfiguredFlag(name, "", start.place), word=running.word)
+        return self._resolved(flags)
+
+    @cached_property
+    def duplicates(self) -> frozenset[str]:
+        """The flags that the start script takes both from a file and from a variable."""
+        of_variables = {self.source.flag_of(item.name) for item in self.upcoming_variables.values() if item.value}
+        return frozenset(name for name, flag in self.configured.items() if not flag.variable and name in of_variables)
+
+    def _of_variables(self, variables: Iterable[ConfiguredFlag]) -> dict[str, ConfiguredFlag]:
+        named = ((self.source.read_as_flag(item.name), item) for item in variables)
+        return {name: replace(item, name=name, word=f"--{name}={item.value}") for name, item in named if name}
+
+    def _of_words(self, words: Iterable[str], place: str) -> dict[str, ConfiguredFlag]:
+        given = _running(tuple(words), separate=self.source.separate or self.source.variables_only)
+        return {name: ConfiguredFlag(name, word, place) for name, word in given.items()}
+
+    def _resolved(self, flags: dict[str, ConfiguredFlag]) -> dict[str, ConfiguredFlag]:
+        """Replace `file://PATH` by the content of the file, in the flags that the runbook writes."""
+        for name, flag in flags.items():
+            if name in self.source.own and flag.value.startswith("file://"):
+                content = self.launch.files.get(flag.value.removeprefix("file://"), UNKNOWN)
+                flags[name] = replace(flag, word=f"--{name}={content.strip()}")
+        return flags
+
+    def lost(self, managed: frozenset[str] = frozenset()) -> list[str]:
+        """Describe the settings of the process that its next start would lack. Raises StepFailed if that is unknown.
+
+        `managed`: flags and variables to leave out, because the caller sets them.
+        """
+        self.require_known()
+        process, start = self.launch.process, self.launch.next_start
+        if process is None:
+            return []
+        if self.uses_script and self.source.separate:  # Marathon's start script falls back on /etc/mesos/zk
+            managed |= {"master", "zk"}
+        lost = [
+            flag.masked_word
+            for name, flag in self._of_process.items()
+            if name not in managed and (name not in self.upcoming or UNKNOWN in self.upcoming[name].word)
+        ]
+        names = {name for name in process.environment if re.fullmatch(_SETTINGS, name)}
+        names -= managed | self.upcoming_variables.keys()
+        runs_java = start is not None and start.arguments[0].endswith("java")
+        others = self.launch.lost("|".join(names), options=runs_java)
+        is_packaged = self.uses_script and not (start and start.place.startswith("/etc/"))
+        # An upgrade of the package may change the user.
+        return lost + [text for text in others if not text.startswith(("--", "user ") if is_packaged else "--")]
 
     def foreign(self, allowed: frozenset[str]) -> Iterator[ConfiguredFlag]:
         """Yield the flags and variables that are not set by the runbook or the package, and are not `allowed`."""
         source = self.source
+        if not self.uses_script:
+            accepted = source.own | allowed
+            yield from (flag for flag in self.upcoming.values() if accepted.isdisjoint({flag.name, flag.variable}))
+            return
         for flag in self.configured.values():
             if not flag.variable and flag.name not in source.own | allowed:
                 yield flag
@@ -241,6 +436,8 @@ class Flags:
 
     def in_force(self, item: ConfiguredFlag) -> bool | None:
         """Return whether the process runs with this value of a flag or variable; None if that cannot be determined."""
+        if not self.uses_script:
+            return self._is_running(item) if self._of_process else None
         if self.running is None or self.environment is None:
             return None
         if item.word.startswith("--"):
@@ -269,6 +466,8 @@ class Flags:
 
         Foreign flags that wait for the next start are left out.
         """
+        if not self.uses_script:
+            return self._wrapper_differences(allowed)
         if self.running is None or self.environment is None or not self.sourced:
             return {}
         waiting = {flag.name for flag in self.waiting(allowed)}
@@ -277,10 +476,21 @@ class Flags:
             flag, running = self.configured.get(name), self.running.get(name, "")
             if name in waiting or (flag is not None and flag.variable in waiting):
                 continue
+            if name in self.upcoming and self._is_running(self.upcoming[name]):
+                continue
             if _normalized(flag.word if flag else "") != _normalized(running):
                 after = str(flag) if flag else "(no file sets it)"
                 differences[f"process, --{name}"] = (masked_word(running) or "(not set)", after)
         return differences | self._environment_differences(self.environment, waiting)
+
+    def _wrapper_differences(self, allowed: frozenset[str]) -> dict[str, tuple[str, str]]:
+        """Return the flags that the parameters name, and that a foreign unit or wrapper now sets differently."""
+        running, foreign = self._of_process, list(self.foreign(allowed))
+        return {
+            f"process, --{name}": (running[name].masked_word if name in running else "(not set)", str(flag))
+            for name, flag in self.upcoming.items()
+            if running and flag not in foreign and UNKNOWN not in flag.word and not self._is_running(flag)
+        }
 
     def _environment_differences(self, environment: Mapping[str, str], waiting: set[str]) -> dict[str, tuple[str, str]]:
         source, effective = self.source, {variable.name: variable for variable in self.variables}
@@ -290,6 +500,10 @@ class Flags:
             value, variable = environment.get(name, ""), effective.get(name)
             if name in skipped or f"{name}=" in self.unit_environment:
                 continue
+            if variable is None and name in self.upcoming_variables:
+                variable = self.upcoming_variables[name]
+                if UNKNOWN in variable.value or source.read_as_flag(name) not in source.own:
+                    continue
             if source.separate and name.startswith(source.prefix):  # compared as a flag
                 continue
             if variable is not None and variable.value != _normalized(value):
@@ -302,6 +516,27 @@ class Flags:
             if desired and desired != self.open_files:
                 differences["process, open files"] = (self.open_files, f"{desired} (ULIMIT in {limit.source})")
         return differences
+
+
+def _uses_script(source: FlagSource, launch: Launch) -> bool:
+    start = launch.next_start
+    return start is None or re.search(f"({source.script})$", start.arguments[0]) is not None
+
+
+def _variable(name: str, value: str, place: str) -> ConfiguredFlag:
+    return ConfiguredFlag(name, f"{name}={value}", f"{name} in {place}", name)
+
+
+def _inherited(source: FlagSource, launch: Launch) -> Iterator[ConfiguredFlag]:
+    """Yield the variables of the next start from its unit and wrappers, and from files that the package's source."""
+    if start := launch.next_start:
+        for name, value in start.environment.items():
+            yield ConfiguredFlag(name, f"{name}={value}", start.places[name])
+    shell = Shell(launch.files)
+    for path in source.defaults if _uses_script(source, launch) else ():
+        shell.source(path)
+    for name, value in shell.variables.items():
+        yield ConfiguredFlag(name, f"{name}={hidden(name, value)}", shell.places[name])
 
 
 def flag_of_file(name: str) -> str:
@@ -367,7 +602,7 @@ class ForeignFlags(ReportOnlyStep):
         return f"foreign flags of {self.flags.unit}"
 
     def probe(self) -> str:
-        return f"unit=$(systemctl show -p MainPID {quote(self.flags.unit)} 2>/dev/null)\n{self.flags.probe}"
+        return self.flags.probe
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         flags = Flags.read(self.flags, state)
@@ -381,3 +616,21 @@ class ForeignFlags(ReportOnlyStep):
             "".join(f"+{flag.source}: {flag.masked_word}\n" for flag, _ in foreign),
             kept=True,
         )
+
+
+@dataclass(frozen=True)
+class OwnUnit(ReportOnlyStep):
+    """A daemon that runs under the expected unit, or not at all. Otherwise the step fails, before a stop or a start."""
+
+    flags: FlagSource
+
+    @property
+    def label(self) -> str:
+        return f"process of {self.flags.unit}"
+
+    def probe(self) -> str:
+        return self.flags.query.probe
+
+    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+        Flags.read(self.flags, state).require_own_unit()
+        return None

@@ -50,7 +50,7 @@ file_text() {{
   printed="${{printed-}} $1"
   [ -e "$1" ] || echo "launch_absent=$1"
   [ -f "$1" ] && [ -r "$1" ] || return 1
-  _stat=$(stat -L -c '%s %Z' "$1") && [ "${{_stat% *}}" -le 65536 ] || return 1
+  _stat=$(stat -L -c '%s %.Z' "$1") && [ "${{_stat% *}}" -le 65536 ] || return 1
   echo "launch_file=${{_stat#* }} $(base64 -w 0 < "$1") $1"
 }}
 file_values() {{
@@ -64,11 +64,13 @@ file_values() {{
 secrets.
 """
 
-# A process that was started from a login, by cron or by rc.local is in the cgroup of that service. So a unit counts only
-# if its main process is the daemon or a shell above it, or if it is an init script, which has no main process.
+# A process that was started from a login, by cron or by rc.local is in the cgroup of that service. So a unit counts
+# only if its main process is the daemon or a shell above it, or if it is an init script, which has no main process.
 _PROBE = r"""
 main_of() { systemctl show -p MainPID "$1" 2>/dev/null | sed -n 's/^MainPID=//p'; }
-is_shell() { case $(readlink "/proc/$1/exe" 2>/dev/null) in (*/sh|*/bash|*/dash|*/su|*/runuser) ;; (*) return 1;; esac; }
+is_shell() {
+  case $(readlink "/proc/$1/exe" 2>/dev/null) in (*/sh|*/bash|*/dash|*/su|*/runuser) ;; (*) return 1;; esac
+}
 is_below() {
   [ "$1" != "$2" ] || return 0
   set -- "$(sed -n 's/^PPid:[[:space:]]*//p' "/proc/$1/status" 2>/dev/null)" "$2"
@@ -124,6 +126,7 @@ for d in /usr/lib/systemd/system /run/systemd/system /etc/systemd/system; do
     if [ -f "$f" ]; then echo "launch_dropin=$f"; follow "$f"; fi
   done
 done
+for f in $further; do follow "$f"; done
 if [ "$pid" != 0 ] && { read -r stat < "/proc/$pid/stat"; } 2>/dev/null; then
   set -- ${stat##*) }; read -r up _ < /proc/uptime
   echo "launch_clock=$(date +%s.%N) $up ${20} $(getconf CLK_TCK)"
@@ -153,7 +156,7 @@ class NextStart:
     """What a unit and its wrappers would start. Secret values are hashes, and any text may contain `UNKNOWN`.
 
     `places`: the file that sets each variable. `place`: the file with the command. `complete`: whether all names of
-    options and variables are known.
+    options and variables are known. `kill_mode`: the KillMode of the unit; empty if it has no file.
     """
 
     user: str
@@ -162,6 +165,7 @@ class NextStart:
     places: Mapping[str, str]
     place: str
     complete: bool = True
+    kill_mode: str = ""
 
 
 @dataclass(frozen=True)
@@ -178,6 +182,8 @@ class Launch:
     next_start: NextStart | None = None
     files: Mapping[str, str] = field(default_factory=dict, repr=False)
     unchanged: bool = False
+    changed: Mapping[str, float] = field(default_factory=dict, repr=False)
+    """When each file last changed, in seconds since 1970."""
 
     def require_known(self) -> None:
         """Raise StepFailed if the daemon could not be read."""
@@ -219,18 +225,20 @@ class LaunchQuery:
 
     `unit`: the expected name of its service. If that has no process, or only a wrapper, the daemon is the process whose
     name matches `names` and one of whose arguments matches `word`. `programs` matches the paths that are not read as
-    wrappers. All three are extended regular expressions.
+    wrappers. All three are extended regular expressions. `files`: further files that these programs source.
     """
 
     unit: str
     names: str = ""
     word: str = ".*"
     programs: str = ""
+    files: tuple[str, ...] = ()
 
     @property
     def probe(self) -> str:
         """The sh text whose output `read` parses. If `$launch_pid` is set, it is the daemon's process."""
         given = {"name": self.unit, "names": self.names, "word": self.word, "programs": self.programs or "-"}
+        given["further"] = " ".join(self.files)
         variables = "; ".join(f"{name}={quote(value)}" for name, value in given.items())
         return f"{PROCESS}{DAEMON_PROCESSES}{FILE_TEXTS}(\nset +e; {variables}{_PROBE})\n"
 
@@ -250,6 +258,7 @@ class LaunchQuery:
             return Launch(self.unit, f"{output['launch_denied']} is not readable")
         entries = [line.split(" ", 2) for line in values(state, "launch_file")]
         files = {path: decoded(text) for _, text, path in entries}
+        changed = {path: float(moment) for moment, _, path in entries}
         process, unchanged = None, False
         if arguments := values(state, "runs"):
             pid, user = int(output.get("launch_pid", "0")), output.get("launch_user", "root")
@@ -257,8 +266,8 @@ class LaunchQuery:
             process = DaemonProcess(pid, user, arguments, _variables(state, "environ"), unit)
         if process and process.unit and "launch_clock" in output:
             now, uptime, ticks, hertz = map(float, output["launch_clock"].split())
-            unchanged = all(float(changed) <= now - uptime + ticks / hertz for changed, _, _ in entries)
-        return Launch(self.unit, "", process, self._next_start(state, files), files, unchanged)
+            unchanged = max(changed.values(), default=0) <= now - uptime + ticks / hertz
+        return Launch(self.unit, "", process, self._next_start(state, files), files, unchanged, changed)
 
     def _next_start(self, state: str, files: Mapping[str, str]) -> NextStart | None:
         service, output = _service(state, files), facts(state)
@@ -286,6 +295,7 @@ class LaunchQuery:
             shell.places,
             place,
             shell.complete and not any(UNKNOWN in word.partition("=")[0] for word in command),
+            (service.get("KillMode") or [("control-group", "")])[-1][0] if "launch_fragment" in output else "",
         )
 
     def _unwrapped(self, command: list[str], place: str, shell: Shell) -> tuple[list[str], str]:
@@ -301,13 +311,13 @@ class LaunchQuery:
                     shell.export({variable: value}, place)
                 command = arguments
             elif _SHELL.fullmatch(program) and len(arguments) > 1 and arguments[0] in ("-c", "-ec"):
-                command = shell.run(arguments[1], place, arguments[3:])
+                command = shell.command_of(arguments[1], place, arguments[3:])
             elif _SHELL.fullmatch(program) and arguments and re.fullmatch(self.programs, arguments[0]):
                 command = arguments
             elif _SHELL.fullmatch(program) and arguments and arguments[0] in shell.files:
-                command, place = shell.run(shell.files[arguments[0]], arguments[0], arguments[1:]), arguments[0]
+                command, place = shell.command_of(shell.files[arguments[0]], arguments[0], arguments[1:]), arguments[0]
             elif _SHEBANG.match(shell.files.get(program, "")):
-                command, place = shell.run(shell.files[program], program, arguments), program
+                command, place = shell.command_of(shell.files[program], program, arguments), program
             elif program in shell.files or _SHELL.fullmatch(program) or name in ("su", "runuser", "sudo"):
                 command = [UNKNOWN]
         return command or [UNKNOWN], place

@@ -7,7 +7,7 @@ WARNING, ERROR) to the newest. Everything also passes through `logger` to syslog
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
 import pandas as pd
@@ -17,6 +17,7 @@ from runbook.remote.hosts import Hosts, Output
 from runbook.remote.probes import values
 from runbook.remote.shell import quote
 from runbook.secrets import mask
+from runbook.services.common.directories import DaemonDirectories
 from runbook.services.common.known_failures import KnownFailure, find_failures
 from runbook.services.common.typed_table import whole_numbers
 from runbook.views.tables import Table
@@ -24,17 +25,25 @@ from runbook.views.tables import Table
 RECENT = "3 min ago"
 """How far back to search the log (`journalctl --since`) when a program does not run."""
 
+LogDirectory = str | DaemonDirectories
+"""A path, or the flag of a daemon that names it."""
 
-def links(hosts: Hosts, directory: str, program: str) -> Table:
+
+def _run(hosts: Hosts, directory: LogDirectory, script: Callable[[str], str]) -> dict[str, Output]:
+    return hosts.run(script(directory)) if isinstance(directory, str) else directory.run(hosts, script)
+
+
+def links(hosts: Hosts, directory: LogDirectory, program: str) -> Table:
     """Return a table of a program's log links on each host: the file that each points to, its size and last change."""
     rows: list[tuple[str, ...]] = []
-    for host, output in hosts.run(_LINKS.format(directory=quote(directory), program=quote(program))).items():
+    outputs = _run(hosts, directory, lambda path: _LINKS.format(directory=quote(path), program=quote(program)))
+    for host, output in outputs.items():
         files = [tuple(line.split(" ", 3)) for line in values(output.stdout, "link")]
         rows += [(host, *file) for file in files] or [(host, "", "", _reason(output), "")]
     frame = pd.DataFrame(rows, columns=["host", "link", "bytes", "last written (UTC)", "points to"])
     frame["bytes"] = whole_numbers(frame["bytes"])
     frame["last written (UTC)"] = frame["last written (UTC)"].str.replace("T", " ")
-    return Table(frame, f"{program}: logs in {directory}")
+    return Table(frame, f"{program}: logs in {directory if isinstance(directory, str) else 'its log_dir'}")
 
 
 _LINKS = """\
@@ -121,15 +130,17 @@ def find_milestones(lines: Iterable[str], milestones: Milestones) -> dict[str, s
     return reached
 
 
-def reached_milestones(hosts: Hosts, directory: str, program: str, milestones: Milestones) -> dict[str, Reached]:
+def reached_milestones(
+    hosts: Hosts, directory: LogDirectory, program: str, milestones: Milestones
+) -> dict[str, Reached]:
     """Return the milestones found in each host's current log, by host name."""
     return {
         host: Reached(find_milestones(output.stdout.splitlines(), milestones), "" if output.ok else _reason(output))
-        for host, output in hosts.run(milestones_probe(directory, program, milestones)).items()
+        for host, output in _run(hosts, directory, lambda path: milestones_probe(path, program, milestones)).items()
     }
 
 
-def milestones_table(hosts: Hosts, directory: str, program: str, milestones: Milestones) -> Table:
+def milestones_table(hosts: Hosts, directory: LogDirectory, program: str, milestones: Milestones) -> Table:
     """Return a table of the milestones found in each host's current log."""
     return draw_milestones(reached_milestones(hosts, directory, program, milestones), program, milestones)
 

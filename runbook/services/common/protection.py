@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from runbook.errors import ServiceError, StepFailed
-from runbook.remote.shell import facts, quote
+from runbook.remote.shell import facts
 from runbook.remote.step import Change, Step
 from runbook.secrets import Secret, SecretReference
 from runbook.services.common.flags import Flags, FlagSource
@@ -105,21 +105,14 @@ class AsksForCredentials(ReportOnlyStep):
         return f"credentials of {self.flags.unit}"
 
     def probe(self) -> str:
-        return f"unit=$(systemctl show -p MainPID {quote(self.flags.unit)} 2>/dev/null)\n{self.flags.probe}"
+        return self.flags.probe
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         flags = Flags.read(self.flags, state)
-        given = {item.name for item in (*flags.configured.values(), *flags.variables) if item.value not in _OFF}
-        given |= {*flags.manager, *re.findall(r"(\w+)=", flags.unit_environment)}
-        # A flag of the process counts only if the unit gives it again at the next start: its file may be gone.
-        command, environment = facts(state).get("script", ""), flags.environment or {}
-        given |= {
-            name
-            for name, word in (flags.running or {}).items()
-            if word.partition("=")[2] not in _OFF
-            and (f"--{name}" in command or f"{self.flags.prefix}{name.upper()}" in environment)
-        }
-        given |= {name.removeprefix(self.flags.prefix).lower() for name in given}
+        flags.require_known()
+        # What only the process has does not count: its file may be gone.
+        upcoming = (*flags.upcoming.values(), *flags.upcoming_variables.values())
+        given = {item.name for item in upcoming if item.value not in _OFF and not item.word.startswith("--no-")}
         if given.isdisjoint(self.names):
             raise StepFailed(
                 f"{self.parameter} is set, but {self.flags.unit} on this host would let anyone in",

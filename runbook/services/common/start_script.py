@@ -58,7 +58,7 @@ class Shell:
         self.exported |= variables.keys()
         self.places |= dict.fromkeys(variables, place)
 
-    def run(self, text: str, place: str, arguments: Sequence[str] = ()) -> list[str]:
+    def command_of(self, text: str, place: str, arguments: Sequence[str] = ()) -> list[str]:
         """Read a script as a new process would, and return its command."""
         self.variables, self.command, self._arguments = self.environment, [UNKNOWN], arguments
         self._exports_all = self._replaced = False

@@ -23,6 +23,8 @@ from runbook.remote.shell import facts, quote
 from runbook.remote.step import Change, Step
 from runbook.remote.targets import NOT_SELECTED
 from runbook.services.common import logs
+from runbook.services.common.fitting import fitting
+from runbook.services.common.flags import OwnUnit
 from runbook.services.common.host_data import host_data
 from runbook.services.common.sections import if_available, skipped, unavailable
 from runbook.services.marathon import checks, restore_guard, stalls, steps, temporary
@@ -36,6 +38,7 @@ from runbook.services.marathon.own_apps import NAMED, undeclared
 from runbook.services.marathon.recovery import CrashDrill, HostLosses, as_reviewed
 from runbook.services.marathon.tables import apps_table, tasks_of, tasks_table
 from runbook.services.mesos.checks import Registrations
+from runbook.services.mesos.host_names import host_names
 from runbook.services.versions.inventory import Inventory
 from runbook.services.versions.order import UpgradeOrder, review_route, upgrades_daemons
 from runbook.site import HostParameters, app_chapters
@@ -146,11 +149,16 @@ class MarathonChapter(ChapterWithApps):
             display(self.check(restore_guard.CLAIM, lambda: outcome, deadline=0))
 
     def _roll(self, upgrade: bool = False) -> ApplyResult:
+        source = steps.flag_source(self.site)
+        fit = fitting(source, self.members)
+        first = [OwnUnit(source)] if upgrade else []
         if self.mode is Mode.APPLY and (stalled := stalls.stalled_hosts(self.members)):
             # Not as a rolling change: while one of them is left, no restarted instance may find a leader.
-            self.members.only(*stalled).apply(self._start_steps, name="restart stalled instances")
+            self.members.only(*stalled).apply(
+                lambda host: fit(host, self._start_steps(host)), name="restart stalled instances"
+            )
         return self.members.rolling(
-            lambda host: self._start_steps(host, upgrade),
+            lambda host: fit(host, [*first, *self._start_steps(host, upgrade)]),
             deadline=UPLOAD_DEADLINE if upgrade else DEADLINE,
             before=self._may_start,
             until=lambda host: self._instances().is_back(host.name),
@@ -422,7 +430,7 @@ class MarathonChapter(ChapterWithApps):
 
     def _drill(self, name: str) -> CrashDrill | None:
         with Marathon.of(self.site) as marathon:
-            return CrashDrill.of(marathon.app(name), self.site.names)
+            return CrashDrill.of(marathon.app(name), host_names(self.site))
 
     def _crash_requests(self, drill: CrashDrill | None) -> list[GateRequest]:
         if drill is None or not self.hosts().targets.include(drill.host):
@@ -443,7 +451,7 @@ class MarathonChapter(ChapterWithApps):
                 emit(event="note", text=f"the drill of {app_id(name)} cannot be planned: {error.message}")
                 return
         for request in requests:
-            self.hosts().approval.foresee(request.name, request.question, request.evidence)
+            self.hosts().approval.expect(request)
 
     def _tasks(self, name: str) -> pd.DataFrame:
         try:

@@ -15,7 +15,7 @@ from __future__ import annotations
 import re
 import time
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, NamedTuple
 
 import pandas as pd
@@ -29,6 +29,7 @@ from runbook.remote.routes import route_note
 from runbook.secrets import mask
 from runbook.services.common.http import Endpoint, Timeouts
 from runbook.services.common.protection import without_digest
+from runbook.services.common.spellings import same_machines
 from runbook.services.common.zookeeper_session import read_children, session_of
 from runbook.services.marathon.apps import app_id
 from runbook.services.marathon.client import InstanceView, Marathon
@@ -39,6 +40,7 @@ from runbook.services.marathon.tables import Task, is_instance
 from runbook.services.mesos.checks import masters_of
 from runbook.services.mesos.client import State
 from runbook.services.mesos.election import address_of
+from runbook.services.mesos.host_names import host_names
 from runbook.services.mesos.tables import frameworks_table, tasks_table
 from runbook.site import HostParameters, Site
 from runbook.views.tables import Table
@@ -94,6 +96,19 @@ def _election(site: Site) -> tuple[str, tuple[MarathonMember, ...]]:
     return " or ".join(paths), ()
 
 
+def _as_asked(site: Site, views: Mapping[str, InstanceView], announced: str) -> str:
+    """Return the address at which the instance is asked that announces itself as `hostname:port`."""
+    known = [view.address for view in views.values()]
+    resolver = next((host for host in site.hosts if host.name in views and views[host.name].problem is None), None)
+    if announced in known or resolver is None:
+        return announced
+    name, _, port = announced.rpartition(":")
+    for address in known:
+        if address.endswith(f":{port}") and same_machines(resolver, "hostname", name, address.rpartition(":")[0]):
+            return address
+    return announced
+
+
 @dataclass(frozen=True)
 class Instances:
     """The state of all instances of a site at one moment.
@@ -118,6 +133,9 @@ class Instances:
             views = {view.name: view for view in marathon.views()}
         answered = any(view.problem is None for view in views.values())
         path, members = _election(site) if answered or ask_zookeeper else (cls.path, ())
+        members = tuple(replace(member, address=_as_asked(site, views, member.address)) for member in members)
+        for name, view in views.items():
+            views[name] = replace(view, leader=view.leader and _as_asked(site, views, view.leader))
         return cls(views, members, path, site.marathon.version)
 
     @property
@@ -299,6 +317,9 @@ def other_settings(site: Site, info: Mapping[str, Any]) -> list[str]:
         f"--{name} is {mask(str(current[section, name]))}, expected {mask(str(value))}"
         for (section, name), value in desired.items()
         if current[section, name] is not None and without_digest(str(current[section, name])) != str(value)
+        if not any(
+            same_machines(host, name, str(current[section, name]), str(value)) for host in site.having("marathon")
+        )
     ]
 
 
@@ -434,7 +455,8 @@ def answers(site: Site, name: str, text: str) -> CheckOutcome:
         app = marathon.find(name)
         if app is None:
             return CheckOutcome(False, f"there is no app {app_id(name)}", hint="deploy it", evaluated=False)
-        replies = [_reply(task, text, site.names) for task in app["tasks"] if is_instance(task)]
+        names = host_names(site)
+        replies = [_reply(task, text, names) for task in app["tasks"] if is_instance(task)]
         missing = len(replies) < app["instances"]
         findings = explain_app(marathon, name, lambda: slaves_of(site)) if missing else Findings(name, ())
     wrong = [place for place, reply in replies if not reply.matches]

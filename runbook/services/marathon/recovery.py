@@ -36,6 +36,7 @@ from runbook.services.marathon.apps import App, app_id, app_of_task, docker_of
 from runbook.services.marathon.tables import Task, is_instance, runs, seconds, task_place, task_state
 from runbook.services.mesos.checks import Registrations
 from runbook.services.mesos.client import State
+from runbook.services.mesos.host_names import host_names
 from runbook.services.mesos.tables import TERMINAL
 from runbook.site import Site
 from runbook.wording import plural
@@ -90,7 +91,7 @@ class CrashDrill:
         evidence = pd.DataFrame([(self.task["id"], self.host)], columns=["task", "host"])
         change = Change(f"kill the process of one task of {self.app['id']}", gate=KILL, evidence=evidence)
         change = guarded(change, site, AppTransition.killing(self.app, self.task["id"]))
-        return GateRequest(change.gate or KILL, change.consequence or change.summary, change.evidence)
+        return change.requests()[0]
 
     @staticmethod
     def request_before_deployment(name: str) -> GateRequest:
@@ -231,6 +232,8 @@ class HostLosses:
                 lost[host] = "it does not answer over SSH, though its slave is still registered"
         names = {address.rpartition(":")[0]: host for host, address in registrations.addresses.items()} | site.names
         tasks = list(tasks)
+        spelled = host_names(site, registrations.state)
+        names |= {task["host"]: spelled[task["host"]] for task in tasks if task["host"] in spelled}
         losses = _lost_tasks(registrations.state, names, list(apps), tasks, lost)
         return cls(lost, tuple(_with_replacements(losses, tasks)), names)
 

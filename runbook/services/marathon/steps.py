@@ -55,6 +55,8 @@ _VARIABLES_ONLY = (1, 5)
 """The first version whose package does not read `CONF`."""
 _WRITTEN = frozenset({"master", "zk", "hostname", "http_port"})
 """The flags that the runbook writes."""
+_NAMES, _WORD = "java|marathon", "mesosphere[.]marathon[.]Main|/usr/.*/marathon|.*/marathon[^/]*[.]jar"
+"""The name of Marathon's process, and one of its arguments."""
 _DIGESTS = {"master": "mesos.zk_digest", "zk": "marathon.zk_digest"}
 """The parameter with the credentials in the URL of each flag."""
 CREDENTIALS = ("http_credentials", "MESOSPHERE_HTTP_CREDENTIALS")
@@ -126,12 +128,17 @@ def flag_source(site: Site) -> FlagSource:
         directory=CONF if directory else "",
         defaults=(ENVIRONMENT, DEFAULTS) if directory else (DEFAULTS,),
         prefix="MARATHON_",
-        script="/marathon",
+        script="/usr/(local/|share/marathon/)?bin/marathon",
         own=_WRITTEN,
         own_variables=frozenset(f"{DEFAULTS}:{name}" for name in own),
         separate=directory,
         ignored="MARATHON_APP",
         variables_only=not directory,
+        names=_NAMES,
+        word=_WORD,
+        programs=".*/marathon[^/]*/bin/(start|marathon)",
+        options="" if directory else OPTIONS,
+        implied={"http_port": str(PORT)},
     )
 
 
@@ -145,7 +152,7 @@ def drift(site: Site) -> tuple[Step, ...]:
         PackagedUnit(PROGRAM, site.marathon.package, (restore_guard.DROP_IN,), allowed=site.marathon.allowed_drop_ins),
         ForeignFlags(flag_source(site), frozenset(site.marathon.allowed_flags)),
         DaemonPaths(PROGRAM, paths, directories=(CONF,) if reads_directory(site) else ()),
-        StrayDaemons(PROGRAM, "java|marathon", "mesosphere[.]marathon[.]Main|/usr/.*/marathon"),
+        StrayDaemons(PROGRAM, _NAMES, _WORD),
     )
 
 
@@ -207,6 +214,7 @@ def service(site: Site, host: HostParameters, hosts: Hosts | None = None) -> Mar
     return MarathonService(
         PROGRAM,
         guard=UpgradeOrder(site, "marathon", hosts, conditions),
+        has_guards=True,
         restart_if_newer=tuple(paths),
         package=site.marathon.package,
         allowed_drop_ins=site.marathon.allowed_drop_ins,

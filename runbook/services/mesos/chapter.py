@@ -11,7 +11,7 @@ from IPython.display import display
 
 from runbook.chapter import Chapter, section
 from runbook.concurrency import poll
-from runbook.errors import ApplyFailed, CheckFailed, RunbookError
+from runbook.errors import ApplyFailed, CheckFailed, RunbookError, StepFailed
 from runbook.findings import Findings
 from runbook.interactive import is_batch
 from runbook.remote.checks import CheckOutcome, CheckResult
@@ -22,12 +22,15 @@ from runbook.remote.shell import facts, quote
 from runbook.remote.step import Step
 from runbook.services.common import logs
 from runbook.services.common.daemon import AllowUnitStart
+from runbook.services.common.fitting import Fit, RefusedSettings, fitting
+from runbook.services.common.flags import Flags, OwnUnit
 from runbook.services.common.sections import check_selected, if_available, selected_for, unavailable
 from runbook.services.mesos import forecast, slaves, steps
 from runbook.services.mesos.checks import MasterEnsemble, Registrations, masters_complete, masters_of
 from runbook.services.mesos.diagnose import ELECTION, KNOWN, REGISTRATION
-from runbook.services.mesos.flags import DEFAULT_WORK_DIR, MASTER, SLAVE, program_of
+from runbook.services.mesos.flags import DEFAULT_WORK_DIR, MASTER, SLAVE, directories, flag_source, program_of
 from runbook.services.mesos.guards import MasterGuard
+from runbook.services.mesos.host_names import host_names
 from runbook.services.mesos.reset import EndLeftoverTasks
 from runbook.services.mesos.resources import readable
 from runbook.services.mesos.tables import metrics_table, resources_table, slaves_table
@@ -55,6 +58,10 @@ class MesosChapter(Chapter):
     def log_dir(self) -> str:
         """The log directory, which mesos-master and mesos-slave share."""
         return self.site.mesos.master.log_dir
+
+    @property
+    def _logs(self) -> logs.LogDirectory:
+        return directories(self.site, self.program, "log_dir")
 
     @property
     def log_name(self) -> str:
@@ -135,17 +142,24 @@ class MesosMasters(MesosChapter):
         If masters have already run with another quorum, the change needs the gate `change-quorum`. It fails if Mesos
         does not support it.
         """
-        return self.members.apply([steps.quorum(self.site)], name="quorum")
+        return self._write(lambda _: [steps.quorum(self.site)], "quorum")
 
     @section("2.2.4", "IP and hostname of each master")
     def identities(self) -> ApplyResult:
         """Set the ip and hostname of each master."""
-        return self.members.apply(lambda host: steps.identity(self.site, host), name="ip and hostname")
+        return self._write(lambda host: steps.identity(self.site, host), "ip and hostname")
 
     @section("2.2.5", "Port and directories")
     def settings(self) -> ApplyResult:
         """Set the port, the address of ZooKeeper, and the directories of the masters."""
-        return self.members.apply(steps.master_settings(self.site), name="settings")
+        return self._write(lambda _: steps.master_settings(self.site), "settings")
+
+    def _write(self, settings: Callable[[HostParameters], Sequence[Step]], name: str) -> ApplyResult:
+        fit = self._fitting()
+        return self.members.apply(lambda host: fit(host, settings(host)), name=name)
+
+    def _fitting(self) -> Fit:
+        return fitting(flag_source(MASTER), self.members)
 
     @section("2.2.6", "Start, one master at a time")
     def start(self) -> ApplyResult:
@@ -167,8 +181,9 @@ class MesosMasters(MesosChapter):
             ).leaderless
         except RunbookError as error:
             display(unavailable(self.mode, error))
+        fit = self._fitting()
         return self.members.rolling(
-            lambda host: self._start_steps(host, leaderless, upgrade),
+            lambda host: fit(host, self._start_steps(host, leaderless, upgrade)),
             until=lambda host: MasterEnsemble.ask(self.site).is_back(host.name),
             order=lambda hosts: MasterEnsemble.ask(self.site, self.members).order(hosts),
             name="service mesos-master start",
@@ -183,6 +198,7 @@ class MesosMasters(MesosChapter):
             order = UpgradeOrder(site, "mesos_master", self.members, can_spare)
             planned = (*steps.install(site, order), *configuration)
         return (
+            *([OwnUnit(flag_source(MASTER))] if upgrade else []),
             *planned,
             *steps.drift(site, MASTER),
             steps.flag_directory(MASTER),
@@ -194,7 +210,7 @@ class MesosMasters(MesosChapter):
     @section("2.2.7 files", "Log files")
     def log_files(self) -> Table:
         """Return the files to which mesos-master.INFO, WARNING and ERROR link."""
-        return logs.links(self.members, self.log_dir, self.program)
+        return logs.links(self.members, self._logs, self.program)
 
     @section("2.2.7", "One log file per program")
     def syslog(self) -> ApplyResult:
@@ -229,7 +245,7 @@ class MesosMasters(MesosChapter):
         return self.check("the log of every master shows the election", self._election, deadline=150.0)
 
     def _election(self) -> CheckOutcome:
-        reached = logs.reached_milestones(self.members, self.log_dir, self.program, ELECTION)
+        reached = logs.reached_milestones(self.members, self._logs, self.program, ELECTION)
         named = {host: log.details.get("names the leader") for host, log in reached.items()}
         problems = []
         # In later versions of Mesos, the elected master does not name itself.
@@ -337,12 +353,12 @@ class MesosSlaves(MesosChapter):
     @section("3.2 files", "Log files")
     def log_files(self) -> Table:
         """Return the files to which mesos-slave.INFO, WARNING and ERROR link."""
-        return logs.links(self.members, self.log_dir, self.log_name)
+        return logs.links(self.members, self._logs, self.log_name)
 
     @section("3.2 log", "Log lines of the registration")
     def registration_lines(self) -> Table:
         """Return the log lines about the registration that the document shows, from the current log of each slave."""
-        return logs.milestones_table(self.members, self.log_dir, self.log_name, REGISTRATION)
+        return logs.milestones_table(self.members, self._logs, self.log_name, REGISTRATION)
 
     @section("3.3 leftovers", "Executors of earlier slaves")
     def leftovers(self) -> ApplyResult:
@@ -350,8 +366,17 @@ class MesosSlaves(MesosChapter):
 
         Mesos no longer manages them. Ending them needs the gate `reset-slave-metadata`.
         """
-        work_dirs = tuple(dict.fromkeys((self.site.mesos.slave.work_dir, DEFAULT_WORK_DIR)))
-        return self.members.apply([EndLeftoverTasks(work_dirs)], name="executors of earlier slaves")
+        work_dir = directories(self.site, SLAVE, "work_dir")
+        flags = Flags.ask(work_dir.source, self.members)
+
+        def end(host: HostParameters) -> list[Step]:
+            try:
+                work_dirs = (*work_dir.of(flags[host.name]), self.site.mesos.slave.work_dir, DEFAULT_WORK_DIR)
+            except StepFailed as error:
+                return [RefusedSettings(SLAVE, error.message, error.hint or "")]
+            return [EndLeftoverTasks(tuple(dict.fromkeys(work_dirs)))]
+
+        return self.members.apply(end, name="executors of earlier slaves")
 
     @section("3.3", "Resources that the slaves offer")
     def offers(self) -> CheckResult:
@@ -374,9 +399,10 @@ class MesosSlaves(MesosChapter):
     def usage(self) -> Usage:
         """Return a chart of the used and free resources of the slaves, readable for a few slaves or a thousand."""
         with masters_of(self.site) as masters:
-            names = {host.address: host.name for host in self.members}
             try:
-                return Usage(slaves_table(masters.state()).replace({"host": names}))
+                state = masters.state()
+                names, table = host_names(self.site, state), slaves_table(state)
+                return Usage(table.assign(host=[names.get(host, host) for host in table["host"]]))
             except RunbookError:
                 if self.mode is Mode.APPLY:
                     raise

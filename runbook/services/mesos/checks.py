@@ -13,7 +13,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from functools import cached_property
+from functools import cached_property, partial
 from typing import Any
 
 import humanize
@@ -26,12 +26,12 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.presence import Presence, presence_of
 from runbook.remote.shell import facts, quote
 from runbook.services.common import logs
-from runbook.services.common.addresses import ip_of
+from runbook.services.common.addresses import ip_of, ips_of
 from runbook.services.common.typed_table import shared_frame
 from runbook.services.common.zookeeper_session import session_of
 from runbook.services.mesos.client import Masters, MesosMaster, State
 from runbook.services.mesos.election import Election, MasterView, address_of, judge_masters, read_election
-from runbook.services.mesos.flags import MASTER, flag_differences, master_flags
+from runbook.services.mesos.flags import MASTER, directories, flag_differences, flag_source, master_flags
 from runbook.services.mesos.tables import slaves_table
 from runbook.site import HostParameters, Role, Site
 from runbook.views.tables import Table
@@ -54,10 +54,10 @@ def masters_of(site: Site) -> Masters:
     return Masters(MesosMaster.of(site, host) for host in site.having("mesos_master"))
 
 
-def master_probe(site: Site) -> str:
-    """Return the sh text that prints the process of a master (`MainPID=0` for none), and whether it has a log."""
-    log = quote(f"{site.mesos.master.work_dir}/replicated_log")
-    return f"systemctl show -p MainPID {MASTER} || exit 1\n[ ! -d {log} ] || echo log=yes\n"
+def master_probe(site: Site, work_dir: str = "") -> str:
+    """Return the sh text that prints the flags of a master, and whether it has a log in `work_dir`."""
+    log = quote(f"{work_dir or site.mesos.master.work_dir}/replicated_log")
+    return f"{flag_source(MASTER).probe}[ ! -d {log} ] || echo log=yes\n"
 
 
 def catching_up(site: Site, hosts: Hosts) -> frozenset[str]:
@@ -67,7 +67,8 @@ def catching_up(site: Site, hosts: Hosts) -> frozenset[str]:
     A host whose log cannot be read is returned too. One without a log, or without such a line in it, is not: these
     lines are from the start of the master, and the log may have been replaced since.
     """
-    outputs = hosts.run(logs.milestones_probe(site.mesos.master.log_dir, MASTER, REPLICA), 20.0)
+    probe = partial(logs.milestones_probe, program=MASTER, milestones=REPLICA)
+    outputs = directories(site, MASTER, "log_dir").run(hosts, probe, 20.0)
     last = {host: output.stdout.rstrip().rpartition("\n")[2] for host, output in outputs.items()}
     unread = {host for host, output in outputs.items() if not output.ok and output.status != logs.NO_LOG}
     return frozenset(unread | {host for host, line in last.items() if REPLICA["copies"].search(line)})
@@ -78,9 +79,14 @@ def is_one_step(before: int, after: int) -> bool:
     return abs(before - after) == 1 and 1 not in (before, after)
 
 
+def _detected(host: HostParameters) -> dict[str, str]:
+    """Return the flags that a master may find by itself. That it announces the right address is checked apart."""
+    return {"ip": ip_of(host), "hostname": host.address}
+
+
 def _addresses(site: Site, role: Role, port: int) -> dict[str, str]:
     """Return the `ip:port` that the daemon of each host with `role` announces, by host name."""
-    return {host.name: f"{ip_of(host)}:{port}" for host in site.having(role)}
+    return {name: f"{ip}:{port}" for name, ip in ips_of(site.having(role)).items()}
 
 
 @dataclass(frozen=True)
@@ -114,14 +120,15 @@ class MasterEnsemble:
         members = {host.name: host for host in (*site.having("mesos_master"), *also)}
         if also:
             members |= {host.name: host for host in site.hosts if ip_of(host) in map(_ip, election.replicas)}
-        addresses = {name: f"{ip_of(host)}:{site.mesos.master.port}" for name, host in members.items()}
+        addresses = {name: f"{ip}:{site.mesos.master.port}" for name, ip in ips_of(members.values()).items()}
         with Masters(MesosMaster.of(site, host) for host in members.values()) as masters:
             ensemble = cls(masters.views(), election, addresses, site.quorum)
         if hosts is None:
             return ensemble
-        outputs = hosts.only(*(ensemble.views.keys() - ensemble.answering.keys())).run(master_probe(site), 20.0)
+        silent = hosts.only(*(ensemble.views.keys() - ensemble.answering.keys()))
+        outputs = directories(site, MASTER, "work_dir").run_probe(silent, partial(master_probe, site), 20.0)
         shown = {host: facts(output.stdout) for host, output in outputs.items() if output.ok}
-        processes = {host: state["MainPID"] != "0" for host, state in shown.items() if "MainPID" in state}
+        processes = {host: "launch_pid" in state for host, state in shown.items()}
         return replace(
             ensemble, processes=processes, with_log=frozenset(host for host in shown if "log" in shown[host])
         )
@@ -393,7 +400,7 @@ def masters_complete(site: Site, selected: Sequence[HostParameters] | None = Non
             f"{host.name}: {difference}"
             for host, master in zip(site.having("mesos_master"), masters.masters, strict=True)
             if selected is None or host in selected
-            for difference in flag_differences(master_flags(site, host), master.flags())
+            for difference in flag_differences(master_flags(site, host), {**_detected(host), **master.flags()}, host)
         ]
     if not differences:
         return outcome

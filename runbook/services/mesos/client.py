@@ -21,7 +21,7 @@ from typing import Any
 from urllib.parse import urljoin, urlsplit
 
 from runbook.concurrency import run_concurrently
-from runbook.errors import NoLeader, NotReady, RunbookError, ServiceError, UnexpectedAnswer
+from runbook.errors import NoLeader, NotReady, RunbookError, ServiceError, TunnelFailed, UnexpectedAnswer
 from runbook.remote import routes
 from runbook.services.common.http import Answer, HttpClient, Timeouts
 from runbook.services.common.protection import OPEN, Protection
@@ -204,9 +204,10 @@ class Masters(HttpClient):
     def leader(self) -> MesosMaster:
         """Return a client for the leading master, which may be outside `masters` if a redirect points there.
 
-        If no master leads, raises `NoLeader` with the answer of each master.
+        If no master leads, raises `NoLeader` with the answer of each master; `TunnelFailed` if one had no route.
         """
         answers = []
+        unrouted: TunnelFailed | None = None
         for master in self.masters:
             try:
                 if master.leads():
@@ -220,6 +221,9 @@ class Masters(HttpClient):
                 answers.append(f"{master.name} names {address}, which does not lead")
             except ServiceError as error:
                 answers.append(f"{master.name}: {error.message}")
+                unrouted = error if isinstance(error, TunnelFailed) else unrouted
+        if unrouted:
+            raise type(unrouted)(f"the leading master is unknown: {'; '.join(answers)}", unrouted.hint)
         raise NoLeader(f"no master leads: {'; '.join(answers) or 'the site has none'}", _WAIT_FOR_LEADER)
 
     def state(self) -> State:

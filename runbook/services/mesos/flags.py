@@ -17,8 +17,10 @@ from runbook.remote.shell import facts, quote
 from runbook.remote.step import Change, Step
 from runbook.secrets import mask_arguments
 from runbook.services.common.addresses import ip_of
+from runbook.services.common.directories import DaemonDirectories
 from runbook.services.common.flags import FlagSource
 from runbook.services.common.protection import without_digest
+from runbook.services.common.spellings import same_machines
 from runbook.services.mesos.resources import parse_attributes, parse_resources, show
 from runbook.site import HostParameters, Site
 from runbook.steps import Absent, File
@@ -30,6 +32,14 @@ SLAVE = "mesos-slave"
 
 DEFAULT_WORK_DIR = "/tmp/mesos"
 """The work_dir of a slave of Mesos 0.28 that runs without `--work_dir`."""
+
+_SLAVE_DEFAULTS = {  # src/slave/flags.cpp and constants.cpp of 0.28.0
+    "port": "5051",
+    "work_dir": DEFAULT_WORK_DIR,
+    "containerizers": "mesos",
+    "executor_registration_timeout": "1mins",
+    "resources": "ports:[31000-32000]",
+}
 
 PROTECTING = ("authenticate_http_readwrite", "authenticate_http_readonly", "authenticate_http")
 """The flags that make a daemon ask HTTP clients for credentials: from 1.0 on, and the one of 0.28."""
@@ -71,7 +81,18 @@ def flag_source(program: str, site: Site | None = None) -> FlagSource:
         own=frozenset(flags),
         own_variables=frozenset(own_variables | {"/etc/default/mesos:LOGS"}),
         shipped={"/etc/default/mesos:ULIMIT": "-n 16384" if by_apache else "-n 8192"},
+        names=MASTER if program == MASTER else "mesos-(slave|agent)",
+        programs=".*/sbin/mesos-(master|slave|agent)",
+        implied={"port": "5050"} if program == MASTER else _SLAVE_DEFAULTS,
+        same=same_value,
     )
+
+
+def directories(site: Site, program: str, *flags: str) -> DaemonDirectories:
+    """Return the directories that these flags of a program name on each host: `work_dir`, `log_dir`, or both."""
+    parameters = site.mesos.master if program == MASTER else site.mesos.slave
+    expected = {"work_dir": parameters.work_dir, "log_dir": site.mesos.master.log_dir}
+    return DaemonDirectories(flag_source(program, site), {name: expected[name] for name in flags})
 
 
 # desired flags
@@ -146,7 +167,9 @@ def same_value(flag: str, value: str | None, other: str | None) -> bool:
     value, other = without_digest(value or ""), without_digest(other or "")  # the steps on the host compare digests
     try:
         if flag == "resources":
-            return parse_resources(value) == parse_resources(other)
+            return parse_resources(_with_ports(value)) == parse_resources(_with_ports(other))
+        if flag in ("work_dir", "log_dir"):
+            return value.strip().rstrip("/") == other.strip().rstrip("/")
         if flag == "attributes":
             return parse_attributes(value) == parse_attributes(other)
     except ValueError:
@@ -154,17 +177,26 @@ def same_value(flag: str, value: str | None, other: str | None) -> bool:
     return value.split() == other.split()
 
 
-def flag_differences(desired: Mapping[str, str], running: Mapping[str, str]) -> list[str]:
+def _with_ports(resources: str) -> str:
+    """Add the ports that Mesos offers if the flag names none."""
+    return resources if "ports" in resources else f"{resources};{_SLAVE_DEFAULTS['resources']}".lstrip(";")
+
+
+def flag_differences(
+    desired: Mapping[str, str], running: Mapping[str, str], host: HostParameters | None = None
+) -> list[str]:
     """Return a message for each desired flag that is missing or has a different value in a running daemon.
 
     `running`: the flags that the daemon reports over HTTP. This also finds a daemon that was started by hand, which the
-    steps on its host do not examine.
+    steps on its host do not examine. `host`: its host, which resolves other spellings of the same machines.
     """
     return [
         f"--{name} is {mask_arguments(running[name]) if name in running else 'not set'}, "
         f"expected {mask_arguments(value)}"
         for name, value in desired.items()
-        if name not in running or not same_value(name, value, running[name])
+        if not same_value(name, value, running.get(name))
+        if not running.get(name, "").startswith("file://")  # the steps on the host read that file
+        if not (host and same_machines(host, name, running.get(name, ""), value))
     ]
 
 

@@ -15,23 +15,25 @@ its log.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
+from functools import partial
 
 import pandas as pd
 
 from runbook.concurrency import run_concurrently
-from runbook.errors import RunbookError
+from runbook.errors import RunbookError, StepFailed
 from runbook.remote.hosts import Hosts, Output
-from runbook.remote.probes import values
 from runbook.remote.shell import Facts, decoded, facts, quote
 from runbook.remote.step import Step, state_path
+from runbook.services.common.fitting import RefusedSettings, desired_flags, fitted, seen_from
+from runbook.services.common.flags import Flags
 from runbook.services.common.logs import as_extended
 from runbook.services.common.versions import version_numbers
 from runbook.services.mesos.checks import Registrations
 from runbook.services.mesos.client import MesosSlave, State
 from runbook.services.mesos.configuration import daemon, slave_settings
 from runbook.services.mesos.diagnose import DESTROYED, UNIFIED_CGROUP
-from runbook.services.mesos.flags import DEFAULT_WORK_DIR, LISTS, SLAVE, same_value, slave_flags
+from runbook.services.mesos.flags import DEFAULT_WORK_DIR, SLAVE, directories, flag_source, same_value
 from runbook.services.mesos.reset import PROBE_EXECUTORS, describe_loss, running_executors
 from runbook.services.mesos.slave_info import Incompatibility, Machine, SlaveInfo, incompatibilities
 from runbook.services.mesos.slave_tasks import SlaveTask, live_tasks
@@ -40,6 +42,9 @@ from runbook.views.tables import Table
 
 ID_SURVIVES_BOOT = (1, 4)
 """The first Mesos version in which a slave keeps its id, and compares its settings, after a reboot of its host."""
+
+_REGISTERED = ("hostname", "port", "resources", "attributes", "default_role")
+"""The flags that make up a registration."""
 
 ENDED_TASKS = state_path("slave-restart")
 """The file on a host that lists the tasks which a restart of its slave ended, until a restart keeps all its tasks."""
@@ -56,6 +61,8 @@ class Forecast:
     forecast. `live`: the same tasks as data. `unified_cgroup`: whether its kernel has the cgroup line `0::`, and
     its Mesos is one that then ends Docker tasks.
     `has_destroyed`: whether the last start of the slave ended a task. `executors`: what the host shows to be running.
+    `flags`: its flags, if they were read. `unit_ends_tasks`: whether systemd would end executors together with the
+    slave, because they are in the cgroup of its unit (KillMode in systemd.kill(5)).
     """
 
     host: str
@@ -71,6 +78,8 @@ class Forecast:
     unified_cgroup: bool = False
     has_destroyed: bool = False
     executors: tuple[str, ...] = ()
+    flags: Flags | None = field(default=None, compare=False, repr=False)
+    unit_ends_tasks: bool = False
 
     @property
     def abandons_tasks(self) -> bool:
@@ -82,7 +91,7 @@ class Forecast:
         return tuple(
             task
             for task in self.live
-            if destructive or not task.checkpointed or (self.unified_cgroup and task.in_docker)
+            if destructive or self.unit_ends_tasks or not task.checkpointed or (self.unified_cgroup and task.in_docker)
         )
 
     def interruption(self, destructive: bool = False) -> str:
@@ -93,6 +102,8 @@ class Forecast:
         tasks = "; ".join(map(str, self.endangered(destructive)))
         if destructive:
             return tasks and f"the restart of a slave has ended tasks on this cluster, and may end: {tasks}"
+        if self.unit_ends_tasks:
+            return tasks and f"its unit lacks KillMode=process, so the restart may end: {tasks}"
         if self.unified_cgroup and any(task.in_docker for task in self.live):
             return f"{UNIFIED_CGROUP}; this start may end: {tasks}"
         return tasks and f"the restart ends the tasks of frameworks without checkpointing: {tasks}"
@@ -153,11 +164,15 @@ def forecasts(site: Site, hosts: Hosts) -> dict[str, Forecast]:
     leader = Registrations.ask(site).state
     live = {} if leader is None else live_tasks(leader)
     tasks = _described(live)
-    outputs = hosts.run(probe_of(site))
-    running = [host for host in hosts if facts(outputs[host.name].stdout).get("ActiveState") == "active"]
+    outputs = directories(site, SLAVE, "work_dir", "log_dir").run_probe(hosts, partial(probe_of, site))
+    running = [host for host in hosts if _runs(facts(outputs[host.name].stdout))]
     states = slave_states(site, running)
     made = (forecast_host(site, host, outputs[host.name], states.get(host.name), tasks) for host in hosts)
     return {forecast.host: replace(forecast, live=live.get(forecast.slave_id, ())) for forecast in made}
+
+
+def _runs(current: Facts) -> bool:
+    return current.get("ActiveState") == "active" or "launch_pid" in current
 
 
 def slave_states(site: Site, hosts: Sequence[HostParameters]) -> dict[str, State]:
@@ -190,8 +205,8 @@ def _service(site: Site, host: HostParameters) -> Step:
     return daemon(site, SLAVE, slave_settings(site, host, docker=True))
 
 
-def probe_of(site: Site) -> str:
-    """Return the sh text that prints what `forecast_host` reads, the same for every host of a site."""
+def probe_of(site: Site, work_dir: str = "", log_dir: str = "") -> str:
+    """Return the sh text that prints what `forecast_host` reads. The directories default to the parameters."""
     program = site.mesos.slave_program
     directory = quote(f"/etc/{program}")
     # the probe of the service does not depend on the host
@@ -200,9 +215,9 @@ def probe_of(site: Site) -> str:
         directory=directory,
         unit=SLAVE,
         program=program,
-        default=DEFAULT_WORK_DIR,
+        work_dir=quote(work_dir or site.mesos.slave.work_dir),
         machine=Machine.probe('"$w"'),
-        log=quote(f"{site.mesos.master.log_dir}/{program}.INFO"),
+        log=quote(f"{log_dir or site.mesos.master.log_dir}/{program}.INFO"),
         destroyed=quote(as_extended(DESTROYED.pattern)),
         ended=quote(ENDED_TASKS),
     )
@@ -210,10 +225,7 @@ def probe_of(site: Site) -> str:
 
 
 _PROBE = """\
-flags=$(tr '\\0' '\\n' 2>/dev/null < "/proc/${{pid:-0}}/cmdline")
-w=$(printf '%s\\n' "$flags" | sed -n 's/^--work_dir=//p')
-[ -n "$w" ] || w=$(cat {directory}/work_dir 2>/dev/null)
-[ -n "$w" ] || w={default}
+w={work_dir}
 echo "work_dir=$w"
 link=$w/meta/slaves/latest
 latest=$(readlink "$link" 2>/dev/null)
@@ -223,13 +235,8 @@ echo "booted=$(cat "$w/meta/boot_id" 2>/dev/null)"
 [ -z "$latest" ] || echo "registered_at=$(stat -c %.Y "$link")"
 touched=$(stat -c %.Y {directory} {directory}/* {directory}/*/* 2>/dev/null | sort -n | tail -n 1)
 echo "touched_at=${{touched:-0}}"
-for f in {directory}/*; do
-  if [ -f "$f" ]; then echo "flag=${{f##*/}} $(base64 < "$f" | tr -d '\\n')"; fi
-  if [ -d "$f" ]; then
-    for e in "$f"/*; do
-      if [ -f "$e" ] && [ -s "$e" ]; then echo "entry=${{f##*/}} ${{e##*/}} $(base64 < "$e" | tr -d '\\n')"; fi
-    done
-  fi
+for f in $(grep -lF /{unit}.service /proc/[0-9]*/cgroup 2>/dev/null); do
+  if grep -qsz '^MESOS_SLAVE_ID=' "${{f%/*}}/environ"; then echo executor_in_unit=yes; break; fi
 done
 command -v docker >/dev/null 2>&1 && echo docker=yes
 grep -qs '^0::' /proc/self/cgroup && echo unified_cgroup=yes
@@ -259,22 +266,42 @@ def forecast_host(
     """
     if not output.ok:
         return Forecast(host.name, problem=output.failure())
+    flags = Flags.read(flag_source(SLAVE, site), output.stdout)
+    try:
+        return _forecast(site, host, output, state, tasks, flags)
+    except StepFailed as error:
+        return Forecast(host.name, docker="docker" in facts(output.stdout), problem=error.message, flags=flags)
+
+
+def _forecast(
+    site: Site,
+    host: HostParameters,
+    output: Output,
+    state: State | None,
+    tasks: Mapping[str, tuple[str, ...]] | None,
+    read: Flags,
+) -> Forecast:
     current = facts(output.stdout)
     docker, work_dir = "docker" in current, current["work_dir"]
-    files, joined = _files(output.stdout)
-    desired = slave_flags(site, host, docker=docker)
-    flags = {name: text for name, text in {**files, **desired}.items() if text is not None}
-    restarts = (
-        current.get("LoadState") != "loaded"
-        or any(
-            not same_value(name, files[name], text) if name in joined else files.get(name) != text
-            for name, text in desired.items()
-        )
-        or _service(site, host).plan(output.stdout) is not None
-    )
+    if directories(site, SLAVE, "work_dir").of(read) != (work_dir,):
+        raise StepFailed(f"{SLAVE} does not use {work_dir}, where its registration was looked for")
     slave_id = current["latest"]
     if current["booted"] != current["boot"] and version_numbers(site.mesos.version) < ID_SURVIVES_BOOT:
         slave_id = ""  # after a reboot it registers under a new id in any case
+    machine = Machine.parse(current["machine"])
+    stored, known_from = _registration(current, read, machine, slave_id, state) if slave_id else (None, "")
+    read = seen_from(host, read, stored.hostname if stored else None)
+    files = {name: flag.value for name, flag in read.upcoming.items()}
+    settings = fitted(slave_settings(site, host, docker=docker), read)
+    # With refused settings nothing is written, but a drain may still start the slave as it is.
+    is_refused = any(isinstance(step, RefusedSettings) for step in settings)
+    desired = desired_flags(settings, read.source)
+    flags = {name: text for name, text in {**files, **desired}.items() if text is not None}
+    is_written = any(files.get(name) != text for name, text in desired.items())
+    restarts = current.get("LoadState") != "loaded" and not read.elsewhere
+    if not restarts and not is_refused:
+        change = _service(site, host).plan(output.stdout)
+        restarts = is_written or (change is not None and not change.kept)
     if not slave_id:
         # A slave whose work_dir was cleared still runs under its id, and loses its tasks when it restarts.
         running_as = state.get("id") if state is not None and not current["latest"] else None
@@ -282,14 +309,15 @@ def forecast_host(
         executors = running_executors(output.stdout)
         if executors and not lost:  # the slave is stopped or does not answer, but its executors outlive it
             lost = None
-        return Forecast(host.name, "", restarts, work_dir=work_dir, docker=docker, tasks=lost, executors=executors)
+        return Forecast(
+            host.name, "", restarts, work_dir=work_dir, docker=docker, tasks=lost, executors=executors, flags=read
+        )
     lost = None if tasks is None else tasks.get(slave_id)  # a slave that is not listed may still run tasks
-    machine = Machine.parse(current["machine"])
-    stored, known_from = _registration(current, files, machine, slave_id, state)
     differences = incompatibilities(stored, SlaveInfo.desired(flags, machine)) if stored is not None else []
-    if work_dir != site.mesos.slave.work_dir:
+    next_work_dir = flags.get("work_dir", DEFAULT_WORK_DIR)
+    if not same_value("work_dir", work_dir, next_work_dir):
         # in another work_dir a slave finds no registration and registers under a new id: its tasks are lost too
-        differences.insert(0, Incompatibility("work_dir", work_dir, site.mesos.slave.work_dir))
+        differences.insert(0, Incompatibility("work_dir", work_dir, next_work_dir))
     return Forecast(
         host.name,
         slave_id,
@@ -302,7 +330,14 @@ def forecast_host(
         unified_cgroup="unified_cgroup" in current and _misreads_cgroups(site),
         has_destroyed="destroyed" in current,
         executors=running_executors(output.stdout, slave_id),
+        flags=read,
+        unit_ends_tasks="executor_in_unit" in current and _kills_cgroup(read),
     )
+
+
+def _kills_cgroup(flags: Flags) -> bool:
+    start = flags.launch.next_start
+    return start is not None and start.kill_mode in ("control-group", "mixed")
 
 
 def _misreads_cgroups(site: Site) -> bool:
@@ -310,19 +345,8 @@ def _misreads_cgroups(site: Site) -> bool:
     return version_numbers(site.mesos.version) < (1,) and not site.mesos.slave.allow_cgroup_v2
 
 
-def _files(output: str) -> tuple[dict[str, str], set[str]]:
-    """Return the flags in the slave's files, and the names of those that are joined from a directory of files."""
-    files = {name: decoded(text).strip() for name, text in (line.split(" ", 1) for line in values(output, "flag"))}
-    entries: dict[str, list[str]] = {}
-    for line in values(output, "entry"):
-        name, entry, text = line.split(" ", 2)
-        if name in LISTS:
-            entries.setdefault(name, []).append(f"{entry}:{decoded(text).strip()}")
-    return files | {name: ";".join(parts) for name, parts in entries.items()}, set(entries)
-
-
 def _registration(
-    current: Facts, files: Mapping[str, str], machine: Machine, slave_id: str, state: State | None
+    current: Facts, flags: Flags, machine: Machine, slave_id: str, state: State | None
 ) -> tuple[SlaveInfo | None, str]:
     """Return the settings with which a slave registered, and their source; `(None, "")` if they are unknown."""
     if state is not None and state.get("id") == slave_id:
@@ -330,6 +354,9 @@ def _registration(
     refusal = SlaveInfo.of_log(decoded(current.get("refusal", "")))
     if refusal is not None and refusal[0].id == slave_id:
         return refusal[0], "its refusal to start"
-    if float(current["touched_at"]) < float(current["registered_at"]):
+    places = {flag.source.rpartition(" in ")[2] for flag in flags.upcoming.values() if flag.name in _REGISTERED}
+    changes = (current["touched_at"], *(flags.launch.changed.get(place, 0.0) for place in places))
+    files = {name: flag.value for name, flag in flags.upcoming.items()}
+    if max(map(float, changes)) < float(current["registered_at"]):
         return replace(SlaveInfo.desired(files, machine), id=slave_id), "its files, older than its registration"
     return None, ""

@@ -11,8 +11,9 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.step import Change, Step
 from runbook.services.common.configured import connected, in_place
 from runbook.services.common.deployments import before_interruption
+from runbook.services.common.fitting import RefusedSettings, fitting
 from runbook.services.mesos.checks import MasterEnsemble, catching_up
-from runbook.services.mesos.flags import MASTER, SLAVE
+from runbook.services.mesos.flags import MASTER, SLAVE, flag_source
 from runbook.services.mesos.forecast import Forecast, forecasts
 from runbook.services.mesos.reset import RESET, describe_loss, latest_path
 from runbook.site import HostParameters, Site
@@ -27,11 +28,17 @@ _ASK_FOR_RESET = "touch /etc/{}/hostname there, and apply section 3.2, which the
 
 
 def _configured(
-    site: Site, hosts: Hosts | None, host: str, settings: Sequence[Step], change: Change, sections: str
+    site: Site, hosts: Hosts | None, host: str, settings: Sequence[Step], change: Change, program: str
 ) -> CheckOutcome:
     """Check the `settings` of a daemon, except those that are written before `change` is made."""
-    others = [step for step in settings if not step.touches <= pending_paths(change)]
+    sections = "sections 2.2.3 to 2.2.5" if program == MASTER else "section 3.2"
     with connected(site, hosts) as reachable:
+        member = next(member for member in site.hosts if member.name == host)
+        needed = fitting(flag_source(program, site), reachable.only(host))(member, settings)
+        for step in needed:
+            if isinstance(step, RefusedSettings):
+                return CheckOutcome(False, step.message, hint=step.hint, final=True)
+        others = [step for step in needed if not step.touches <= pending_paths(change)]
         return in_place(reachable, host, others, f"apply {sections} first")
 
 
@@ -67,7 +74,7 @@ class MasterGuard:
         member = next((member for member in self.site.having("mesos_master") if member.name == host), None)
         if member is None:
             return CheckOutcome(False, f"{host} does not have the role mesos_master", final=True)
-        return _configured(self.site, self.hosts, host, self.settings(member), change, "sections 2.2.3 to 2.2.5")
+        return _configured(self.site, self.hosts, host, self.settings(member), change, MASTER)
 
     def _can_spare(self, host: str) -> CheckOutcome:
         with connected(self.site, self.hosts) as hosts:
@@ -109,7 +116,7 @@ class SlaveGuard:
     def __call__(self, host: str, change: Change) -> Sequence[Precondition]:
         if not starts(change):
             return ()
-        has_settings = partial(_configured, self.site, self.hosts, host, self.settings, change, "section 3.2")
+        has_settings = partial(_configured, self.site, self.hosts, host, self.settings, change, SLAVE)
         return (
             Precondition(f"{SLAVE} on {host} has its settings", has_settings),
             led(self.site),
@@ -128,10 +135,10 @@ class SlaveGuard:
                 return CheckOutcome(True, "its registration is removed first")
             text = f"Mesos refuses {'; '.join(map(str, forecast.differences))}"
             return CheckOutcome(False, text, hint=ask_for_reset, final=True)
-        if forecast.abandons_tasks and change.gate != RESET:
+        if forecast.abandons_tasks and RESET not in change.gates:
             text = f"{latest_path(forecast.work_dir)} is missing: {describe_loss(forecast.tasks, forecast.executors)}"
             return CheckOutcome(False, text, hint=ask_for_reset, final=True)
-        if forecast.interruption() and change.gate not in (INTERRUPT, RESET):
+        if forecast.interruption() and {INTERRUPT, RESET}.isdisjoint(change.gates):
             hint = "apply section 3.2, which asks whether these tasks may end"
             return CheckOutcome(False, forecast.interruption(), hint=hint, final=True)
         if self.observe is not None:

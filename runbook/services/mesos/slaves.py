@@ -4,23 +4,27 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
 
 import pandas as pd
 
 from runbook._released import released_names
-from runbook.remote.checks import CheckOutcome, Precondition
+from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult
 from runbook.remote.step import Step
 from runbook.services.common import logs
+from runbook.services.common.addresses import ip_of
 from runbook.services.common.daemon import AllowUnitStart
+from runbook.services.common.fitting import RefusedSettings, fitted
+from runbook.services.common.flags import OwnUnit
 from runbook.services.common.versions import version_numbers
 from runbook.services.mesos import guards, steps
 from runbook.services.mesos.checks import Registrations
 from runbook.services.mesos.client import State
 from runbook.services.mesos.diagnose import DESTROYED, REGISTRATION, slave_warnings
-from runbook.services.mesos.flags import SLAVE, flag_differences, running_slave_flags, runs_docker
+from runbook.services.mesos.flags import SLAVE, directories, flag_differences, running_slave_flags, runs_docker
 from runbook.services.mesos.forecast import ENDED_TASKS, Forecast, forecasts, slave_states
 from runbook.services.mesos.guards import INTERRUPT
 from runbook.services.mesos.packaging import SlavePackaging
@@ -48,7 +52,7 @@ def roll_out(
     Raises ApplyFailed, CheckFailed and GateRefused, each with the results of all hosts.
     """
     first = dict(recent) if recent and hosts.mode is Mode.VERIFY else forecasts(site, hosts)
-    rollout = _RollingSlaves(site, hosts, first, destroying(first), upgrade=upgrade)
+    rollout = RollingSlaves(site, hosts, first, destroying(first), upgrade=upgrade)
     return hosts.rolling(
         rollout.steps,
         until=rollout.is_back,
@@ -65,7 +69,7 @@ def destroying(expected: Mapping[str, Forecast]) -> bool:
 
 
 @dataclass
-class _RollingSlaves:
+class RollingSlaves:
     """One rolling change of slaves.
 
     `unused`: the forecasts that were made for all hosts at once; each serves for the first plan of its host.
@@ -105,8 +109,11 @@ class _RollingSlaves:
         if not outcome.holds or not before.live:
             return outcome
         program = self.site.mesos.slave_program
-        probe = logs.milestones_probe(self.site.mesos.master.log_dir, program, {"destroyed": DESTROYED})
-        destroyed = DESTROYED.findall(self.hosts.only(host.name).run_checked(probe)[host.name])
+        probe = partial(logs.milestones_probe, program=program, milestones={"destroyed": DESTROYED})
+        output = directories(self.site, SLAVE, "log_dir").run(self.hosts.only(host.name), probe)[host.name]
+        if not output.ok:
+            return CheckOutcome(False, f"could not read {program}.INFO: {output.failure()}")
+        destroyed = DESTROYED.findall(output.stdout)
         registrations = Registrations.ask(self.site)
         if registrations.state is None or host.name not in registrations.entries:
             return registrations.registered([host.name])
@@ -154,7 +161,7 @@ def start_steps(
     """Return the steps that configure and start the slave of a host.
 
     If the forecast requires a reset, the reset comes first, so that nothing is written if its gate is refused. The
-    tasks on the host end before the slave gets a new id. Without a forecast the slave is not started. `hosts` and
+    tasks on the host end before the slave gets a new id. Without a forecast nothing is changed. `hosts` and
     `observe` are those of `SlaveGuard`. `destructive`: restarts are known to end tasks (`destroying`).
     `upgrade`: the package comes first. A plan always includes it, because it may not be installed yet.
     """
@@ -163,17 +170,19 @@ def start_steps(
     service: Service = steps.slave_service(site, host, hosts=hosts, observe=observe)
     end_tasks = EndSlaveTasks((forecast.work_dir,), forecast.slave_id)
     if forecast.problem:
-        unknown = CheckOutcome(False, forecast.problem, hint="check the host, then run this again", final=True)
-        claim = Precondition(f"the effect of the settings on {host.name} is known", lambda: unknown)
-        service = replace(service, guard=lambda *_: [claim])
-    elif forecast.needs_reset:
+        message = f"could not determine the effect of the settings: {forecast.problem}"
+        return (RefusedSettings(SLAVE, message, "check the host, then run this again"),)
+    if forecast.needs_reset:
         registered = forecast.work_dir, forecast.slave_id
         reset = end_tasks, ResetSlaveMetadata(*registered, forecast.differences, forecast.tasks, (guards.led(site),))
     elif not forecast.slave_id and forecast.restarts:
         reset, service = (end_tasks,), gated(service, forecast)
     elif forecast.slave_id:
         service = gated(service, forecast, destructive)
-    return (
+    flags = forecast.flags
+    if flags and flags.elsewhere and (reset or upgrade):
+        return (OwnUnit(flags.source),)
+    planned = (
         *(steps.install(site, order) if upgrade or mode is Mode.PLAN else ()),
         SlavePackaging(site.mesos),
         *reset,
@@ -184,6 +193,7 @@ def start_steps(
         service,
         *steps.without_master(host, site),
     )
+    return fitted(planned, flags) if flags else planned
 
 
 def registration(hosts: Hosts, *, or_deactivated: bool = False) -> CheckOutcome:
@@ -195,7 +205,9 @@ def registration(hosts: Hosts, *, or_deactivated: bool = False) -> CheckOutcome:
     if not outcome.holds:
         return outcome
     mesos = hosts.site.mesos
-    reached = logs.reached_milestones(hosts, mesos.master.log_dir, mesos.slave_program, REGISTRATION)
+    reached = logs.reached_milestones(
+        hosts, directories(hosts.site, SLAVE, "log_dir"), mesos.slave_program, REGISTRATION
+    )
     unconfirmed = [host for host, log in reached.items() if "is registered" not in log.details]
     if unconfirmed:
         text = f"{outcome.text}; the log of {', '.join(unconfirmed)} does not confirm it"
@@ -243,7 +255,8 @@ class _Offer:
         if not flags:
             warning = f"its port {site.mesos.slave.port} does not answer this machine"
             return cls(host.name, problems, [warning], str(ports))
-        problems += flag_differences(running_slave_flags(site, host), flags)
+        detected = {"ip": ip_of(host), "hostname": entry["hostname"]}  # the entry was found by that address
+        problems += flag_differences(running_slave_flags(site, host), detected | flags, host)
         return cls(
             host.name, problems, list(_warnings(site, flags, ports)), str(ports), flags.get("containerizers", "")
         )

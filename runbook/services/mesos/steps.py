@@ -27,13 +27,14 @@ from runbook.remote.step import Change, Step
 from runbook.services.common.addresses import connection_file, ip_of
 from runbook.services.common.daemon import AllowUnitStart, BlockUnitStart, ConfiguredDaemon
 from runbook.services.common.daemon_drift import DaemonPaths, StrayDaemons
+from runbook.services.common.fitting import DependsOnFlags
 from runbook.services.common.flag_directory import FlagDirectory
 from runbook.services.common.flags import Flags, ForeignFlags
 from runbook.services.common.protection import AsksForCredentials
 from runbook.services.mesos.checks import is_one_step
 from runbook.services.mesos.configuration import daemon, defaults, files_among, parameters_of
 from runbook.services.mesos.configuration import slave_settings as slave_settings
-from runbook.services.mesos.flags import MASTER, PROTECTING, SLAVE, flag_source
+from runbook.services.mesos.flags import MASTER, PROTECTING, SLAVE, flag_source, same_value
 from runbook.services.mesos.guards import MasterGuard, Observer, SlaveGuard, before_stop_of_master
 from runbook.services.mesos.reset import StopSlave
 from runbook.services.versions.order import UpgradeOrder
@@ -86,7 +87,7 @@ def drift(site: Site, program: str) -> tuple[Step, ...]:
         PackagedUnit(program, site.mesos.package, own=own, allowed=parameters.allowed_drop_ins),
         ForeignFlags(source, frozenset(parameters.allowed_flags)),
         DaemonPaths(program, paths, owners, directories=(source.directory,)),
-        StrayDaemons(program, MASTER if program == MASTER else "mesos-(slave|agent)"),
+        StrayDaemons(program, source.names),
     )
 
 
@@ -106,7 +107,13 @@ def off(program: str, consequence: str, site: Site | None = None) -> tuple[Step,
     """
     kind, guard = (StopSlave, None) if program == SLAVE else (Service, partial(before_stop_of_master, site))
     return AllowUnitStart(program), kind(
-        program, running=False, enabled=False, gate=f"stop-{program}", consequence=consequence, guard=guard
+        program,
+        running=False,
+        enabled=False,
+        gate=f"stop-{program}",
+        consequence=consequence,
+        guard=guard,
+        has_guards=True,
     )
 
 
@@ -166,27 +173,30 @@ def quorum_consequence(before: int, after: int) -> str:
 
 
 @dataclass(frozen=True)
-class Quorum(File):
+class Quorum(File, DependsOnFlags):
     """The file with the quorum of a master. Once the master has run, a change needs the gate `change-quorum`.
 
     If masters run with a wrong quorum, the replicated log can split or cannot be written ('Operational Guide').
     """
 
     work_dir: str = field(kw_only=True)
+    in_force: str = field(default="", kw_only=True)
+
+    def given(self, flags: Flags) -> Step:
+        quorum = flags.value("quorum") or ""
+        work_dir = flags.value("work_dir") or self.work_dir
+        return replace(self, work_dir=work_dir, in_force=quorum if quorum.isdecimal() else "")
 
     def probe(self) -> str:
         log = quote(replicated_log(self.work_dir))
         return (
             f"{super().probe()}if [ -d {log} ]; then echo ran=yes; else echo ran=no; fi\n"
-            f"pid=$(systemctl show -p MainPID {MASTER} 2>/dev/null | sed -n 's/^MainPID=//p')\n"
-            "flags=$(tr '\\0' '\\n' 2>/dev/null < \"/proc/${pid:-0}/cmdline\")\n"
-            "echo \"quorum=$(printf '%s\\n' \"$flags\" | sed -n 's/^--quorum=//p')\"\n"
             f'echo "written=$(head -c 20 {quote(self.path)} 2>/dev/null | tr -cd 0-9)"\n'
         )
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         change, current = super().plan(state, pending), facts(state)
-        desired, before = int(self._bytes), current["quorum"] or current["written"]
+        desired, before = int(self._bytes), self.in_force or current["written"]
         if current["ran"] == "no" or not before or int(before) == desired:
             return change
         consequence = quorum_consequence(int(before), desired)
@@ -200,16 +210,29 @@ class MasterService(ConfiguredDaemon):
     quorum: int = field(kw_only=True)
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        argument = (Flags.read(self.flags, state).running or {}).get("quorum", "")
-        running, step = argument.removeprefix("--quorum="), self
+        flags, step = Flags.read(self.flags, state), self
+        running = (flags.value("quorum") or "") if flags.launch.process else ""
         # The guard refuses any other change of the quorum.
         if self.running and self.gate is None and running.isdecimal() and is_one_step(int(running), self.quorum):
             step = replace(self, gate=QUORUM, consequence=quorum_consequence(int(running), self.quorum))
-        return super(MasterService, step).plan(state, pending)
+        change = super(MasterService, step).plan(state, pending)
+        is_written = f"{self.flags.directory}/work_dir" in pending
+        if change and "restart" in change.actions and flags.launch.process and not is_written:
+            before, after = flags.value("work_dir"), flags.upcoming.get("work_dir")
+            if before and after and not same_value("work_dir", before, after.value):
+                raise _replica_left_behind(f"{MASTER} would restart with {after}", before, after.value)
+        return change
+
+
+def _replica_left_behind(cause: str, before: str, after: str) -> StepFailed:
+    return StepFailed(
+        f"{cause}; its replica of the registry's log is in {before}",
+        f"on one master at a time: systemctl stop {MASTER}; mv {before}/replicated_log {after}/; then run this again",
+    )
 
 
 @dataclass(frozen=True)
-class WorkDir(File):
+class WorkDir(File, DependsOnFlags):
     """The file that sets a master's work_dir, the directory that holds its log replica.
 
     The step fails if the replica has not been moved to the new directory. A master that starts without its replica must
@@ -217,10 +240,16 @@ class WorkDir(File):
     ('The Mesos Replicated Log' in the documentation of Mesos).
     """
 
+    in_force: str = field(default="", kw_only=True)
+
+    def given(self, flags: Flags) -> Step:
+        return replace(self, in_force=flags.value("work_dir") or "")
+
     def probe(self) -> str:
+        current = quote(self.in_force) if self.in_force else f"$(head -n 1 {quote(self.path)} 2>/dev/null)"
         desired = quote(replicated_log(self._bytes.decode().strip()))
         return (
-            f'{super().probe()}has=$(head -n 1 {quote(self.path)} 2>/dev/null)\necho "has=$has"\n'
+            f'{super().probe()}has={current}\necho "has=$has"\n'
             f'if [ -n "$has" ] && [ -d "$has/replicated_log" ] && ! [ -d {desired} ]; then echo moves=yes; '
             "else echo moves=no; fi\n"
         )
@@ -229,11 +258,7 @@ class WorkDir(File):
         change, current = super().plan(state, pending), facts(state)
         if change is not None and change.content is not None and current["moves"] == "yes":
             before, desired = current["has"], self._bytes.decode().strip()
-            raise StepFailed(
-                f"{self.path} is {before}, expected {desired}; its replica of the registry's log is in {before}",
-                f"on one master at a time: systemctl stop {MASTER}; mv {before}/replicated_log {desired}/; then run "
-                "this again",
-            )
+            raise _replica_left_behind(f"{self.path} is {before}, expected {desired}", before, desired)
         return change
 
 
@@ -275,7 +300,7 @@ def master_service(
 
     step = daemon(site, MASTER, files(site.having("mesos_master")[0]), partial(MasterService, quorum=site.quorum))
     guard = UpgradeOrder(site, "mesos_master", hosts, MasterGuard(site, files, hosts, leaderless))
-    return replace(step, gate=gate, consequence=consequence, guard=guard)
+    return replace(step, gate=gate, consequence=consequence, guard=guard, has_guards=True)
 
 
 # 3.2 and 3.3: a slave
@@ -294,4 +319,4 @@ def slave_service(
     # Its containerizers depend on whether Docker is installed.
     required = [step for step in files_among(files) if not step.path.endswith("/containerizers")]
     guard = UpgradeOrder(site, "mesos_slave", hosts, SlaveGuard(site, required, hosts, observe))
-    return replace(daemon(site, SLAVE, files), guard=guard)
+    return replace(daemon(site, SLAVE, files), guard=guard, has_guards=True)

@@ -1,0 +1,37 @@
+"""The precondition of a drain that the daemons of the host will come back as they run now."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from runbook.errors import StepFailed
+from runbook.remote.checks import CheckOutcome, Precondition
+from runbook.remote.hosts import Hosts
+from runbook.services.common.flags import Flags
+from runbook.services.marathon import steps as marathon
+from runbook.services.mesos.flags import SLAVE, flag_source
+from runbook.services.mesos.steps import ROLES
+from runbook.site import HostParameters
+
+
+def survive_restart(hosts: Hosts, host: HostParameters, roles: Collection[str]) -> Precondition:
+    """Return the claim that the master, slave and Marathon among `roles` lose no setting when they start again."""
+    sources = [flag_source(program, hosts.site) for program, role in ROLES.items() if role in roles]
+    sources += [marathon.flag_source(hosts.site)] if "marathon" in roles else []
+
+    def probe() -> CheckOutcome:
+        for source in sources:
+            flags = Flags.ask(source, hosts)[host.name]
+            try:
+                if source.unit == SLAVE:  # its return starts that unit
+                    flags.require_own_unit()
+                lost = flags.lost()
+            except StepFailed as error:
+                return CheckOutcome(False, error.message, hint=error.hint, final=True)
+            if lost:
+                hint = "add them to the files from which it starts, or restart it with its chapter first"
+                return CheckOutcome(False, f"{source.unit} would lose {', '.join(lost)}", hint=hint, final=True)
+        return CheckOutcome(True, "the next start has all settings that are in force")
+
+    units = ", ".join(source.unit for source in sources)
+    return Precondition(f"a restart of {units} on {host.name} loses no setting", probe)
