@@ -26,6 +26,7 @@ from runbook.services.common.addresses import ip_of
 from runbook.services.marathon.apps import image_of
 from runbook.services.marathon.client import Marathon
 from runbook.services.mesos.checks import MasterEnsemble, Registrations
+from runbook.services.mesos.host_names import host_names
 from runbook.services.mesos.maintenance import is_connected
 from runbook.services.zookeeper.checks import Ensemble
 from runbook.site import HostParameters, Site
@@ -96,7 +97,10 @@ class LostHosts:
             with Marathon.of(self.survivors) as marathon:
                 answering = any(view.leader for view in marathon.views())
                 tasks = marathon.tasks() if answering else ()
-            ports.update(port for task in tasks if task["host"] == host.address for port in task.get("ports") or ())
+            names = host_names(self.previous)
+            # A task on no known host may be on this one, which cannot report its names.
+            own = (task for task in tasks if names.get(task["host"], host.name) == host.name)
+            ports.update(port for task in own for port in task.get("ports") or ())
         return ports
 
     def _signs_of_life(self) -> Iterator[str]:

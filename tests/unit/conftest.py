@@ -12,8 +12,13 @@ from local_host import PRESENT, LocalHost, write_program
 from sshserver import SshServer
 
 from runbook.records import record
+from runbook.remote.login import Login
 from runbook.remote.session import SshSession
 from runbook.rollout import anchors
+from runbook.services.common import addresses
+from runbook.services.common.machines import is_relative
+from runbook.services.mesos import host_names
+from runbook.site import Site
 
 
 @pytest.fixture(autouse=True, scope="session")
@@ -22,6 +27,23 @@ def no_system_logs() -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(anchors, "log", lambda site, names, anchor: {})
         yield
+
+
+@pytest.fixture(autouse=True)
+def only_loopback_hosts_explain_names(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Treat hosts and masters at made-up addresses as silent, and keep no machine's report for the next test."""
+    report, state = addresses._resolved_on, host_names._leader_state
+
+    def local_report(resolver: str, login: Login, name: str) -> str | None:
+        return report(resolver, login, name) if is_relative(login.address) else None
+
+    def local_state(site: Site) -> object:
+        return state(site) if all(is_relative(host.address) for host in site.hosts) else {}
+
+    monkeypatch.setattr(addresses, "_resolved_on", local_report)
+    monkeypatch.setattr(addresses, "_machines", {})
+    monkeypatch.setattr(addresses, "_silent_until", {})
+    monkeypatch.setattr(host_names, "_leader_state", local_state)
 
 
 @pytest.fixture(autouse=True, scope="module")

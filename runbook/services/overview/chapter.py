@@ -9,12 +9,14 @@ import pandas as pd
 from IPython.display import display
 
 from runbook.chapter import Chapter, section
+from runbook.concurrency import run_concurrently
 from runbook.errors import DriftFound
 from runbook.findings import Severity
 from runbook.remote.checks import CheckOutcome, check
 from runbook.remote.modes import Mode
 from runbook.remote.probes import values
 from runbook.remote.shell import facts, quote
+from runbook.services.common.machines import Machine, is_numeric, machine_probe
 from runbook.services.overview import leftovers, preflight
 from runbook.site import Site
 from runbook.views.tables import Table
@@ -77,7 +79,7 @@ def versions(site: Site, output: str) -> dict[str, str]:
 
 def agreement(address: str, own: Sequence[str]) -> str:
     """Describe whether `address` is one of the host's `own` addresses. Host names are not compared."""
-    if not address.replace(".", "").isdecimal():
+    if not is_numeric(address):
         return "– a name"
     return "✓ the same" if address in own else "⚠ not on any interface"
 
@@ -117,13 +119,16 @@ class Overview(Chapter):
     def addresses(self) -> Table:
         """0.2: the addresses that each host has, compared with its address in the parameters."""
         rows = []
-        outputs = self.hosts().run('hostname; ip -o -4 addr | awk \'{ sub("/.*", "", $4); print $4 }\'')
-        for host in self.site.hosts:
-            output = outputs[host.name]
+        hosts = self.hosts()
+        outputs = run_concurrently(
+            lambda host: hosts.only(host.name).run(machine_probe([host.address]))[host.name], self.site.hosts
+        )
+        for host, output in zip(self.site.hosts, outputs, strict=True):
             if output.ok:
-                name, *addresses = output.stdout.split()
-                own = [address for address in addresses if not address.startswith("127.")]
-                rows.append((host.name, host.address, ", ".join(own), name, agreement(host.address, own)))
+                machine = Machine.read(output.stdout)
+                ip = machine.interface(host.address) or next(iter(machine.resolve(host.address)), host.address)
+                own = ", ".join((*machine.addresses, *machine.bridges))
+                rows.append((host.name, host.address, own, machine.hostname, agreement(ip, machine.addresses)))
             else:
                 rows.append((host.name, host.address, "", "", f"unreachable: {output.failure()}"))
         frame = pd.DataFrame(rows, columns=["host", "in the parameters", "on the host", "hostname", "state"])

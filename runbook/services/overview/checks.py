@@ -22,6 +22,7 @@ from runbook.findings import Finding, Severity
 from runbook.remote.probes import ahead, listeners, loopback_names
 from runbook.remote.step import state_path
 from runbook.secrets import mask
+from runbook.services.common.machines import is_numeric
 from runbook.services.docker.steps import needed_images
 from runbook.services.overview.host_report import DOCKER_POLICIES, DOCKER_ROOT, TOOLS, HostReport, required_space
 from runbook.services.versions.inventory import HostVersions, Inventory
@@ -48,6 +49,7 @@ def evaluate(site: Site, reports: Sequence[HostReport]) -> dict[str, tuple[Findi
     skews = [report.skew for report in reports if report.output.ok]
     cluster = Inventory.read(site, {report.host.name: report.output for report in reports})
     hops = pending(cluster)
+    listed = {report.machine.identity: report.host for report in reversed(reports)}
     checks: dict[str, Check] = {
         "clock": lambda site, report: _clock(report, skews),
         "system": _system,
@@ -57,7 +59,7 @@ def evaluate(site: Site, reports: Sequence[HostReport]) -> dict[str, tuple[Findi
         "tools": _tools,
         "docker": _docker,
         "versions": lambda site, report: _versions(site, report, cluster.hosts[report.host.name], hops),
-        "address": _address,
+        "address": lambda site, report: _address(report, listed[report.machine.identity]),
         "ports": _ports,
         "reach": _reach,
     }
@@ -305,18 +307,34 @@ def _space_for_images(site: Site, report: HostReport) -> dict[str, tuple[float, 
 # network
 
 
-def _address(site: Site, report: HostReport) -> Finding:
-    own = [address for address in report.values("address") if not address.startswith("127.")]
-    address = report.host.address
-    if address not in own and address.replace(".", "").isdecimal():
-        interfaces = ", ".join(own)
+def _address(report: HostReport, listed: HostParameters) -> Finding:
+    """Check that the address leads to one of the host's interfaces. `listed`: the first host that is this machine."""
+    address, machine = report.host.address, report.machine
+    loopback = loopback_names(report.output.stdout)
+    if mapped := [entry for entry in loopback if entry[0] == address]:
+        return _loopback(report, *mapped[0])
+    if machine.interface(address) is None:
+        return _not_on_interface(report)
+    if listed.name != report.host.name and machine.fingerprint:
         evidence = (
-            f"{address} is on none of its interfaces ({interfaces}), but services must listen there (section 2.2.4)"
+            f"{address} and {listed.address} ({listed.name}) are one machine: "
+            "they report the same host keys, machine id and interfaces"
         )
-        return report.problem(interfaces, evidence, "use an address of the host itself, not of a router")
-    if loopback := loopback_names(report.output.stdout):
-        return _loopback(report, *loopback[-1])
-    return report.ok(address)
+        return report.problem(f"same as {listed.name}", evidence, "list the machine once, with the roles of both")
+    return _loopback(report, *loopback[-1]) if loopback else report.ok(address)
+
+
+def _not_on_interface(report: HostReport) -> Finding:
+    address, interfaces = report.host.address, ", ".join(report.machine.addresses)
+    subject, hint = address, "use an address of the host itself, not of a router"
+    if not is_numeric(address):
+        resolved = ", ".join(report.machine.resolve(address))
+        hint = "use an address of the host itself, or map the name to one on all hosts"
+        if not resolved:
+            return report.problem("not resolved", f"the host cannot resolve its own address {address}", hint)
+        subject = f"the host resolves {address} to {resolved}, which"
+    evidence = f"{subject} is on none of its interfaces ({interfaces}), but services must listen there (section 2.2.4)"
+    return report.problem(interfaces, evidence, hint)
 
 
 def _loopback(report: HostReport, name: str, address: str, line: int) -> Finding:

@@ -14,6 +14,7 @@ from runbook.remote.probes import LISTENERS, OWN_NAMES, skew, timed, values
 from runbook.remote.routes import open_connection, through_ssh
 from runbook.remote.shell import Facts, facts, quote
 from runbook.remote.step import state_path
+from runbook.services.common.machines import Machine, machine_probe
 from runbook.services.versions import review
 from runbook.services.zookeeper.process import JAVA
 from runbook.services.zookeeper.report import ENVIRONMENT
@@ -55,6 +56,11 @@ class HostReport:
     def facts(self) -> Facts:
         """The values that occur once, by name."""
         return facts(self.output.stdout)
+
+    @cached_property
+    def machine(self) -> Machine:
+        """The host's identity and addresses."""
+        return Machine.read(self.output.stdout)
 
     def values(self, key: str) -> tuple[str, ...]:
         """Return the values that may occur several times."""
@@ -128,7 +134,6 @@ echo "systemd=$(systemctl is-system-running 2>/dev/null)"
 systemctl list-units --failed --no-legend --plain 2>/dev/null | awk '{{ print "failed=" $1 }}'
 echo "firewalld=$(systemctl is-active firewalld 2>/dev/null)"
 for t in {tools} rpm yum ss netstat java docker; do command -v "$t" >/dev/null 2>&1 && echo "tool=$t"; done
-ip -o -4 addr 2>/dev/null | awk '{{ sub("/.*", "", $4); print "address=" $4 }}'
 for p in {paths}; do
   d=$p; while [ ! -e "$d" ]; do d=$(dirname "$d"); done
   df -Pk "$d" | awk -v p="$p" 'NR == 2 {{ print "disk=" $4, $6, p }}'
@@ -163,6 +168,7 @@ def question(site: Site, host: HostParameters) -> str:
         text += _DOCKER_QUESTION.format(packages=packages, root=DOCKER_ROOT)
     if software := site.saved_software:
         text += presence_probe(software, software.contents.packages)
+    text += machine_probe([host.address])
     text += review.question(site, host)
     if any(ROLES[role].created_in for role in host.roles):
         text += f"if command -v docker >/dev/null 2>&1; then\n{PUBLISHED}fi\n"

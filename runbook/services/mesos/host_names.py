@@ -1,0 +1,84 @@
+"""Which host of a site is meant by a name or an address that Mesos or Marathon reports.
+
+A task carries the `--hostname` of its slave, which may be any text. The slave's `pid` has the address where it listens.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from functools import cached_property
+from typing import Any
+
+from runbook.concurrency import run_concurrently
+from runbook.errors import RunbookError
+from runbook.services.common.addresses import machine_of
+from runbook.services.common.machines import normal, owners
+from runbook.services.mesos.checks import masters_of
+from runbook.services.mesos.election import address_of
+from runbook.site import Site
+
+
+def host_names(site: Site, state: Mapping[str, Any] | None = None) -> Mapping[str, str]:
+    """Return the names of a site's hosts by any spelling of their address.
+
+    Looking up an address of the parameters contacts nothing, and iteration yields only those. For another spelling the
+    leading master is asked once, unless its `state` is given, and then the hosts that match none of its slaves. A
+    spelling is missing if it is ambiguous, or if those that could explain it do not answer.
+    """
+    return _HostNames(site, state)
+
+
+class _HostNames(Mapping[str, str]):
+    def __init__(self, site: Site, state: Mapping[str, Any] | None) -> None:
+        self._site, self._state, self._declared = site, state, site.names
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._declared)
+
+    def __len__(self) -> int:
+        return len(self._declared)
+
+    def __getitem__(self, spelling: str) -> str:
+        if not spelling:
+            raise KeyError(spelling)
+        key = normal(spelling)
+        return self._declared.get(key) or self._registered.get(key) or self._reported[key]
+
+    @cached_property
+    def _slaves(self) -> list[tuple[str, str]]:
+        """The host name and the IP address of each registered slave."""
+        state = _leader_state(self._site) if self._state is None else self._state
+        slaves = state.get("slaves", ())
+        return [(normal(slave["hostname"]), address_of(slave["pid"]).rpartition(":")[0]) for slave in slaves]
+
+    @cached_property
+    def _registered(self) -> dict[str, str]:
+        return self._of_slaves(self._declared)
+
+    @cached_property
+    def _reported(self) -> dict[str, str]:
+        matched = set(self._registered.values())
+        hosts = [host for host in self._site.having("mesos_slave") if host.name not in matched]
+        machines = zip(hosts, run_concurrently(machine_of, hosts), strict=True)
+        names = owners((spelling, host.name) for host, machine in machines if machine for spelling in machine.spellings)
+        names |= self._of_slaves(names | self._declared)
+        return {spelling: name for spelling, name in names.items() if name}
+
+    def _of_slaves(self, known: Mapping[str, str]) -> dict[str, str]:
+        """Return the host for both spellings of each slave; empty if it is unknown or ambiguous."""
+        claims = [
+            (spelling, known.get(ip) or self._declared.get(hostname, ""))
+            for hostname, ip in self._slaves
+            for spelling in (hostname, ip)
+        ]
+        return {spelling: "" for spelling, _ in claims} | owners(claims)
+
+
+def _leader_state(site: Site) -> Mapping[str, Any]:
+    if not site.having("mesos_master"):
+        return {}
+    try:
+        with masters_of(site) as masters:
+            return masters.state()
+    except RunbookError:
+        return {}  # the hosts themselves are asked instead
