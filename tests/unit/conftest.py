@@ -15,6 +15,7 @@ from runbook.records import record
 from runbook.remote.login import Login
 from runbook.remote.session import SshSession
 from runbook.rollout import anchors
+from runbook.secrets import redaction
 from runbook.services.common import addresses
 from runbook.services.common.machines import is_relative
 from runbook.services.mesos import host_names
@@ -95,3 +96,12 @@ def tree(tmp_path: Path) -> Path:
     directory = tmp_path / "it's a tree"
     directory.mkdir()
     return directory
+
+
+@pytest.fixture(autouse=True, scope="module")
+def no_secrets_remain() -> Iterator[None]:
+    """Forget the secrets of other modules, which would be masked or not depending on the order of the tests."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(redaction._redactor, "_known", frozenset())
+        patch.setattr(redaction._redactor, "_longest_first", ())
+        yield
