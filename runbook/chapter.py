@@ -283,7 +283,7 @@ class Chapter(metaclass=OpensParameterFile):
                 self._recording.note(note)
             if self._supervisor is not None:
                 self._terms = self._supervisor.terms(self.number)
-                self._terms.refuse_edits()
+                self._terms.refuse_edits(self.site)
             self._examine()
         except Exception as error:
             if isinstance(error, RunbookError):

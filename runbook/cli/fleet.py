@@ -19,6 +19,7 @@ from runbook.cli.running import given_options
 from runbook.errors import RunbookError, install_hint
 from runbook.paths import upwards
 from runbook.views.terminal import SafeConsole
+from runbook.wording import first
 
 if TYPE_CHECKING:
     from runbook.fleet.history import FleetHistory
@@ -201,6 +202,7 @@ def _run(ctx: click.Context, options: Callable[[], Mapping[str, Any]]) -> None:
     from runbook.fleet import FleetRun, run
     from runbook.fleet.order import FleetAccess
     from runbook.fleet.reviewed import FleetPlan
+    from runbook.rollout import last_plan
 
     given = _given(ctx)
     outputs, console = given.get("outputs") or upwards("outputs"), SafeConsole(stderr=True)
@@ -217,6 +219,10 @@ def _run(ctx: click.Context, options: Callable[[], Mapping[str, Any]]) -> None:
     else:
         order = _order(ctx, given, options())
         plan = FleetPlan.of(FleetRun.find(given["plan"], outputs)) if "plan" in given else None
+        if plan and given["plan"] == last_plan.LAST:
+            last_plan.require_own(plan.history.name, plan.history.opened["operator"])
+            sites = first(list(plan.history.states), 10)
+            click.echo(f"--plan last is {plan.history.name}: {sites}", err=True)
         end = run.start(given.get("sites", ()), order, FleetAccess(**access), outputs, console, plan)
     _print(end.history, end.directory, as_json="as_json" in given)
     ctx.exit(end.status)

@@ -23,7 +23,7 @@ _OPTIONS = (
         metavar="RECORD",
         shell_complete=completion.records,
         help="With --mode apply: run what the plan in RECORD showed, and approve exactly its gates and consequences. "
-        "Refused if the parameters or notebooks changed since.",
+        "Refused if a file that the plan loaded has changed since.",
     ),
     click.option("--yes", is_flag=True, help="Approve all gates."),
     click.option("--reason", metavar="TEXT", help="The reason that is recorded with --approve, --plan or --yes."),
@@ -36,11 +36,11 @@ def gate_options(command: Callable[..., None]) -> Callable[..., None]:
     return combined(*_OPTIONS)(command)
 
 
-def with_plan(options: Mapping[str, Any], *, resumed: bool = False) -> dict[str, Any]:
+def with_plan(options: Mapping[str, Any], *, resumed: bool = False, site_named: bool = False) -> dict[str, Any]:
     """Return the options with the `ReviewedPlan` that `--plan` names, or without the key `plan`.
 
-    `resumed`: the mode is that of a record. Raises UsageError for options that contradict each other, and the errors
-    of `ReviewedPlan.of`.
+    `resumed`: the mode is that of a record. `site_named`: the command has SITE. Raises UsageError for options that
+    contradict each other, and the errors of `ReviewedPlan.of` and `last_plan.require_plain`.
     """
     others = {name: value for name, value in options.items() if name != "plan"}
     reference = options.get("plan")
@@ -57,6 +57,10 @@ def with_plan(options: Mapping[str, Any], *, resumed: bool = False) -> dict[str,
         raise click.UsageError("--plan approves only what the plan showed, --yes everything: remove one of them")
     if not resumed and options.get("mode") != "apply":
         raise click.UsageError("--plan needs --mode apply")
+    from runbook.rollout import last_plan
     from runbook.rollout.reviewed_plan import ReviewedPlan
 
-    return {**others, "plan": ReviewedPlan.of(record_path(reference))}
+    plan = ReviewedPlan.of(record_path(reference))
+    if reference == last_plan.LAST:
+        click.echo(last_plan.require_plain(plan.directory, site_named=site_named or resumed), err=True)
+    return {**others, "plan": plan}

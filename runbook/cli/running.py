@@ -112,7 +112,8 @@ class Invocation:
         if retried and "plan" in given:
             raise click.UsageError("--retry-failed runs other hosts and sections than a plan showed: remove --plan")
         sign, notify, as_json = given.pop("sign", None), given.pop("notify", None), given.pop("as_json", False)
-        return cls(with_plan(given, resumed=bool(resumed)), resumed, retried, accept_changes, sign, notify, as_json)
+        given = with_plan(given, resumed=bool(resumed), site_named=ctx.params.get("site") is not None)
+        return cls(given, resumed, retried, accept_changes, sign, notify, as_json)
 
     def run(self, site: Path | None, **more: Any) -> int:
         """Run the notebooks with `more` options, print the result, and return the exit status."""

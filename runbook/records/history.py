@@ -25,9 +25,9 @@ OPENED = ("record", "site", "mode", "operator", "commit", "dirty", "parameters")
 """Fields of the first entry of a journal. Since format 2 the entry also contains `format`."""
 INPUTS = ("site_file", "options", "sources")
 """Fields of the first entry of each attempt that name its inputs, since format 3."""
-FURTHER_INPUTS = ("selection", "plan", "retried", "fleet")
-"""The same since format 4, where they apply: the selected chapters, the reviewed plan, the record that is retried, and
-the job of a fleet run."""
+FURTHER_INPUTS = ("selection", "plan", "retried", "fleet", "route_hashes")
+"""The same since format 4, where they apply: the selected chapters, the reviewed plan, the record that is retried, the
+job of a fleet run, and what `ssh.config` resolved to. A record with the last also has all `further_sources`."""
 UNKNOWN = "started, result unknown"
 
 

@@ -9,7 +9,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING
 
 from runbook.hashing import sha256
-from runbook.secrets import mask_message, redact, redact_data
+from runbook.secrets import mask_message
 from runbook.views.tables import folded, text_rows
 
 if TYPE_CHECKING:
@@ -44,6 +44,9 @@ class GateRequest:
     covers: tuple[str, ...] = ()
     diffs: DiffHashes = frozenset()
 
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "question", mask_message(self.question))
+
     @property
     def gates(self) -> tuple[str, ...]:
         """`name`, then all gates that it covers. The one with the most approvers decides how many are needed."""
@@ -54,15 +57,15 @@ class GateRequest:
     @cached_property
     def rows(self) -> list[dict[str, str]]:
         """The table as the journal stores it, with secrets masked."""
-        rows: list[dict[str, str]] = redact_data([] if self.evidence is None else text_rows(self.evidence))
-        return rows
+        rows = [] if self.evidence is None else text_rows(self.evidence)
+        return [{name: mask_message(cell) for name, cell in row.items()} for row in rows]
 
     @property
     def text(self) -> str:
         """The question and the table, for a terminal. Secrets are masked before lines are wrapped."""
         import pandas as pd
 
-        return "\n".join([redact(self.question), *([folded(pd.DataFrame(self.rows))] if self.rows else [])])
+        return "\n".join([self.question, *([folded(pd.DataFrame(self.rows))] if self.rows else [])])
 
     @property
     def hosts(self) -> list[str]:
@@ -72,7 +75,7 @@ class GateRequest:
     @cached_property
     def plan(self) -> str:
         """The SHA-256 of question and table, as JSON in UTF-8 with sorted keys and without blanks."""
-        return _digest({"question": redact_data(self.question), "table": self.rows})
+        return _digest({"question": self.question, "table": self.rows})
 
     @cached_property
     def consequences(self) -> frozenset[str]:

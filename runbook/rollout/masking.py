@@ -17,12 +17,17 @@ from runbook.site import Site
 
 def register_secrets(site: Site) -> None:
     """Resolve all secrets of the site, so that this process masks also those that it does not use."""
-    for reference in references(site.model_dump()):
+    for reference in secret_references(site):
         with contextlib.suppress(SecretError):  # no cell can resolve it either
             reference.resolve()
+
+
+def secret_references(site: Site) -> Iterator[SecretReference]:
+    """Yield all references to secrets in the parameters."""
+    yield from references(site.model_dump())
     for text in _texts(site.own):  # their models are not imported, so any text may be a reference
         with contextlib.suppress(SecretError):
-            SecretReference(text).within(site.file.parent).resolve()
+            yield SecretReference(text).within(site.file.parent)
 
 
 def _texts(data: object) -> Iterator[str]:

@@ -19,8 +19,9 @@ from runbook import own
 from runbook.errors import COMMAND_LINE, ParameterError, Problem
 from runbook.hashing import file_sha256
 from runbook.paths import upwards
-from runbook.rollout import engine, outline
-from runbook.site import Role
+from runbook.rollout import engine, loaded, outline
+from runbook.rollout.masking import secret_references
+from runbook.site import Role, Site
 from runbook.site.values import shortened
 
 KERNEL = "python3"
@@ -137,13 +138,31 @@ def sources(
     """
     paths = {path.name: path for path in (site_file, *(notebook.path for notebook in notebooks))}
     paths |= {f"{APP_FILE}{os.path.relpath(path, site_file.parent)}": path for path in app_files}
-    for directory in {own.beside(notebook.path.parent) for notebook in notebooks if notebook.uses_own}:
+    for directory in own_directories(notebooks):
         modules = (path for path in sorted(directory.rglob("*.py")) if ".ipynb_checkpoints" not in path.parts)
         paths |= {path.relative_to(directory.parent).as_posix(): path for path in modules}
     if previous := parameters.get("previous"):
         path = upwards(str(previous))
         paths[f"previous/{path.name}"] = path  # it may have the name of the parameter file
     return paths
+
+
+def own_directories(notebooks: Sequence[Notebook]) -> set[Path]:
+    """Return `own/`, if one of the notebooks imports from it."""
+    return {own.beside(notebook.path.parent) for notebook in notebooks if notebook.uses_own}
+
+
+def further_sources(site: Site, notebooks: Sequence[Notebook]) -> dict[str, Path]:
+    """Return the other files that a rollout may load: all of `own/`, and `loaded.site_files`.
+
+    Records of older releases lack them. The file of a secret is left out, because its hash would allow guessing it.
+    """
+    paths = loaded.site_files(site)
+    for directory in own_directories(notebooks):
+        secrets = {os.path.realpath(secret.target) for secret in secret_references(site) if secret.kind == "file"}
+        files = (path for path in loaded.own_files(directory) if os.path.realpath(path) not in secrets)
+        paths |= {path.relative_to(directory.parent).as_posix(): path for path in files}
+    return {name: path for name, path in paths.items() if os.access(path, os.R_OK)}
 
 
 def hashes(paths: Mapping[str, Path]) -> dict[str, str]:

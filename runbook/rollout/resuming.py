@@ -13,7 +13,7 @@ from runbook.outcomes import Outcome, is_omitted, of_event
 from runbook.records import attempts, closing, record
 from runbook.records.history import ChapterHistory, History, SectionHistory
 from runbook.remote.modes import Mode
-from runbook.rollout.notebooks import APP_FILE, Notebook, hashes, notebooks_in, operations_in, sources
+from runbook.rollout.notebooks import APP_FILE, Notebook, further_sources, hashes, notebooks_in, operations_in, sources
 from runbook.rollout.scope import Completed, Scope
 from runbook.site import Site
 from runbook.wording import first
@@ -47,11 +47,16 @@ class Resumption:
         history = closing.resumable(directory)
         recorded = history.inputs["sources"]
         parameters = history.inputs["options"].get("parameters", {})
-        paths = sources(
-            site_file, (*notebooks_in(notebooks), *operations_in(notebooks)), parameters, _app_files(site_file)
-        )
+        site = Site.load(site_file) if site_file.is_file() else None  # otherwise it is reported as a missing source
+        known = (*notebooks_in(notebooks), *operations_in(notebooks))
+        paths = sources(site_file, known, parameters, site.app_paths if site else ())
+        further = {}
+        if site and history.inputs.get("route_hashes"):
+            further = further_sources(site, [notebook for notebook in known if notebook.path.name in recorded])
+        paths |= further
         present = hashes(paths)
-        compared = {name: None for name in present if name.startswith(APP_FILE)} | recorded  # a glob may match more now
+        # A glob or a directory may have more files now.
+        compared = {name: None for name in present if name.startswith(APP_FILE) or name in further} | recorded
         changed = tuple(name for name, digest in compared.items() if present.get(name) != digest)
         if changed and not accept_changes:
             hint = "restore the file, or add --accept-changes to continue with it; all sections then run again"
@@ -129,11 +134,6 @@ class Resumption:
 def scope_of(history: History) -> Scope:
     """Return the scope with which a rollout was started."""
     return Scope.of_options({name: value for name, value in history.inputs["options"].items() if value})
-
-
-def _app_files(site_file: Path) -> tuple[Path, ...]:
-    """Return the files of a site's apps; none if the parameter file is gone, which is reported as a missing source."""
-    return Site.load(site_file).app_paths if site_file.is_file() else ()
 
 
 def _rebooted(site: Site, history: History) -> tuple[str, ...]:

@@ -2,20 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Self
 
 from runbook.errors import COMMAND_LINE, ParameterError, Problem
 from runbook.hashing import file_sha256
+from runbook.interactive import operator
 from runbook.records import record, verification
 from runbook.records.history import History
 from runbook.records.journal import Entry
 from runbook.records.section_history import describe_gate, expected_gates
 from runbook.remote.gate_request import RECORDED, DiffHashes
 from runbook.remote.modes import Mode
+from runbook.rollout import loaded
 from runbook.secrets import MASK
+from runbook.site import Site
 
 FIXED = ("chapters", "from", "to", "hosts", "operation", "parameters")
 """The options that determine what a plan showed. Its apply has the same."""
@@ -75,12 +78,27 @@ class ReviewedPlan:
         }
         return kept | {name: value for name, value in given.items() if value is not None and name not in FIXED}
 
-    def refuse_changes(self, sources: Mapping[str, Path], hashes: Mapping[str, str]) -> None:
-        """Raise ParameterError unless the parameter files and notebooks, with these hashes, are those of the plan."""
+    def refuse_changes(
+        self, sources: Mapping[str, Path], hashes: Mapping[str, str], further: Collection[str] = ()
+    ) -> None:
+        """Raise ParameterError unless the files with these hashes are those of the plan.
+
+        `further` names those that a plan of an older release does not list.
+        """
+        if not self.history.inputs.get("route_hashes"):
+            hashes = {name: digest for name, digest in hashes.items() if name not in further}
         planned = self.history.inputs["sources"]
         if changed := [name for name in planned | hashes if planned.get(name) != hashes.get(name)]:
             message = f"not as in the plan {self.name}"
             raise ParameterError(Problem(sources.get(name, Path(name)), 0, "", message, AGAIN) for name in changed)
+
+    def refuse_other_routes(self, site: Site) -> None:
+        """Raise ParameterError if `ssh.config` resolves differently. Another operator may have other users and keys."""
+        planned = self.history.inputs.get("route_hashes")
+        kind = "logins" if self.history.opened["operator"] == operator() else "destinations"
+        if planned and planned[kind] != loaded.route_hashes(site)[kind]:
+            message = f"the routes to the hosts are not as in the plan {self.name}"
+            raise ParameterError([Problem(site.file, 0, "ssh.config", message, AGAIN)])
 
     def consequences(self, chapter: str) -> frozenset[str]:
         """Return what the plan approves in the chapter with this number (`Consent.consequences`)."""

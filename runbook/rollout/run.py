@@ -36,16 +36,28 @@ from runbook.records import files, journal, record
 from runbook.records.history import ChapterHistory, History
 from runbook.records.summary import Summary
 from runbook.remote.modes import Mode
-from runbook.rollout import anchors, own_code, progress, signals, terminal
+from runbook.rollout import anchors, loaded, own_code, progress, signals, terminal
 from runbook.rollout.approving import NOTHING, Approving
 from runbook.rollout.engine import RunbookEngine
 from runbook.rollout.finished import Finished as Finished
 from runbook.rollout.fork_server import ForkServer
 from runbook.rollout.interval import Span
 from runbook.rollout.kernel import NotebookKernel
+from runbook.rollout.last_plan import terminal_name
 from runbook.rollout.left_out import apps_left_out
 from runbook.rollout.masking import register_secrets, serialize
-from runbook.rollout.notebooks import KERNEL, Notebook, choose, hashes, needs, notebook_of, notebooks_in, sources
+from runbook.rollout.notebooks import (
+    KERNEL,
+    Notebook,
+    choose,
+    further_sources,
+    hashes,
+    needs,
+    notebook_of,
+    notebooks_in,
+    own_directories,
+    sources,
+)
 from runbook.rollout.pulse import Pulse
 from runbook.rollout.recording import Recording
 from runbook.rollout.resuming import Resumption
@@ -156,12 +168,15 @@ def rollout(
     }
     if operation is not None:
         options |= {"operation": operation, "parameters": dict(parameters or {})}
-    paths = sources(upwards(site_file), list(in_scope), parameters or {}, site.app_paths)
+    basic = sources(upwards(site_file), list(in_scope), parameters or {}, site.app_paths)
+    paths = basic | further_sources(site, list(in_scope))
     digests = hashes(paths)
     inputs: dict[str, Any] = {
         "site_file": str(upwards(site_file).absolute()),
         "options": {**options, "notebooks": str(upwards(notebooks).absolute()), **scope.options()},
         "sources": digests,
+        "route_hashes": loaded.route_hashes(site),
+        "terminal": terminal_name(),
         "selection": {
             "chapters": [notebook.number for notebook in in_scope if notebook not in idle],
             "unselected": [notebook.number for notebook in present if notebook not in in_scope],
@@ -170,11 +185,11 @@ def rollout(
         **({"fleet": dict(fleet)} if fleet else {}),
     }
     if approving.plan is not None:
-        approving.plan.refuse_changes(paths, digests)
+        approving.plan.refuse_changes(paths, digests, paths.keys() - basic.keys())
+        approving.plan.refuse_other_routes(site)
         inputs["plan"] = approving.plan.link()
-    read_again = {
-        str(paths[name].absolute()): digest for name, digest in digests.items() if paths[name].suffix != ".ipynb"
-    }
+    read_again = {paths[name]: digest for name, digest in digests.items() if paths[name].suffix != ".ipynb"}
+    terms = Terms.of(site, read_again, own_directories(list(in_scope)))
     notes = anchors.compare(site, outputs)
     if resumed is None:
         notes += [f"{chapter.number} {chapter.name} is left out: {lacks[0].message}" for chapter, lacks in idle.items()]
@@ -187,14 +202,14 @@ def rollout(
         directory, name = resumed.directory if resumed else None, fleet["record"] if fleet else None
         recording = Recording.open(site, mode, outputs, show, resumed=directory, inputs=inputs, name=name)
         running = _Rollout(
-            recording, mode, cell_timeout, console, scopes, resumed, server, approving, read_again, verbose, beside
+            recording, mode, cell_timeout, console, scopes, resumed, server, approving, terms, verbose, beside
         )
         return running.run(prepared, notes, site if operation is None else None)
 
 
 @dataclass(frozen=True)
 class _Rollout:
-    """A running rollout. `parameter_files` has the SHA-256 of each by its path.
+    """A running rollout. `terms` are those that all its chapters share.
 
     `beside` has the notebooks that run in `lanes`. Any other one runs alone, after all that come before it.
     """
@@ -207,7 +222,7 @@ class _Rollout:
     resumed: Resumption | None
     server: ForkServer | None
     approving: Approving
-    parameter_files: Mapping[str, str]
+    terms: Terms
     verbose: bool
     beside: frozenset[Notebook] = frozenset()
     lanes: Lanes = field(default_factory=Lanes)
@@ -258,7 +273,7 @@ class _Rollout:
 
         def terms(chapter: str) -> Terms:
             self.lanes.opened(chapter)  # a kernel asks right after it has recorded the start of its chapter
-            return Terms(self.approving.consent(chapter), person is not None, self.parameter_files)
+            return replace(self.terms, consent=self.approving.consent(chapter), terminal=person is not None)
 
         return supervising(terms, self.recording.check_lock, person)
 

@@ -10,7 +10,7 @@ import os
 import socket
 import socketserver
 import threading
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -22,6 +22,8 @@ from runbook.errors import LockHeld, LockUnavailable, RecordError, RunbookError
 from runbook.hashing import file_sha256
 from runbook.remote.consent import Consent
 from runbook.remote.gate_request import GateAnswer, GateRequest
+from runbook.rollout import loaded
+from runbook.site import Site
 
 if TYPE_CHECKING:
     from runbook.rollout.terminal import Terminal
@@ -39,18 +41,50 @@ class Terms:
     """What a rollout fixed for one of its chapters.
 
     terminal: whether a person can be asked. sources: the SHA-256 of the parameter files by their absolute paths.
+    site_file, destinations: the real path of the parameter file, and the hash of where its `ssh.config` leads.
+    own: the directory `own/`, if it is used. listed: the real paths of its files and of the `app_files`.
     """
 
     consent: Consent = field(default_factory=Consent)
     terminal: bool = False
     sources: Mapping[str, str] = field(default_factory=dict)
+    site_file: str = ""
+    destinations: str = ""
+    own: tuple[str, ...] = ()
+    listed: frozenset[str] = frozenset()
 
-    def refuse_edits(self) -> None:
-        """Raise RecordError if a parameter file changed: each kernel reads it again, and the record has the first."""
+    @classmethod
+    def of(cls, site: Site, sources: Mapping[Path, str], own: Iterable[Path]) -> Terms:
+        """Return the terms that bind each kernel to what the rollout has loaded."""
+        directories = tuple(map(str, own))
+        return cls(
+            sources={str(path.absolute()): digest for path, digest in sources.items()},
+            site_file=os.path.realpath(site.file),
+            destinations=loaded.route_hashes(site)["destinations"],
+            own=directories,
+            listed=_listed(site, directories),
+        )
+
+    def refuse_edits(self, site: Site | None = None) -> None:
+        """Raise RecordError if an input changed: each kernel reads it again, and the record has the first.
+
+        `site` is the one that the kernel has loaded.
+        """
+        hint = "start a new rollout, or resume this one with --accept-changes"
         for name, digest in self.sources.items():
             if not Path(name).is_file() or file_sha256(Path(name)) != digest:
-                hint = "start a new rollout, or resume this one with --accept-changes"
                 raise RecordError(f"{name}: changed while the rollout was running", hint)
+        if site is None or os.path.realpath(site.file) != self.site_file:
+            return
+        if added := _listed(site, self.own) - self.listed:
+            raise RecordError(f"{min(added)}: added while the rollout was running", hint)
+        if loaded.route_hashes(site)["destinations"] != self.destinations:
+            raise RecordError(f"{site.file}: ssh.config leads elsewhere than when the rollout began", hint)
+
+
+def _listed(site: Site, own: Iterable[str]) -> frozenset[str]:
+    files = (path for directory in own for path in loaded.own_files(Path(directory)))
+    return frozenset(os.path.realpath(path) for path in (*site.app_paths, *files))
 
 
 @dataclass(frozen=True)

@@ -91,6 +91,10 @@ class ApiStep(ABC, Generic[Client, State]):
         if change is not None and (left := self.plan(self.read(client))) is not None:
             raise StepFailed(f"{self.label}: the service accepted the change but still shows:\n{left.diff}")
 
+    def unfinished(self, state: State) -> Change | None:
+        """Return what `apply` would wait for although nothing differs. Plan and verify report it in place of `ok`."""
+        return None
+
     def foreseen(self) -> Change | None:
         """Return the change that a plan shows if the service does not answer, because it is not installed yet.
 
@@ -138,6 +142,7 @@ def run(
             for request in _requests(step, change):
                 approval.expect(request)
         if mode is not Mode.APPLY:
+            change = change or step.unfinished(state)
             return end(Status.WOULD_CHANGE, change.summary, change.diff) if change else end(Status.OK)
         with _cleared(step, client, change, approval, exclusive) as change:
             if change:

@@ -14,7 +14,7 @@ from runbook.site import Role, Site
 _DOCKER = ("docker", "docker-engine", "docker-ce", "docker-ee", "docker-io", "docker-latest", "moby-engine")
 
 _NAMES: Mapping[Role, str] = {
-    "zookeeper": r"(runbook-)?zookeeper(-server)?|.*QuorumPeerMain",
+    "zookeeper": r"zookeeper(-server)?|.*QuorumPeerMain",
     "mesos_master": r"mesos-master",
     "mesos_slave": r"mesos-(slave|agent)",
     "marathon": r"marathon|mesosphere\.marathon\.Main|.*/marathon(-assembly[^/]*\.jar)?",

@@ -8,7 +8,7 @@ from __future__ import annotations
 import base64
 import re
 from abc import abstractmethod
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -239,6 +239,11 @@ class File(_FileStep):
             return self._set(present, attributes)
         diff = self._diff(present) + before_after(attributes)
         return Change("replace content", diff, observed=present["sha256"], content=self._bytes)
+
+    def reviewed(self, change: Change) -> Sequence[str]:
+        if self.secret:
+            return change.additions
+        return self._bytes.decode("utf-8", "backslashreplace"), self.mode, self.owner, self.group
 
     def _diff(self, present: Facts) -> str:
         if self.secret:

@@ -32,6 +32,36 @@ v=${{v##*[[:space:]]}}; echo "installed=$v"
 """
 
 
+# yum reports a hidden package like one that does not exist. Sources: yum.conf(5), yum-versionlock(1).
+_HIDDEN = r"""
+hidden() {
+  for f in /etc/yum.conf /etc/yum.repos.d/*.repo; do
+    [ -f "$f" ] || continue
+    awk '/^[ \t]*[#;]/ { next }
+      /^[^ \t]/ { listed = sub(/^exclude(pkgs)?[ \t]*[=:]/, "") }
+      listed { gsub(/,/, " "); for (i = 1; i <= NF; i++) print NR, $i }' "$f" |
+    while read -r n pattern; do
+      for word in "$1" "$2" "$1.$(uname -m)"; do
+        case $word in ($pattern) echo "$f line $n excludes $pattern: remove it there to install $2"; break;; esac
+      done
+    done
+  done
+  for f in /etc/yum/pluginconf.d/versionlock.list /etc/dnf/plugins/versionlock.list; do
+    [ -f "$f" ] || continue
+    while read -r lock || [ -n "$lock" ]; do
+      entry=${lock#!}
+      case ${entry#[0-9]*:} in
+        ("$1"-[0-9]*) echo "$f has the version lock $lock: to lift it, run yum versionlock delete '$lock'";;
+      esac
+    done < "$f"
+    break
+  done
+  exit 1
+} >&2
+"""
+"""Defines the sh function `hidden NAME SPEC`, which names the settings of yum that hide a package, and fails."""
+
+
 def _installed(package: str) -> str:
     return _PROBE.format(version=VERSION.variable(package), package=quote(package))
 
@@ -99,14 +129,16 @@ class Package(StateStep, DaemonStep):
     def script(self, change: Change) -> str:
         if self.software:
             return install_script(change)
+        name = quote(self.name)
         if self.version is None:
-            return f"yum -y -q install {quote(self.name)}\n"
-        spec, name = quote(f"{self.name}-{self.version}"), quote(self.name)
+            return f"{_HIDDEN}yum -y -q install {name} || hidden {name} {name}\n"
+        spec = quote(f"{self.name}-{self.version}")
         # If a newer version is installed, `yum install` of yum 3 prints 'nothing to do' and succeeds.
         return (
-            f"set -e\nyum -y -q install {spec}\n"
-            f"[ \"$(rpm -q --qf '%{{VERSION}}-%{{RELEASE}}' {name})\" = {quote(self.version)} ] || "
-            f"yum -y -q downgrade {spec}\n"
+            f"{_HIDDEN}set -e\nyum -y -q install {spec} || hidden {name} {spec}\n"
+            f"has() {{ rpm -q --qf '%{{VERSION}}-%{{RELEASE}}\\n' {name} | grep -qxF {quote(self.version)}; }}\n"
+            f"has || yum -y -q downgrade {spec} || hidden {name} {spec}\n"
+            f"has || {{ echo yum did not install {spec} >&2; hidden {name} {spec}; }}\n"
         )
 
 

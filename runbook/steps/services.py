@@ -404,6 +404,10 @@ class CommandService(_Guarded):
         return () if self.has_guards else roles_of_service("", self.name, self.process)
 
     @property
+    def activates(self) -> frozenset[str]:
+        return frozenset(self.restart_if_newer)
+
+    @property
     def functions(self) -> str:
         """The sh functions `as_user USER COMMAND…`, and `pid_of` and `running_user`, which fail without a process."""
         return HOST_PROCESSES + _PID_OF.format(process=quote(self.process), pid_file=quote(self.pid_file))
