@@ -9,6 +9,7 @@ from asking import Ask, wait_for
 from chapters import Open, is_settled
 
 from rehearsal import Lab, Node
+from runbook.errors import GateRefused
 from runbook.remote.modes import Status
 from runbook.services.docker.chapter import DockerHosts
 from runbook.services.marathon.chapter import MarathonChapter
@@ -74,7 +75,7 @@ def node(lab: Lab, ask: Ask, open_chapter: Open, site: Site) -> Iterator[Node]:
     finally:
         ask(node, REVERT)
     for daemon in (MesosMasters, MesosSlaves, MarathonChapter):
-        open_chapter(daemon, "apply").start()  # restarts it if its files have changed
+        open_chapter(daemon, "apply", yes=True).start()  # restarts it if its files have changed
     wait_for(lambda: is_settled(site))
     for kind in DAEMONS:
         assert [str(step) for step in open_chapter(kind, "verify").start() if step.status is not Status.OK] == []
@@ -109,8 +110,10 @@ def test_verify_names_manual_changes_and_apply_keeps_them(open_chapter: Open, as
     assert "ULIMIT=-n 4096 (/etc/default/mesos-master" in drift["foreign flags of mesos-master"]
     assert "MARATHON_MAX_TASKS" in drift["foreign flags of marathon"]
 
+    with pytest.raises(GateRefused, match="drop-settings"):
+        open_chapter(MesosSlaves, "apply").start()
     # The slave returns to its flags. What is foreign stays, and is no reason for a restart of Docker.
-    applied = [*open_chapter(DockerHosts, "apply").start(), *open_chapter(MesosSlaves, "apply").start()]
+    applied = [*open_chapter(DockerHosts, "apply").start(), *open_chapter(MesosSlaves, "apply", yes=True).start()]
     assert [(step.step, step.status) for step in applied if step.status is not Status.OK] == [
         ("unit of docker", Status.KEPT),
         ("service mesos-slave", Status.CHANGED),

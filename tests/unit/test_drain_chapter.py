@@ -21,6 +21,7 @@ from runbook.remote.gates import Approval
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.step import Change
+from runbook.services.common.flags import Flags
 from runbook.services.mesos.checks import masters_of
 from runbook.services.mesos.forecast import Forecast
 from runbook.services.mesos.maintenance import MaintenanceMode, is_idle
@@ -35,6 +36,7 @@ Journal = list[dict[str, Any]]
 def cluster(monkeypatch: pytest.MonkeyPatch) -> FakeSlaves:
     """`/web` runs on node1 and node3. Checks are evaluated once."""
     monkeypatch.setattr("runbook.remote.checks.poll", lambda ask, **options: ask())
+    monkeypatch.setattr(Flags, "ask", lambda source, hosts: {h.name: Flags.read(source, "launch=read") for h in hosts})
     cluster = FakeSlaves(monkeypatch)
     cluster.deploy("/web", "node1", "node3")
     return cluster

@@ -32,6 +32,7 @@ from runbook.services.marathon.steps import restart_stalled
 from runbook.services.mesos.chapter import MesosMasters, MesosSlaves
 from runbook.services.mesos.checks import MasterEnsemble, masters_of
 from runbook.services.mesos.flags import SLAVE, flag_source
+from runbook.services.mesos.host_names import host_names
 from runbook.services.mesos.maintenance import MachineState, MaintenanceMode
 from runbook.services.mesos.steps import QUORUM, quorum_consequence, replicated_log
 from runbook.services.mesos.workload import MesosWorkload
@@ -239,7 +240,7 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
         if not self.site.having("marathon"):
             return Findings(self.site.name, ())
         with masters_of(self.site) as clients, Marathon.of(self.site) as marathon:
-            findings = stranded_tasks(clients.state(), marathon.tasks(), self._reachable.names, time.time())
+            findings = stranded_tasks(clients.state(), marathon.tasks(), host_names(self._reachable), time.time())
         return Findings(self.site.name, tuple(findings))
 
     def _count_voters(self, hosts: Members, needed: int) -> None:
@@ -267,7 +268,6 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
 
     def _remove_slave(self, host: HostParameters) -> None:
         site = self._transition.overlap("mesos_slave")
-        self.on([host]).apply([OwnUnit(flag_source(SLAVE, site))])
         state = self.on([host]).run_checked(SLAVE_RUNS)[host.name].strip()
         if not state:
             hint = f"check `systemctl status {SLAVE}` there, then run this again"
@@ -283,7 +283,10 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
             else:  # executors outlive their slave
                 self.check(idle.claim, idle.probe, deadline=0)
             self.on([host]).apply(
-                [Service(SLAVE, running=False, enabled=False, has_guards=True, guard=lambda *_: [idle])]
+                [
+                    OwnUnit(flag_source(SLAVE, site)),
+                    Service(SLAVE, running=False, enabled=False, has_guards=True, guard=lambda *_: [idle]),
+                ]
             )
             if MachineState.ask(clients.leader(), host).scheduled is not None:
                 self.run_step(MaintenanceMode(host, "up"), clients)

@@ -20,7 +20,7 @@ from runbook.errors import StepFailed
 from runbook.remote.hosts import Hosts
 from runbook.remote.step import Change, Step
 from runbook.services.common.flag_directory import FlagDirectory
-from runbook.services.common.flags import ZK_FILE, ConfiguredFlag, Flags, FlagSource
+from runbook.services.common.flags import ZK_FILE, ConfiguredFlag, Flags, FlagSource, ForeignFlags
 from runbook.services.common.protection import without_digest
 from runbook.services.common.spellings import same_machines
 from runbook.site import HostParameters
@@ -130,6 +130,8 @@ def _fitted(steps: Sequence[Step], flags: Flags) -> Iterator[Step]:
         if isinstance(step, Lines) and not all(flag in needed for flag in group):
             lines = tuple(pair for pair, flag in zip(step.lines, group, strict=True) if flag in needed)
             yield replace(step, lines=lines)
+        elif isinstance(step, ForeignFlags):
+            yield replace(step, known=flags)
         elif isinstance(step, FlagDirectory):
             if flags.uses_script:
                 yield replace(step, written=frozenset())  # `_is_needed` has refused what would be set twice
@@ -161,14 +163,20 @@ def _is_needed(desired: DesiredFlag, flags: Flags) -> bool:
         return is_own and current.value != source.implied.get(name)
     if source.same(name, current.value, desired.value) and _digest(current.value) == _digest(desired.value):
         return is_own and _is_spelled_alike(desired, current, flags)
-    if is_own and not (ZK_FILE in desired.line and not flags.names(ZK_FILE) and _digest(current.value)):
-        return True
-    if ZK_FILE in desired.line and flags.launch.files.get(ZK_FILE, "").strip() == current.value:
-        return False  # the other place takes the URL from that file, which is written
     loses_digest = _digest(current.value) and not _digest(desired.value)
+    if is_own and not (loses_digest and ZK_FILE in desired.line):  # a step guards the credentials in its own file
+        return True
+    if ZK_FILE in desired.line and _comes_from_url_file(current, flags):
+        return False  # the other place takes the URL from that file, which is written
     if writable and not loses_digest and _overrides(desired, current, source):
         return True
     raise _refusal(desired, current, flags)
+
+
+def _comes_from_url_file(current: ConfiguredFlag, flags: Flags) -> bool:
+    files, configured = flags.launch.files, flags.configured.get(current.name)
+    text = files.get(current.source.rpartition(" in ")[2], configured.word if configured else "")
+    return ZK_FILE in text and files.get(ZK_FILE, "").strip() == current.value
 
 
 def _is_spelled_alike(desired: DesiredFlag, current: ConfiguredFlag, flags: Flags) -> bool:

@@ -398,9 +398,7 @@ class Flags:
         if self.uses_script and self.source.separate:  # Marathon's start script falls back on /etc/mesos/zk
             managed |= {"master", "zk"}
         lost = [
-            flag.masked_word
-            for name, flag in self._of_process.items()
-            if name not in managed and (name not in self.upcoming or UNKNOWN in self.upcoming[name].word)
+            flag.masked_word for name, flag in self._of_process.items() if name not in managed and self._is_lost(flag)
         ]
         names = {name for name in process.environment if re.fullmatch(_SETTINGS, name)}
         names -= managed | self.upcoming_variables.keys()
@@ -409,6 +407,13 @@ class Flags:
         is_packaged = self.uses_script and not (start and start.place.startswith("/etc/"))
         # An upgrade of the package may change the user.
         return lost + [text for text in others if not text.startswith(("--", "user ") if is_packaged else "--")]
+
+    def _is_lost(self, flag: ConfiguredFlag) -> bool:
+        """Return whether the next start lacks a flag. Another value is no loss, unless it leaves the data behind."""
+        upcoming = self.upcoming.get(flag.name)
+        if upcoming is None or UNKNOWN in upcoming.word:
+            return True
+        return flag.name == "work_dir" and not self.source.same(flag.name, flag.value, upcoming.value)
 
     def foreign(self, allowed: frozenset[str]) -> Iterator[ConfiguredFlag]:
         """Yield the flags and variables that are not set by the runbook or the package, and are not `allowed`."""
@@ -596,16 +601,19 @@ class ForeignFlags(ReportOnlyStep):
 
     flags: FlagSource
     allowed: frozenset[str] = frozenset()
+    known: Flags | None = field(default=None, kw_only=True, compare=False, repr=False)
+    """The flags, if the section has already read them."""
 
     @property
     def label(self) -> str:
         return f"foreign flags of {self.flags.unit}"
 
     def probe(self) -> str:
-        return self.flags.probe
+        return ":\n" if self.known else self.flags.probe
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        flags = Flags.read(self.flags, state)
+        flags = self.known or Flags.read(self.flags, state)
+        flags.launch.require_known()
         effects = {True: "in force", False: "activated by the next start", None: "read at the next start"}
         foreign = [(flag, effects[flags.in_force(flag)]) for flag in flags.foreign(self.allowed)]
         if not foreign:

@@ -30,7 +30,7 @@ from runbook.services.common.sections import if_available, skipped, unavailable
 from runbook.services.marathon import checks, restore_guard, stalls, steps, temporary
 from runbook.services.marathon.app_chapter import TITLE, ChapterWithApps
 from runbook.services.marathon.apps import App, app_from_file, app_id, app_of
-from runbook.services.marathon.checks import Instances, MarathonFramework, StoredState
+from runbook.services.marathon.checks import Instances, MarathonFramework, StoredState, can_spare
 from runbook.services.marathon.client import ELECTING, Marathon
 from runbook.services.marathon.deployments import AbsentApp, DeployedApp, ScaledApp
 from runbook.services.marathon.diagnose import KNOWN, REGISTRATION
@@ -169,11 +169,7 @@ class MarathonChapter(ChapterWithApps):
         )
 
     def _may_start(self, host: HostParameters) -> CheckOutcome:
-        instances = self._instances()
-        running = self.members.only(*(member.name for member in self.members if member.name in instances.answering))
-        if instances.leader == host.name and not (successors := stalls.none_stalled(running)).holds:
-            return successors
-        return instances.can_spare(host.name)
+        return can_spare(self.members, host, self._instances())
 
     @section("4.2 leader", "One instance leads")
     def one_leader(self) -> CheckResult:

@@ -25,12 +25,14 @@ from kazoo.exceptions import NoNodeError
 from runbook.errors import ServiceError
 from runbook.findings import Finding, Findings
 from runbook.remote.checks import CheckOutcome
+from runbook.remote.hosts import Hosts
 from runbook.remote.routes import route_note
 from runbook.secrets import mask
 from runbook.services.common.http import Endpoint, Timeouts
 from runbook.services.common.protection import without_digest
 from runbook.services.common.spellings import same_machines
 from runbook.services.common.zookeeper_session import read_children, session_of
+from runbook.services.marathon import stalls
 from runbook.services.marathon.apps import app_id
 from runbook.services.marathon.client import InstanceView, Marathon
 from runbook.services.marathon.diagnose import NEW_FRAMEWORK_ID, explain_app, slaves_of
@@ -296,6 +298,15 @@ class Instances:
             if address not in hosts:
                 hint = f"stop that instance, or give its host the role marathon; check its {hostname}"
                 yield Finding("", FOREIGN, address, hint)
+
+
+def can_spare(hosts: Hosts, host: HostParameters, instances: Instances | None = None) -> CheckOutcome:
+    """Check that another instance can take over from the one on `host`. `hosts`: all with the role."""
+    instances = instances or Instances.ask(hosts.site)
+    running = hosts.only(*(member.name for member in hosts if member.name in instances.answering))
+    if instances.leader == host.name and not (successors := stalls.none_stalled(running)).holds:
+        return successors
+    return instances.can_spare(host.name)
 
 
 # the framework
