@@ -149,8 +149,12 @@ class Dialogue:
         self._printed = bytearray()
         prologue = KEEP_INPUT + (exclusive_prologue(max(1, int(silence) - 2)) if exclusive else "")
         self._channel = stream.start(f"{TAKE_INPUT}{script}", prologue)
-        while not (stream.has_begun or stream.has_ended):
-            self._printed += stream.receive(wait=True)
+        try:
+            while not (stream.has_begun or stream.has_ended):
+                self._printed += stream.receive(wait=True)
+        except BaseException:
+            self.close()  # or the script would get the host's lock later, and keep it
+            raise
 
     def announce(self, label: str) -> None:
         """Name what is transferred from now on, for progress and errors."""

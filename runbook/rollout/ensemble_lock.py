@@ -158,6 +158,8 @@ class EnsembleLock:
         if doubts[0].presence is Presence.PRESENT:
             port = self._site.zookeeper.client_port
             hint = f"open port {port} of the members for this machine, or set `ssh.tunnel: always`"
+            if all(map(routes.is_tunnelled, self._site.having("zookeeper"))):
+                hint = f"check that `ssh -W ADDRESS:{port} HOST` reaches the members, and run again"
             return LockUnavailable(f"{message}, although the ensemble runs: {evidence}", hint)
         return LockUnavailable(
             f"{message}; whether the ensemble runs is unknown: {evidence}",
