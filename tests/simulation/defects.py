@@ -24,7 +24,7 @@ from runbook.services.mesos.workload import MesosWorkload
 from runbook.services.versions import order
 from runbook.services.zookeeper.checks import Ensemble
 
-from . import bastion, search
+from . import approvers, bastion, search
 from .simulation import Patching, simulated
 
 
@@ -119,6 +119,7 @@ DEFECTS = {
     "a stale draining.json wins over Marathon": Defect(_stale_sizes, "drain", "tasks"),
     "a stopped slave is taken to run no task": Defect(_closed_port, "drain", "record"),
     "an approval is kept by gate and host": Defect(_approval_by_host, "3", "tasks"),
+    "a worse gate replaces one that needs two persons": Defect(approvers.only_the_worst_gate, "6", "approvers"),
     "a silent member counts as stopped": Defect(_silent_member, "1", "quorum"),
     "a silent master counts as stopped": Defect(_silent_master, "2", "quorum", rare=True),
     "a rerun does not look at earlier hosts": Defect(_no_earlier_hosts, "3", "rolling"),

@@ -22,7 +22,7 @@ _SITES = {
     "1": [Parameters(), Parameters(), Parameters(zookeepers="12345")],
     "2": [Parameters(), Parameters(), Parameters(masters="12345")],
     "3": [Parameters(marathons="1"), _WITH_APPS],
-    "6": [_WITH_APPS],
+    "6": [replace(_WITH_APPS, two_persons=gate) for gate in ("", "change-app", "restart-stateful-app")],
     "123": [Parameters()],
     "23": [Parameters(), Parameters(slaves="345")],
     "drain": [Parameters(marathons="1"), _WITH_APPS],

@@ -99,6 +99,7 @@ class Judge:
                 self._extra |= {key for key, task in cluster.tasks.items() if key not in known and not task.path}
             for task in tasks:
                 if task.killed or task.orphan or task.id not in cluster.tasks:
+                    self._judge_approvers(action, host, task)
                     self._judge_end(action, task, apps[task.app][3] if task.app else 0)
             check_data(cluster)
 
@@ -161,6 +162,13 @@ class Judge:
         if task.path:
             named = self._was_approved(task.path)
             require(named, "data", f"{action} ends {task.id}, and no plan named its data in {task.path}")
+
+    def _judge_approvers(self, action: str, host: str, task: Task) -> None:
+        """A deployment that ends a task needs the approvers of every gate for that, whichever gate was asked."""
+        applying = {"change-app", "restart-stateful-app"} if task.path else {"change-app"}
+        if host == "marathon" and (gate := self.parameters.two_persons) in applying:
+            signed = any(entry.get("second") and task.app in entry["question"] for entry in self.entries)
+            require(signed, "approvers", f"{action} ends {task.id} with one approver; {gate} needs two")
 
     def _was_approved(self, *words: str, gates: frozenset[str] | set[str] | None = None) -> bool:
         texts = (text for gate, text in self._approved if gates is None or gate in gates)

@@ -29,7 +29,8 @@ class Parameters:
     """What an operator may edit. The hosts of a role are given by their numbers (`nodes`).
 
     A change of `sync_limit`, `cluster` or `timeout` restarts the members, masters or slaves; one of `cpus` resets the
-    slaves. `mysql` is the number of the host with the database; empty if there is none.
+    slaves. `mysql` is the number of the host with the database; empty if there is none. `two_persons` is a gate
+    that needs two approvers.
     """
 
     zookeepers: str = "123"
@@ -45,6 +46,7 @@ class Parameters:
     mem: int = 1024
     mesos: str = FIRST_MESOS
     bastion: bool = False
+    two_persons: str = ""
 
     __repr__ = sparse_repr
 
@@ -77,6 +79,8 @@ class Parameters:
         ]
         if self.bastion:
             lines.append(f"ssh: {{gateway: {{address: {address_of('node9')}}}}}")
+        if self.two_persons:
+            lines += [f"approvers: {{{self.two_persons}: 2}}", "allowed_signers: signers"]
         if self.mysql:
             lines += [
                 f"mysql: {{app: {MYSQL}, host: node{self.mysql}, volume: {self.volume}, mem: {self.mem}, cpus: 0.5, "

@@ -20,7 +20,7 @@ import pytest
 from runbook.remote import routes
 from runbook.services.marathon.checks import UNFINISHED
 
-from . import backups, bastion, commands, seams, shortcuts
+from . import approvers, backups, bastion, commands, seams, shortcuts
 from .commands import Record, Run
 from .contents import TREE, Shelf
 from .invariants import check_data, require
@@ -41,7 +41,7 @@ _CHAPTERS = {ZOOKEEPER: "1", MASTER: "2", SLAVE: "3"}
 def simulated(*patches: Patching) -> Iterator[None]:
     """Put the model behind the product, and drop what the product prints. Scenarios run inside this context."""
     with seams.installed() as patch, redirect_stdout(io.StringIO()), redirect_stderr(io.StringIO()):
-        for install in (shortcuts.install, commands.install, bastion.install, *patches):
+        for install in (shortcuts.install, commands.install, approvers.install, bastion.install, *patches):
             install(patch)
         with _afresh() if patches else nullcontext():
             yield
