@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 from centos7_lint import violations
+from hypothesis import HealthCheck, settings
 from reruns import refuse_unjustified
 from xdist.remote import Producer
 from xdist.scheduler import LoadFileScheduling
@@ -29,6 +30,10 @@ ON_NODES = re.compile(r"tests/(lab/|browser/\w+_nodes\.py)")
 _linted: set[str] = set()
 
 skip_iri_grammar()
+
+# The result for a commit must depend neither on chance nor on load. `--hypothesis-profile default` draws new examples.
+settings.register_profile("repeatable", derandomize=True, deadline=None, suppress_health_check=[HealthCheck.too_slow])
+settings.load_profile("repeatable")
 
 
 class _OneLab(LoadFileScheduling):
