@@ -157,6 +157,7 @@ registry:
   tls: null # {certificate: …, key: …, ca: …}, PEM files
   user: null # with tls: the user that the registry requires
   password: null # a reference to the password
+  allowed_settings: [] # further variables and `docker run` options of the container that are not drift
 
 # (8) The registry web UI.
 registry_web:
@@ -165,6 +166,7 @@ registry_web:
   port: 8400 # (8.2)
   container_port: 8080
   variables: host_port # (8.2) REGISTRY_HOST and REGISTRY_PORT | url: REGISTRY_URL, for images from version 0.1.0 on
+  allowed_settings: []
 
 open_ports: 8000-9100 # (2.2.5) the ports that the firewall opens
 

@@ -69,6 +69,8 @@ programs:
     source: "moby/moby v1.11.1, api/client/*.go and runconfig/opts/parse.go"
     verbs:
       create: {short: "+Pith:m:u:w:a:v:l:e:p:", long: "name= privileged pid= uts= userns= publish-all interactive tty oom-kill-disable oom-score-adj= cidfile= entrypoint= hostname= memory= memory-reservation= memory-swap= kernel-memory= user= workdir= cpu-period= cpu-quota= cpuset-cpus= cpuset-mems= cpu-shares= blkio-weight= memory-swappiness= net= mac-address= ip= ip6= ipc= pids-limit= restart= read-only log-driver= cgroup-parent= volume-driver= stop-signal= isolation= shm-size= attach= volume= tmpfs= link= net-alias= device= label= label-file= env= env-file= publish= expose= dns= dns-search= dns-opt= add-host= volumes-from= cap-add= cap-drop= group-add= security-opt= ulimit= log-opt="}
+      cp: {short: "L", long: "follow-link"}
+      diff: {}
       exec: {short: "+itdu:", long: "detach-keys= interactive tty detach user= privileged"}
       images: {short: "qaf:", long: "quiet all no-trunc digests format= filter="}
       info: {short: "f:"}  # from 1.13; 1.11 complains, and a rule sees that it is foreseen
@@ -123,7 +125,7 @@ programs:
   dmesg: {short: "CcDdEeFf:HhkLl:n:PrSs:TtuVwx", long: "", source: "util-linux v2.23, sys-utils/dmesg.c"}
   gzip: {short: "cdfhlLnNqrS:tvV123456789", long: "", source: "gzip 1.5, gzip(1) (no -k: 1.6)"}
   getent: {short: "s:i", long: "", source: "glibc 2.17, getent(1)"}
-  tar: {short: "cxzphPf:C:T:", long: "strip-components= no-same-owner numeric-owner hard-dereference exclude= format= pax-option= sparse sparse-version= xattrs xattrs-include= null transform=", source: "tar 1.26, tar(1); Red Hat's tar.spec (tar-1.26-xattrs.patch)"}
+  tar: {short: "cxzphOPf:C:T:", long: "strip-components= no-same-owner numeric-owner hard-dereference exclude= format= pax-option= sparse sparse-version= xattrs xattrs-include= null transform=", source: "tar 1.26, tar(1); Red Hat's tar.spec (tar-1.26-xattrs.patch)"}
   setfacl: {short: "b", long: "", source: "acl 2.2.51, setfacl(1)"}
   getconf: {short: "", long: "", source: "glibc 2.17, getconf(1)"}
   getent: {short: "", long: "", source: "glibc 2.17, getent(1)"}

@@ -16,8 +16,9 @@ from __future__ import annotations
 import json
 import re
 import shlex
-from collections.abc import Mapping
-from dataclasses import dataclass, field
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from fnmatch import fnmatchcase
 from typing import Any, ClassVar
 
 from runbook.errors import StepFailed
@@ -26,7 +27,8 @@ from runbook.remote.probes import INSPECT_EACH, LISTENERS, listeners, values
 from runbook.remote.shell import decoded, facts, quote
 from runbook.remote.step import Change, Step
 from runbook.secrets import Secret, mask, mask_data
-from runbook.steps.container_drift import NOT_SHOWN, DockerDefaults, unrequested, variables
+from runbook.steps.container_drift import NOT_SHOWN, DockerDefaults, Pair, unrequested, variables
+from runbook.steps.container_options import can_pass, create_options, mounts
 from runbook.steps.images import ASK_DOCKER, NO_DOCKER, once_docker_answers, repository
 from runbook.steps.services import steady
 
@@ -138,8 +140,7 @@ class Container(Step):
         if not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9_.-]+", self.name):
             raise ValueError(f"{self.name!r} is not the name of a container")
         for variable in self.environment:
-            # Variables reach `docker create` through its own environment, and must not change how it works.
-            if not re.fullmatch(r"[A-Za-z_]\w*", variable, re.ASCII) or re.match("PATH$|HOME$|LD_|DOCKER_", variable):
+            if not can_pass(variable):
                 raise ValueError(f"{variable!r} cannot be given to a container")
 
     @property
@@ -164,8 +165,13 @@ class Container(Step):
                 ports=" ".join(map(str, self.ports)),
                 listened="|".join(map(str, self.ports)) or "none",
                 listeners=LISTENERS,
+                more=self._probe_more(),
             )
         )
+
+    def _probe_more(self) -> str:
+        """Return the sh text that a subclass adds to the probe. It runs only if Docker answers."""
+        return ""
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         present = facts(state)
@@ -181,16 +187,9 @@ class Container(Step):
             return Change(f"create and start{when}", _added(desired), actions=("create",))
         name = _name(inspected)
         differences = {} if holder is None else {"name": (name, self.name)}
-        differences |= compare_values(self._current(inspected, desired), desired)
-        images = {image_id: image} | dict(map(_image, values(state, "own")))
-        differences |= unrequested(
-            inspected,
-            images.get(inspected["Image"]),
-            environment=frozenset(self.environment),
-            shown=self.SHOWN,
-            defaults=_defaults(state),
-        )
-        differences = {key: (_masked(key, current), wanted) for key, (current, wanted) in differences.items()}
+        differences |= self._differences(inspected, desired, state)
+        kept = self._kept(inspected, differences, state)
+        foreign = {key: differences.pop(key) for key in kept if key in differences}
         # A container of this name that never ran is removed, so that the holder of the port can take the name.
         taking = () if holder is None else ("rename",) if own is None else ("clear", "rename")
         where = "" if holder is None else f" {name}, which publishes {self._at}"
@@ -201,9 +200,55 @@ class Container(Step):
                 observed=inspected["Id"],
                 actions=(*taking, "replace"),
                 gate=self.gate,
-                consequence=self._consequence(inspected),
+                consequence=self._consequence(inspected, kept),
+                content=self._successor(inspected, kept, state).encode(),
             )
-        return self._changed_in_place(inspected, differences, taking, where)
+        return self._changed_in_place(inspected, differences, taking, where) or self._reported(foreign)
+
+    def reviewed(self, change: Change) -> Sequence[str]:
+        # Not the diff: a plan cannot know the id and the defaults of an image that is loaded later.
+        return [f"{name}: {value}" for name, value in self._desired({}).items()]
+
+    def _existing(self, state: str) -> Mapping[str, Any] | None:
+        """Return the container that `plan` compares, if there is one."""
+        present = facts(state)
+        own = self._inspected(present.get("container", ""))
+        return self._holder(state, own, _image(present.get("image", ""))[0]) or own
+
+    def _differences(self, inspected: Mapping[str, Any], desired: Mapping[str, str], state: str) -> dict[str, Pair]:
+        """Return the current and the desired value of each setting that differs, with secrets masked."""
+        differences = compare_values(self._current(inspected, desired), desired) | unrequested(
+            inspected,
+            _image_of(inspected, state),
+            environment=frozenset(self.environment),
+            shown=self.SHOWN,
+            defaults=_defaults(state),
+        )
+        return {key: (_masked(key, current), wanted) for key, (current, wanted) in differences.items()}
+
+    def _kept(self, inspected: Mapping[str, Any], differences: Mapping[str, Pair], state: str) -> list[str]:
+        """Return the settings that stay as they are, also in a new container."""
+        return []
+
+    def _reported(self, kept: Mapping[str, Pair]) -> Change | None:
+        """Return the report on a container that differs only in settings that are kept."""
+        return None
+
+    def _successor(self, inspected: Mapping[str, Any], kept: Collection[str], state: str) -> str:
+        """Return the sh function `create` for a replacement. Raises StepFailed if it cannot keep a setting."""
+        options = {setting: create_options(inspected, setting) for setting in kept}
+        if lost := [setting for setting, words in options.items() if words is None]:
+            raise StepFailed(
+                f"{_name(inspected)} must be recreated, and would lose these settings: {', '.join(lost)}",
+                f"recreate it by hand; or, to give them up: docker rm -f {_name(inspected)}, then run this again",
+            )
+        inherited = {name: value for name, value in variables(inspected["Config"]).items() if f"env {name}" in kept}
+        step = replace(
+            self,
+            ports={host: inside for host, inside in self.ports.items() if f"port {host}" not in kept},
+            command=tuple(inspected["Config"].get("Cmd") or ()) if "command" in kept else self.command,
+        )
+        return step._create([word for words in options.values() for word in words or ()], inherited)
 
     def _changed_in_place(
         self, inspected: Mapping[str, Any], differences: dict[str, tuple[str, str]], taking: tuple[str, ...], where: str
@@ -294,16 +339,17 @@ class Container(Step):
             current["command"] = shlex.join(config.get("Cmd") or ())
         return current
 
-    def _consequence(self, inspected: Mapping[str, Any]) -> str:
+    def _consequence(self, inspected: Mapping[str, Any], settings: Collection[str] = ()) -> str:
         """Return what is lost if the container is replaced, and which data stays behind in volumes."""
         desired = {_directory(host): _directory(inside) for host, inside in self.volumes.items()}
+        staying = {mount.destination: mount.source for mount in mounts(inspected) if mount.setting in settings}
         sources = {
             mount["Destination"]: f"volume {mount['Name']}" if mount.get("Name") else _directory(mount["Source"])
             for mount in inspected.get("Mounts") or ()
-            if mount.get("Name") or mount.get("Source")
+            if (mount.get("Name") or mount.get("Source")) and mount["Destination"] not in staying
         }
         exchanged = {host: inside for host, inside in desired.items() if sources.get(inside, host) != host}
-        kept = ", ".join(host for host in desired if host not in exchanged)
+        kept = ", ".join(host for host in (*staying.values(), *desired) if host not in exchanged)
         parts = [
             f"{kept and f'the data in {kept} is kept, '}everything else that it wrote is lost",
             *(
@@ -316,6 +362,8 @@ class Container(Step):
                 for host, inside in exchanged.items()
             ),
         ]
+        if others := [setting for setting in settings if not setting.startswith("volume ")]:
+            parts.append(f"these settings are kept: {', '.join(others)}")
         return f"{_name(inspected)} is stopped and recreated: {'; '.join(parts)}"
 
     def script(self, change: Change) -> str:
@@ -324,15 +372,15 @@ class Container(Step):
         name, actions = quote(self.name), change.actions
         lines = ["set -e", steady() + _UP.format(name=name, tries=START_TRIES, loops=LOOPS)]
         if actions == ("create",):
-            return "\n".join([*lines, self._require_image(), self._run(), "up || { report; exit 1; }", ""])
+            return "\n".join([*lines, self._require_image(), self._run(change), "up || { report; exit 1; }", ""])
         compare = _COMPARE_HOLDER if "rename" in actions else _COMPARE
         lines.append(compare.format(name=name, observed=quote(change.observed)))
         if "clear" in actions:  # it never ran, so it contains nothing
             lines.append(f"docker rm {name} >/dev/null")
         if actions[-1] == "replace":
-            replace = _REPLACE.format(name=name, old=quote(f"{self.name}.replaced"), policy=quote(_POLICY))
-            run = f"{self._run('back')}\nup || {{ report || :; back; }}"
-            return "\n".join([*lines, self._require_image(), replace, run, _DONE])
+            stop = _REPLACE.format(name=name, old=quote(f"{self.name}.replaced"), policy=quote(_POLICY))
+            run = f"{self._run(change, 'back')}\nup || {{ report || :; back; }}"
+            return "\n".join([*lines, self._require_image(), stop, run, _DONE])
         commands = {
             "rename": f'docker rename "$id" {name}',
             "update": f'docker update --restart {quote(self.restart)} "$id"',
@@ -350,21 +398,96 @@ class Container(Step):
             f"{{ echo there is no image {image} on this host: load its archive first >&2; exit 1; }}"
         )
 
-    def _run(self, otherwise: str = "exit 1") -> str:
+    def _run(self, change: Change, otherwise: str = "exit 1") -> str:
         """Return the sh text that creates and starts the container, and runs `otherwise` if that fails.
 
         Creation and start are separate commands, unlike in `docker run -d`, so that a container that cannot be started
-        can be removed by its id. Values are taken from the environment of the shell, so that no secret appears in a
-        process list.
+        can be removed by its id.
         """
-        exports = [f"export {key}={quote(_reveal(value))}" for key, value in self.environment.items()]
+        create = change.content.decode() if change.content else self._create((), {})
+        return f"{create}\n{_START.format(otherwise=otherwise)}"
+
+    def _create(self, options: Collection[str], inherited: Mapping[str, str]) -> str:
+        """Return the sh function `create`, with further options and the values of the variables that they name.
+
+        Values are taken from the environment of the shell, so that no secret appears in a process list.
+        """
+        exports = [f"export {key}={quote(_reveal(value))}" for key, value in {**inherited, **self.environment}.items()]
         words = ["docker create", f"--name {quote(self.name)}", f"--restart {quote(self.restart)}"]
         words += [f"-p {host}:{inside}" for host, inside in self.ports.items()]
         words += [f"-e {key}" for key in self.environment]
         words += [f"-v {quote(f'{host}:{inside}')}" for host, inside in self.volumes.items()]
-        words += [quote(self.image), *map(quote, self.command)]
-        created = "\n".join(["create() {", *exports, " ".join(words), "}"])
-        return f"{created}\n{_START.format(otherwise=otherwise)}"
+        words += map(quote, (*options, self.image, *self.command))
+        return "\n".join(["create() {", *exports, " ".join(words), "}"])
+
+
+@dataclass(frozen=True)
+class ServiceContainer(Container):
+    """The container of one of the cluster's services, which keeps the settings that an administrator gave it.
+
+    Such a setting is reported, but is no reason for a replacement. A new container gets it too. If that is not
+    possible, or if a systemd unit starts the container, StepFailed is raised before the container is stopped.
+
+    allowed: the variables and `docker run` options that are not reported; `*` and `?` are wildcards.
+    managed: the settings, such as `env NAME`, that are removed unless they are requested.
+    implied: the settings that are always kept, and never reported.
+    """
+
+    allowed: tuple[str, ...] = field(default=(), kw_only=True)
+    managed: frozenset[str] = field(default=frozenset(), kw_only=True, repr=False)
+    implied: frozenset[str] = field(default=frozenset(), kw_only=True, repr=False)
+
+    def _probe_more(self) -> str:
+        starts = quote(f"^ExecStart=.*docker (start( -[-a-z]+)* |run .*--name[ =]){self.name}( |$)")
+        return f"grep -lsE {starts} /etc/systemd/system/*.wants/*.service | sed 's/^/starter=/'\n"
+
+    def foreign(self, inspected: Mapping[str, Any], state: str) -> list[str]:
+        """Return the names with which `allowed` accepts a container. `state` has its image, as the probe prints it."""
+        differences = self._differences(inspected, self._desired(_image_of(inspected, state) or {}), state)
+        return sorted({_kind(key) for key in self._kept(inspected, differences, state) if key not in self.implied})
+
+    def _kept(self, inspected: Mapping[str, Any], differences: Mapping[str, Pair], state: str) -> list[str]:
+        requested = {"name", "command", *self._desired({}), *self.managed}
+        kept = {key for key in differences if key not in requested and not key.startswith("port ")}
+        image = _image_of(inspected, state)
+        if not self.command and image is not None and inspected["Config"].get("Cmd") != image.get("Cmd"):
+            kept.add("command")
+        if values(state, "starter"):
+            kept.add("restart")
+        host = inspected["HostConfig"]
+        current, desired = _ports(host), {f"port {outside}": f"{inside}/tcp" for outside, inside in self.ports.items()}
+        is_published = all(current.get(key, "").startswith(inside) for key, inside in desired.items())
+        for key in (key for key in differences if key.startswith("port ")):
+            moves = key in desired or current[key].startswith(tuple(desired.values()))
+            if is_published or not moves or host.get("NetworkMode") == "host":
+                kept.add(key)
+        return sorted(kept | self.implied)
+
+    def _reported(self, kept: Mapping[str, Pair]) -> Change | None:
+        foreign = {
+            key: pair
+            for key, pair in kept.items()
+            if key not in self.implied and not any(fnmatchcase(_kind(key), pattern) for pattern in self.allowed)
+        }
+        if not foreign:
+            return None
+        names = ", ".join(dict.fromkeys(map(_kind, foreign)))
+        summary = f"foreign settings are kept; accept them with allowed_settings: [{names}], or remove the container"
+        return Change(summary, before_after(foreign), kept=True)
+
+    def _successor(self, inspected: Mapping[str, Any], kept: Collection[str], state: str) -> str:
+        name = _name(inspected)
+        if starters := values(state, "starter"):
+            raise StepFailed(f"{name} must be recreated, but {starters[0]} starts it", "edit that unit, or disable it")
+        if _image_of(inspected, state) is None:
+            message = f"could not determine the settings of {name}: its image {inspected['Image']} cannot be inspected"
+            raise StepFailed(message, f"load that image; or, to give the settings up: docker rm -f {name}")
+        return super()._successor(inspected, kept, state)
+
+
+def _kind(setting: str) -> str:
+    """Return the name of a setting's variable, or else of its option."""
+    return setting.removeprefix("env ").partition(" ")[0]
 
 
 # The probe looks for other holders of the ports only if the container does not publish all of them. A process in a
@@ -384,6 +507,7 @@ text=$({{ cat /etc/docker/daemon.json; tr '\\0' ' ' < "/proc/$pid/cmdline"; }} 2
 printf 'daemon=%s\\n' "$text"
 grep -q '"proxies"' "${{DOCKER_CONFIG:-${{HOME:-/root}}/.docker}}/config.json" 2>/dev/null && echo proxies=yes
 whole container {name}
+{more}
 name={name} missing='' known=''
 for port in {ports}; do
   printf '%s\\n' "$published" | grep -q "^published=[^ ]* /$name .* $port/[0-9]*/tcp " || missing=yes
@@ -417,6 +541,11 @@ def _image(line: str) -> tuple[str, Mapping[str, Any]]:
     """Return the id and the `Config` of an image from a line that the probe printed."""
     image_id, _, config = line.partition(" ")
     return image_id, (json.loads(config) if config else None) or {}
+
+
+def _image_of(inspected: Mapping[str, Any], state: str) -> Mapping[str, Any] | None:
+    """Return the `Config` of a container's own image, if the probe printed it."""
+    return dict(map(_image, (*values(state, "image"), *values(state, "own")))).get(inspected["Image"])
 
 
 def _defaults(state: str) -> DockerDefaults:

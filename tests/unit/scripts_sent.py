@@ -110,6 +110,7 @@ from runbook.services.registry import steps as registry_steps
 from runbook.services.registry.certificate import Certificate
 from runbook.services.registry.container import ContainerReport, inspect_script
 from runbook.services.registry.directory import StorageDirectory
+from runbook.services.registry.location import STORAGE, RegistrySettings
 from runbook.services.registry.manifests import Descriptor, Manifest
 from runbook.services.registry.trust import Trust
 from runbook.services.registry_web import diagnose as web_diagnose
@@ -124,6 +125,7 @@ from runbook.services.zookeeper.install import Installation, installation
 from runbook.site import Site
 from runbook.steps import Command, CommandService, Package, Rpm, Service
 from runbook.steps import files as steps
+from runbook.steps.container_options import ContainerMount
 from runbook.steps.containers import Container
 from runbook.steps.images import Image
 from runbook.steps.labels import ContainerDirectory
@@ -332,6 +334,10 @@ def changes_of(step: Step) -> Iterator[Change]:
 
 # questions
 
+REGISTRY = RegistrySettings(
+    container="registry", effective={"storage": "filesystem"}, mounts=(ContainerMount("/opt/registry", STORAGE),)
+)
+
 
 class _Asked(Exception):
     """Ends a call when it runs a script."""
@@ -398,6 +404,7 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
     def ask_in(kind: type[Chapter], method: str, *arguments: Any) -> Callable[[], str]:
         return lambda: asked_in(site, kind, method, *arguments)
 
+    located = patch.object(RegistrySettings, "ask", lambda hosts: REGISTRY)
     anchor = anchors.Anchor("20261221T000000Z-lab-000000", "a" * 64)
     return {
         "_released.docker.logs": ask(lambda hosts: released_docker.logs(hosts, host.name, ID)),
@@ -405,6 +412,8 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
         "board.readers.docker_containers": ask(readers.docker_containers),
         "operations.adopt.mistakes.left_behind": ask(lambda hosts: list(adopt_mistakes.left_behind(site, hosts))),
         "operations.adopt.survey._daemons": lambda: adopt_survey.daemon_steps(site)["marathon"].probe(),
+        "operations.adopt.survey._with_names": lambda: lookup_script("zk1"),
+        "operations.adopt.survey.machines": ask(adopt_survey.machines),
         "operations.adopt.survey.survey": lambda: f"(\n{adopt_survey.HOST}\n)\n{adopt_survey.CONTAINERS}",
         "operations.backup.znodes.MarathonZnodes._blocks": lambda: restore_guard.IS_BLOCKED,
         "operations.backup.znodes.MarathonZnodes._is_stopped": lambda: znodes.UNIT_STATE,
@@ -476,7 +485,8 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
         "services.registry.chapter.RegistryChapter._up": ask_in(registry_chapter.RegistryChapter, "_up"),
         "services.registry.chapter.RegistryChapter.explain_failure": lambda: docker_diagnose.LAST_START,
         "services.registry.checks.reached": ask(registry_checks.reached),
-        "services.registry.checks.on_disk": ask(lambda hosts: registry_checks.on_disk(hosts, manifest, "1")),
+        "services.registry.checks.on_disk": located(ask(lambda hosts: registry_checks.on_disk(hosts, manifest, "1"))),
+        "services.registry.location.RegistrySettings.ask": ask(RegistrySettings.ask),
         "services.registry.checks._push_and_pull": lambda: registry_checks.round_trip_script(
             site, "x:1", f"{address}/x:1"
         ),
@@ -485,9 +495,9 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
         ),
         "services.registry.checks._pull": lambda: registry_checks.pull_script(site, f"{address}/x@{digest}"),
         "services.registry.container.inspect": lambda: inspect_script("registry", 20),
-        "services.registry.garbage.dry_run": lambda: garbage.dry_run_script(site, untagged=True),
+        "services.registry.garbage.dry_run": lambda: garbage.dry_run_script(site, True, "/opt/registry"),
         "services.registry.garbage.require_desired_container": ask(garbage.require_desired_container),
-        "services.registry.storage.findings": ask(lambda hosts: list(storage.findings(hosts))),
+        "services.registry.storage.findings": located(ask(lambda hosts: list(storage.findings(hosts)))),
         "services.registry.proxy.findings": ask(lambda hosts: list(proxy.findings(hosts))),
         "services.registry.trust.of": ask(lambda hosts: trust.of(hosts, address)),
         "services.registry_web.diagnose.collect": lambda: web_diagnose.registry_script(8600),
@@ -549,10 +559,10 @@ def _streamed_data(site: Site) -> Mapping[str, str]:
         "session of MySQL": console_script(server, "0", whole_requests=True),
         "scratch MySQL": mysql_scratch.serve_script(site, Secret("secret")),
         "state of the scratch MySQL": mysql_scratch.STATE + server.free_script("/var/lib/mysql"),
-        "files of the registry": StorageDirectory(Hosts(site, ())).list_script(),
-        "hashes of blobs": StorageDirectory(Hosts(site, ())).hash_script([f"sha256:{'a' * 64}"]),
-        "repair of a blob": with_input(StorageDirectory(Hosts(site, ())).write_script(f"sha256:{'a' * 64}")),
-        "restart of the registry": with_input(StorageDirectory(Hosts(site, ())).restart_script()),
+        "files of the registry": StorageDirectory(Hosts(site, ()), REGISTRY).list_script(),
+        "hashes of blobs": StorageDirectory(Hosts(site, ()), REGISTRY).hash_script([f"sha256:{'a' * 64}"]),
+        "repair of a blob": with_input(StorageDirectory(Hosts(site, ()), REGISTRY).write_script(f"sha256:{'a' * 64}")),
+        "restart of the registry": with_input(StorageDirectory(Hosts(site, ()), REGISTRY).restart_script()),
         "archive of the configuration": backup_configuration.archive_script(site),
         "state of a data directory": directory.examine_script(),
         "users of a data directory": backup_data.MOUNTS,

@@ -42,11 +42,13 @@ TRUSTING = docker_service(site(), ADDRESS, Trust(installed=True, pid=7, version=
 
 def test_every_gate_names_the_containers_of_its_own_probe_and_their_data() -> None:
     changes = [
-        planned(PACKAGE, f"installed=1.11.1-1\n{RUNNING}"),
+        planned(PACKAGE, f"installed=1.11.1-1\nlaunch=read\nruns=/usr/bin/docker\nruns=daemon\n{RUNNING}"),
         planned(SERVICE, OUTDATED + RUNNING),
         TRUSTING.plan(STATE + RUNNING, frozenset({SETTINGS})),  # its `Trust` was read when no container ran
     ]
-    assert [change and (change.gate, NAMED in change.consequence) for change in changes] == [(steps.RESTART, True)] * 3
+    assert [change and (change.gates[-1], NAMED in change.consequence) for change in changes] == [
+        (steps.RESTART, True)
+    ] * 3
 
 
 def test_the_text_does_not_depend_on_the_order_of_docker() -> None:

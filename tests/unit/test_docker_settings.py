@@ -32,7 +32,6 @@ def state(settings: object, command: str = "/usr/bin/dockerd", root: str = "/var
         (state({}, Logging_Driver="journald"), "log-driver json-file (in use: journald)"),
         (state({"live-restore": True}), "live-restore true (in use: false)"),
         (state({"exec-opts": ["native.cgroupdriver=systemd"]}), "native.cgroupdriver systemd (in use: cgroupfs)"),
-        (state({"graph": "/Data"}, root="/Data"), "data-root /Data (in use: /var/lib/docker)"),
         (state({"log-driver": "json-file", "insecure-registries": ["a:1"]}), ""),
         (state(""), ""),
         (state({}, "/usr/bin/dockerd --log-driver=journald", Logging_Driver="journald"), ""),
@@ -52,9 +51,10 @@ def test_waiting_setting_is_named_and_kept(output: str, waiting: str) -> None:
     assert (restart.gate, waiting in restart.consequence) == ("activate-foreign-flags", True)
 
 
-def test_gate_warns_of_another_storage() -> None:
-    restart = DaemonSettings.read(state({"storage-driver": "devicemapper"})).activated_by(RESTART)
-    assert "no longer finds its images and containers" in restart.consequence
+@pytest.mark.parametrize("output", [state({"storage-driver": "devicemapper"}), state({"graph": "/Data"}, root="/Data")])
+def test_restart_onto_another_storage_is_refused(output: str) -> None:
+    with pytest.raises(StepFailed, match="no longer finds its images and containers"):
+        DaemonSettings.read(output).activated_by(RESTART)
 
 
 def test_other_settings_are_named_without_their_values() -> None:

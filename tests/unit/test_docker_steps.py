@@ -26,7 +26,10 @@ from runbook.steps.units import PackagedUnit
 PACKAGE = DockerPackage("docker-engine", "1.11.2-1.el7.centos")
 SERVICE = DockerService(package="docker-engine")
 RUNNING = "container=mysql (mysql:5.7.13)\ncontainer=registry (registry:2.3.0)\n"
-STATE = """\
+LAUNCH = "launch=read\nruns=/usr/bin/docker\nruns=daemon\n"
+OLD = f"installed=1.11.1-1.el7.centos\n{LAUNCH}"
+STATE = f"""\
+{LAUNCH}\
 LoadState=loaded
 ActiveState=active
 SubState=running
@@ -53,17 +56,18 @@ def planned(step: Step, state: str) -> Change:
 
 def process(given: str, *words: str) -> str:
     """The unit's command as systemd 219 prints it, and the command line of the process."""
-    command = f"unit_ExecStart={{ path=/x ; argv[]=/usr/bin/docker daemon {given} ; ignore_errors=no ; pid=0 }}\n"
-    return command + "".join(f"runs={word}\n" for word in ("/usr/bin/docker", "daemon", *words))
+    command = f"script=ExecStart={{ path=/x ; argv[]=/usr/bin/docker daemon {given} ; ignore_errors=no ; pid=0 }}\n"
+    return command + "".join(f"runs={word}\n" for word in words)
 
 
 def test_change_of_the_package_version_is_gated_if_containers_run() -> None:
     assert PACKAGE.plan("installed=1.11.2-1.el7.centos\n" + RUNNING) is None
     assert planned(PACKAGE, "installed=\n").gate is None
-    assert planned(PACKAGE, "installed=1.11.1-1.el7.centos\n").gate == UPGRADE
-    change = planned(PACKAGE, "installed=1.11.1-1.el7.centos\n" + RUNNING)
-    assert change.gate == RESTART
+    assert planned(PACKAGE, OLD).gate == UPGRADE
+    change = planned(PACKAGE, OLD + RUNNING)
+    assert change.gates == (UPGRADE, RESTART)
     assert change.consequence == (
+        "Docker 1.11.1-1.el7.centos -> 1.11.2-1.el7.centos: "
         "the package restarts Docker, which ends 2 containers: mysql (mysql:5.7.13), registry (registry:2.3.0)"
     )
 
@@ -73,8 +77,8 @@ def test_change_of_the_package_version_is_gated_if_containers_run() -> None:
 def test_docker_that_hangs_may_have_containers(tmp_path: Path, shell: str, running: bool) -> None:
     systemctl = f"exit {0 if running else 3}"
     state = answer(tmp_path, shell, steps.RUNNING, docker="exit 124", systemctl=systemctl).stdout
-    change = planned(PACKAGE, f"installed=1.11.1-1.el7.centos\n{state}")
-    assert change.gate == (RESTART if running else UPGRADE)
+    change = planned(PACKAGE, OLD + state)
+    assert change.gates == ((UPGRADE, RESTART) if running else (UPGRADE,))
     assert ("ends every container of the host; Docker runs but does not answer" in change.consequence) == running
 
 
@@ -88,7 +92,9 @@ def test_restart_of_the_service_is_gated_if_it_ends_containers() -> None:
     assert change.consequence.startswith("the restart ends 2 containers: mysql")
     assert planned(service, newer + RUNNING + "live_restore=true\n").gate is None
     assert planned(service, newer).gate is None
-    stopped = planned(service, STATE.replace("=active", "=inactive").replace("=enabled", "=disabled"))
+    stopped = planned(
+        service, STATE.replace(LAUNCH, "").replace("=active", "=inactive").replace("=enabled", "=disabled")
+    )
     assert (stopped.summary, stopped.gate) == ("enable, start", None)
 
 
@@ -101,11 +107,9 @@ def test_service_older_than_its_package_is_restarted() -> None:
 
 def test_service_with_other_options_than_its_unit_is_restarted() -> None:
     assert SERVICE.plan(STATE + process("-H fd://", "-H", "fd://") + RUNNING) is None
-    change = planned(SERVICE, STATE + process("-H fd://", "-H", "fd://", "-H", "tcp://0.0.0.0:2375") + RUNNING)
-    assert (change.summary, change.gate) == ("restart", RESTART)
-    assert change.diff == (
-        "-process, options: -H fd:// -H tcp://0.0.0.0:2375\n+process, options: -H fd:// (its unit)\n"
-    )
+    change = planned(SERVICE, STATE + process("-H fd:// --debug", "-H", "fd://") + RUNNING)
+    assert (change.summary, change.gates) == ("restart", (RESTART, ACTIVATE))
+    assert change.diff == "-process, options: -H fd://\n+process, options: -H fd:// --debug (its unit)\n"
 
 
 def test_options_of_a_foreign_drop_in_do_not_restart_docker() -> None:
@@ -121,8 +125,8 @@ def test_restart_that_activates_a_foreign_drop_in_is_gated() -> None:
     idle = planned(SERVICE, OUTDATED + FOREIGN)
     assert (idle.gate, idle.consequence) == (ACTIVATE, consequence)
     busy = planned(SERVICE, OUTDATED + FOREIGN + RUNNING)
-    assert busy.gate == RESTART
-    assert busy.consequence.endswith(f"; {consequence}")
+    assert set(busy.gates) == {RESTART, ACTIVATE}
+    assert consequence in busy.consequence
     known = f"dropin=1800000050.0 no {REGISTRY_DROP_IN}\ndropin=1800000050.0 yes /usr/lib/systemd/system/x.conf\n"
     assert planned(SERVICE, OUTDATED + known).gate is None
 

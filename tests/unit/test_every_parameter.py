@@ -259,6 +259,8 @@ HTTPS = {"marathon.https_port": 8443, "mesos.slave.ports": "[8700-9000]"}
 TLS = {
     "registry.tls": {"certificate": "c.pem", "key": "k.pem", "ca": "ca.pem"},
     "registry_web.variables": "url",
+    "registry.allowed_settings": ["memory"],
+    "registry_web.allowed_settings": ["memory"],
     "registry.security": "tls",
 }
 USER = {**TLS, "registry.user": "deploy", "registry.password": FIRST}

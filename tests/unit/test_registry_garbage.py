@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 from fake_registry import FakeRegistry
-from registry_site import site
+from registry_site import configuration, site
 
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused, HostUnreachable, StepFailed
 from runbook.remote.checks import CheckOutcome, check
@@ -129,7 +129,7 @@ def test_an_empty_registry_is_no_error_but_a_failed_dry_run_is() -> None:
 
 
 def test_the_script_quotes_the_directory() -> None:
-    script = dry_run_script(site(", data_dir: /opt/regis~try"), True)
+    script = dry_run_script(site(), True, "/opt/regis~try")
     assert "cd '/opt/regis~try'/docker/registry/v2" in script
     assert '--dry-run --delete-untagged "$config"' in script
 
@@ -228,7 +228,8 @@ class FakeHosts:
         if "garbage-collect" in script:
             return {"node1": dry_run(OLD)}
         image = {"Cmd": ["/etc/docker/registry/config.yml"]}
-        return {"node1": Output(f"image=sha256:1 {json.dumps(image)}\ncontainer={json.dumps(self.container)}\n", "", 0)}
+        state = f"image=sha256:1 {json.dumps(image)}\ncontainer={json.dumps(self.container)}\n"
+        return {"node1": Output(state + configuration("c0ffee"), "", 0)}
 
     def apply(self, steps: list[Any], name: str = "", deadline: float = 0) -> None:
         self.applied.append(steps[0].label)
@@ -280,7 +281,7 @@ def test_a_refused_gate_leaves_the_container_alone(registry: FakeRegistry) -> No
 def test_a_container_that_differs_is_not_recreated(registry: FakeRegistry) -> None:
     """It would become that of the parameters, without the gate of 7.3."""
     hosts = FakeHosts(data_dir="/srv/registry")
-    with pytest.raises(StepFailed, match=r"run section 7\.3 first"):
+    with pytest.raises(StepFailed, match="keeps its images in /srv/registry"):
         collect(hosts)
     assert hosts.applied == []
 

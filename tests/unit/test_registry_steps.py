@@ -12,7 +12,7 @@ import pytest
 from certificates import NOW, Authority, write
 from cryptography.x509.oid import ExtendedKeyUsageOID as Usage
 from local_host import PRESENT, LocalHost, encoded
-from registry_site import TLS, site
+from registry_site import TLS, configuration, site
 
 from runbook.errors import ParameterError, StepFailed
 from runbook.hashing import sha256
@@ -57,7 +57,7 @@ def inspected(**environment: str) -> str:
         "Mounts": [],
     }
     image = {"Cmd": ["/etc/docker/registry/config.yml"], "Env": ["PATH=/bin"]}
-    return f"image={IMAGE} {json.dumps(image)}\ncontainer={json.dumps(container)}\n"
+    return f"image={IMAGE} {json.dumps(image)}\ncontainer={json.dumps(container)}\n{configuration('f' * 64)}"
 
 
 def test_the_container_of_the_document_is_kept() -> None:

@@ -55,7 +55,7 @@ def dry_run(data_dir: Path, **answers: str) -> Garbage:
     (data_dir / "bin/docker").write_text(DOCKER)
     (data_dir / "bin/docker").chmod(0o755)
     environment = {"PATH": f"{data_dir}/bin:{os.environ['PATH']}", "CONFIG": "/etc/docker/registry/config.yml"}
-    script = dry_run_script(site(), True).replace(site().registry.data_dir, str(data_dir))
+    script = dry_run_script(site(), True, str(data_dir))
     done = subprocess.run(["sh", "-c", script], capture_output=True, text=True, env=environment | answers)
     return read_dry_run("node1", Output(done.stdout, done.stderr, done.returncode), "registry", True)
 

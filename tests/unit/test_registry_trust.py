@@ -64,6 +64,7 @@ def after(step: Step, content: str | None) -> str | None:
 def service(pid: int, reported: tuple[str, ...] | None, started: float = 500.0, watched: float = 0.0) -> str:
     """The state of Docker's service on a host that booted 1000 s before the time 10000."""
     lines = ["LoadState=loaded", "ActiveState=active", "SubState=running", "UnitFileState=enabled", f"MainPID={pid}"]
+    lines += ["launch=read", "runs=/usr/bin/dockerd"]
     lines += [f"ticks={int(started * 100)}", "hertz=100", "now=10000.0", "uptime=1000.0"]
     lines += [f"watched={watched} {SETTINGS}"] if watched else []
     return "\n".join([*lines, f"registries={registry_config(reported) if reported is not None else ''}", ""])

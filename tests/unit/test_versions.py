@@ -337,8 +337,8 @@ def test_the_parameters_do_not_define_the_packaging_of_what_is_installed(cluster
 @pytest.mark.parametrize("status", [0, 1])
 def test_an_upgrade_leaves_a_disabled_unit_disabled(tmp_path: Path, shell: str, status: int) -> None:
     *_, package = mesos.install(site("1.0.4-1"))
-    systemctl = 'case "$*" in (is-*master) echo disabled; exit 1;; (is-*) echo enabled;; (*) echo "$*";; esac'
-    script = package.script(planned(package, "installed=0.28.0-1\n"))
+    systemctl = 'case "$*" in (is-*master) echo disabled; exit 1;; (is-*) echo enabled;; (*) echo "$*" >&3;; esac'
+    script = "exec 3>&1\n" + package.script(planned(package, "installed=0.28.0-1\n"))
     output = answer(tmp_path, shell, script, yum=f"echo yum; exit {status}", rpm="echo 1.0.4-1", systemctl=systemctl)
     assert (output.status, output.stdout) == (status, "yum\ndisable mesos-master\n")
 

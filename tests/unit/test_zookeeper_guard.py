@@ -145,7 +145,7 @@ def test_a_lost_member_may_be_replaced_although_a_living_one_may_not() -> None:
 @pytest.fixture
 def process() -> Iterator[int]:
     """The id of a process that the probes take for ZooKeeper."""
-    with subprocess.Popen(["sh", "-c", "read -r _", PROCESS], stdin=subprocess.PIPE) as running:
+    with subprocess.Popen([PROCESS], executable="sh", stdin=subprocess.PIPE) as running:
         yield running.pid
 
 
@@ -208,6 +208,7 @@ def cluster(fleet: Fleet, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Cl
     monkeypatch.setattr(checks, "wait_for", lambda name, probe, *_: probe())
     monkeypatch.setattr(RunningMember, "as_reported", lambda member, *_: member)
     answer(monkeypatch, REFUSING, REFUSING, REFUSING)
+    fleet["node1"].program("systemctl", "exit 0")
     return Cluster(fleet, tmp_path / "zookeeper")
 
 

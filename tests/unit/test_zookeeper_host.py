@@ -29,7 +29,7 @@ from runbook.services.zookeeper.running import RunningMember
 from runbook.services.zookeeper.steps import identity, service, settings
 from runbook.site import Site, zookeeper_archive
 
-RUNS = "pid=7\nticks=1000\nhertz=100\nuptime=1000\nnow=5000.0\nunit=\njava=yes\n"
+RUNS = "pid=7\nticks=1000\nhertz=100\nuptime=1000\nnow=5000.0\nunit=\njava=yes\nlaunch=read\nruns=java\n"
 """A process that started at 4010."""
 OUTDATED = f"{RUNS}watched=4500 /etc/zookeeper/conf/zoo.cfg\n"
 ENV = "/etc/zookeeper/conf/zookeeper-env.sh"

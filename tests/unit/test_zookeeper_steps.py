@@ -327,7 +327,8 @@ def test_the_probes_read_the_dynamic_file(tmp_path: Path) -> None:
 # the daemon
 
 
-RUNS = "pid=7\nticks=1000\nhertz=100\nuptime=1000\nnow=5000.0\nwatched={} /etc/zookeeper/conf/zoo.cfg\n"
+RUNS = "launch=read\nruns=java\n"
+RUNS += "pid=7\nticks=1000\nhertz=100\nuptime=1000\nnow=5000.0\nwatched={} /etc/zookeeper/conf/zoo.cfg\n"
 """A process that started at 4010."""
 
 

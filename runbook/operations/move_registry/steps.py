@@ -62,7 +62,7 @@ def all_tags(registry: Registry, directory: StorageDirectory, expected: Collecti
     inventory = RegistryInventory.read(registry, files, expected)
     if inventory.unlisted:
         reasons = first([f"{place}: {reason}" for place, reason in sorted(inventory.unlisted.items())], 3)
-        hint = f"repair registry.data_dir on {directory.host}, and run this again"
+        hint = f"repair the registry's directory on {directory.host}, and run this again"
         raise StepFailed(f"{registry.endpoint.address} cannot list all its images: {reasons}", hint)
     names = sorted(name for name in inventory.images if not name.is_pinned)
     return dict(registry.map(lambda name: (str(name), registry.digest(*name)), names))

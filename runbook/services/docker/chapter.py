@@ -63,8 +63,8 @@ class DockerHosts(ChapterWithApps):
     def install(self) -> ApplyResult:
         """5.1: install the package docker-engine from the yum repositories of the hosts.
 
-        A change of the version is behind the gate `restart-docker` if containers run. Raises ApplyFailed, CheckFailed
-        and GateRefused.
+        A change of the version is behind the gate `upgrade`, and also `restart-docker` if containers run. Raises
+        ApplyFailed, CheckFailed and GateRefused.
         """
         command = "rpm -Uvh" if self.site.saved_software else "yum install"
         name = f"{command} {self.site.docker.package}"

@@ -28,6 +28,7 @@ from runbook.services.docker.workload import AWAITED, FORGET, Awaited
 from runbook.services.marathon.apps import docker_of
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.tables import runs
+from runbook.services.mesos.host_names import host_names
 from runbook.site import HostParameters, Site
 from runbook.steps.containers import TASK_PREFIX
 from runbook.wording import plural
@@ -61,9 +62,12 @@ class MarathonTasks:
             return cls()
         try:
             with Marathon.of(site) as marathon:
-                return cls.read(marathon.apps(), marathon.tasks())
+                apps, tasks = marathon.apps(), marathon.tasks()
         except ServiceError as error:
             return cls(problem=error.message)
+        names, addresses = host_names(site), {host.name: host.address for host in site.hosts}
+        spelled = {task["host"]: addresses.get(names.get(task["host"], ""), task["host"]) for task in tasks}
+        return cls.read(apps, [task | {"host": spelled[task["host"]]} for task in tasks])
 
     @classmethod
     def read(cls, apps: list[dict[str, Any]], tasks: list[dict[str, Any]]) -> MarathonTasks:

@@ -9,7 +9,7 @@ Sources: dockerd's reference, 'Daemon configuration file'; the output of `docker
 from __future__ import annotations
 
 import json
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import PurePosixPath
 from typing import Any
 
@@ -57,11 +57,13 @@ class DaemonSettings:
     waiting: the value in use and the value after a restart, for each setting in which they differ.
     unreported: the names of the other settings in the file. Their values may be secret.
     invalid: why Docker cannot read the file.
+    content: all settings of the file.
     """
 
     waiting: dict[str, tuple[str, str]]
     unreported: tuple[str, ...] = ()
     invalid: str = ""
+    content: dict[str, Any] = field(default_factory=dict, repr=False, compare=False)
 
     @classmethod
     def read(cls, state: str) -> DaemonSettings:
@@ -89,7 +91,7 @@ class DaemonSettings:
         if str(PurePosixPath(used.get("data-root", "")).parent) == root:  # userns-remap adds a directory
             del used["data-root"]
         waiting = {name: (value, configured[name]) for name, value in used.items() if value != configured[name]}
-        return cls(waiting, tuple(sorted(content.keys() - _ACCOUNTED)))
+        return cls(waiting, tuple(sorted(content.keys() - _ACCOUNTED)), content=content)
 
     def __str__(self) -> str:
         return ", ".join(f"{name} {after} (in use: {now})" for name, (now, after) in self.waiting.items())
@@ -97,7 +99,7 @@ class DaemonSettings:
     def activated_by(self, change: Change) -> Change:
         """Return a change of Docker's service with the settings that it activates, behind a gate if there are any.
 
-        Raises StepFailed for a restart after which Docker would not start.
+        Raises StepFailed for a restart after which Docker would not start, or not find its images.
         """
         if "restart" not in change.actions:
             return change
@@ -110,13 +112,11 @@ class DaemonSettings:
             return change
         consequence = f"the restart activates {self} of {SETTINGS}, which the runbook did not write"
         if self.waiting.keys() & {"storage-driver", "data-root"}:
-            consequence += "; Docker then no longer finds its images and containers"
-        return replace(
-            change,
-            diff=change.diff + before_after(self.waiting),
-            gate=change.gate or ACTIVATE,
-            consequence="; ".join(filter(None, [change.consequence, consequence])),
-        )
+            raise StepFailed(
+                f"{consequence}; Docker then no longer finds its images and containers",
+                "undo that setting; or drain the host, and restart Docker by hand",
+            )
+        return replace(change, diff=change.diff + before_after(self.waiting)).with_gate(ACTIVATE, consequence)
 
 
 def _configured(content: dict[str, Any], root: str) -> dict[str, str]:

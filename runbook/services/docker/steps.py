@@ -13,22 +13,25 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
+from runbook.errors import StepFailed
+from runbook.remote.diff import before_after
 from runbook.remote.hosts import UPLOAD_DEADLINE as UPLOAD_DEADLINE  # released under this name too
 from runbook.remote.hosts import Hosts, Steps
 from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult, StepResult
-from runbook.remote.shell import Facts, facts
+from runbook.remote.shell import Facts, facts, quote
 from runbook.remote.step import Change, Step
-from runbook.secrets import mask
 from runbook.services.common.daemon import PackagedDaemon
-from runbook.services.docker import settings
+from runbook.services.docker import restart, settings
 from runbook.services.docker.checks import DockerSnapshot
 from runbook.services.docker.client import SETTINGS, DaemonState, daemon_states
+from runbook.services.docker.restart import DockerRestart
 from runbook.services.docker.saved_images import undeclared_images
 from runbook.services.docker.workload import READ_AWAITED, REMEMBER, RUNNING, Awaited, Workload
 from runbook.services.marathon.apps import image_of
+from runbook.services.versions.docker_package import docker_probe, installed_docker
 from runbook.services.versions.images import image_step
-from runbook.services.versions.inventory import STORAGE_DRIVER, newest, newest_probe
+from runbook.services.versions.inventory import STORAGE_DRIVER, UNREADABLE, newest, newest_probe
 from runbook.services.versions.review import met_by_docker, unknown_newest
 from runbook.services.versions.routes import Hop, lost_storage, refuse, require_hop
 from runbook.services.versions.steps import gated
@@ -37,7 +40,7 @@ from runbook.site import HostParameters, ImageParameters, Role, Site
 from runbook.steps import Package
 from runbook.steps.images import Image, familiar
 from runbook.steps.permissions import ClosedToOthers
-from runbook.steps.units import PackagedUnit, SafePaths, command_probe, other_command
+from runbook.steps.units import PackagedUnit, SafePaths
 
 UNIT = "docker"
 REGISTRY_DROP_IN = "/etc/systemd/system/docker.service.d/runbook-registry.conf"
@@ -59,33 +62,61 @@ PATIENCE = 180.0
 
 @dataclass(frozen=True)
 class DockerPackage(Package):
-    """Docker's package. A change of its version needs the gate `restart-docker` if containers run, else `upgrade`.
+    """Docker's package. A change of its version needs the gate `upgrade`, and `restart-docker` if containers run.
 
     Without `version`, a new host gets the newest of its repositories. The step refuses a version that is not supported,
-    that would hide the stored images, or that does not work with `mesos`, the version of the host's slave.
+    that would hide the stored images, or that does not work with `mesos`, the version of the host's slave. Docker
+    under another package name counts as the installed version. See `DockerRestart` for what an upgrade must not lose.
     """
 
     mesos: str = ""
+    has_guards: bool = field(default=True, kw_only=True, compare=False, repr=False)
 
     def probe(self) -> str:
-        return super().probe() + (STORAGE_DRIVER if self.version else newest_probe(self.name, self.software)) + RUNNING
+        target = STORAGE_DRIVER if self.version else newest_probe(self.name, self.software)
+        desired = quote(f"{self.name} {self.version or ''}") + ("" if self.version else "*")
+        upgrade = f"case $docker_rpm in (''|{desired}) ;; (*)\n{restart.PROBE}{restart.PACKAGE_PROBE}esac\n"
+        return super().probe() + docker_probe(self.name) + upgrade + target + RUNNING
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         if (change := super().plan(state, pending)) is None:
             return None
-        present = facts(state)
-        hop = Hop(Component.DOCKER, present["installed"], self.version or newest(self.name, state))
+        name, installed = installed_docker(state) or (self.name, facts(state)["installed"])
+        workload = Workload.read(state)
+        if installed == UNREADABLE:
+            raise StepFailed("rpm cannot read the version of Docker", "repair rpm there: rpm --rebuilddb")
+        if name != self.name and self.version is None:
+            hint = f"set docker.package to {name}; or set docker.version, to replace it"
+            raise StepFailed(f"Docker is installed as {name} {installed}, expected {self.name}", hint)
+        if not installed and workload.docker_runs:
+            hint = "remove that Docker first, or take the role docker from this host"
+            raise StepFailed("Docker runs, but belongs to no package: its replacement cannot be judged", hint)
+        hop = Hop(Component.DOCKER, installed, self.version or newest(self.name, state))
         refuse(None if hop.desired else unknown_newest(self.name, state))
         require_hop(hop.component, hop.current, hop.desired)
         refuse(conflict(hop.component, hop.desired, {Component.MESOS: self.mesos}))
         if hop.current:
-            refuse(lost_storage(hop, present.get("driver", "")))
-            change = gated(change, hop, "the package restarts Docker, which runs no container")
-        elif self.version is None:
-            change = replace(change, summary=f"{change.summary} {hop.desired}, the newest", observed=hop.desired)
-        if not (ended := Workload.read(state)).at_stake:
+            return self._upgrade(change, hop, name, state)
+        if self.version is None:
+            return replace(change, summary=f"{change.summary} {hop.desired}, the newest", observed=hop.desired)
+        return change
+
+    def _upgrade(self, change: Change, hop: Hop, name: str, state: str) -> Change:
+        """Return the replacement of the installed package `name`, with its gates."""
+        refuse(lost_storage(hop, facts(state).get("driver", "")))
+        docker, workload = DockerRestart.read(state), Workload.read(state)
+        notes = docker.upgrade_notes(hop, renamed=name != self.name)
+        if name != self.name:
+            summary = f"replace {name} {hop.current} by {self.name} {hop.desired}"
+            diff = before_after({name: (hop.current, "not installed")}) + change.diff
+            change = replace(change, summary=summary, diff=diff)
+        effect = f"ends {workload}" if workload.at_stake else "runs no container"
+        change = gated(change, hop, "; ".join([f"the package restarts Docker, which {effect}", *notes]))
+        if workload.at_stake:
+            change = change.with_gate(RESTART)
+        if not workload.docker_runs and docker.launch.process is None:
             return change
-        return replace(change, gate=RESTART, consequence=f"the package restarts Docker, which ends {ended}")
+        return replace(docker.guarded(replace(change, actions=("restart",))), actions=change.actions)
 
     def script(self, change: Change) -> str:
         # The version that was judged, even if the repository has a newer one by now.
@@ -104,32 +135,33 @@ class DockerService(PackagedDaemon):
     name: str = UNIT
     restart_if_newer: tuple[str, ...] = (f"/usr/lib/systemd/system/{UNIT}.service",)
     own_drop_ins: tuple[str, ...] = field(default=(REGISTRY_DROP_IN,), kw_only=True)
+    has_guards: bool = field(default=True, kw_only=True, compare=False, repr=False)
 
     def probe(self) -> str:
-        return super().probe() + RUNNING + command_probe(UNIT) + settings.PROBE
+        return super().probe() + RUNNING + restart.PROBE
 
     def _runs_differently(self, present: Facts, state: str) -> dict[str, tuple[str, str]]:
         """Compare the options of the process with those of its unit.
 
-        Options added only by a foreign drop-in do not cause a restart: `PackagedUnit` reports the drop-in.
+        Options added only by a foreign drop-in do not cause a restart: `PackagedUnit` reports the drop-in. Nor
+        do options that a restart would lose: `plan` reports them.
         """
-        if (differ := other_command(state)) is None:
+        docker = DockerRestart.read(state)
+        if (options := docker.other_options()) is None or self.foreign_drop_ins(state) or docker.obstacles():
             return {}
-        running, given = differ
-        if self.foreign_drop_ins(state) and set(running) <= set(given):
-            return {}
-        actual, expected = (mask(" ".join(options)) for options in differ)
-        return {"process, options": (actual, f"{expected} (its unit)")}
+        return {"process, options": (options[0], f"{options[1]} (its unit)")}
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        change = super().plan(state, pending)
-        if change is None or not {"restart", "stop"} & set(change.actions):
-            return change
-        change, ended = settings.DaemonSettings.read(state).activated_by(change), Workload.read(state)
-        if ended.live_restore or not ended.at_stake:
-            return change
-        consequence = "; ".join(filter(None, [f"the restart ends {ended}", change.consequence]))
-        return replace(change, gate=RESTART, consequence=consequence)
+        change, docker, ended = super().plan(state, pending), DockerRestart.read(state), Workload.read(state)
+        if change is None:
+            if not docker.is_read or not (obstacles := docker.obstacles()):
+                return None
+            summary = f"at its next start Docker would {'; '.join(obstacles)}: the runbook leaves it as is"
+            return Change(summary, kept=True)
+        if {"restart", "stop"} & set(change.actions) and ended.at_stake and not ended.live_restore:
+            change = change.with_gate(RESTART, f"the restart ends {ended}")
+        starts_another = "start" in change.actions and docker.is_read
+        return docker.guarded(change) if "restart" in change.actions or starts_another else change
 
     def script(self, change: Change) -> str:
         return (REMEMBER if "restart" in change.actions else "") + super().script(change)

@@ -126,7 +126,7 @@ class RegistryChapter(ChapterWithApps):
         """7.3: run the registry's container, with certificate, key and htpasswd if it uses TLS.
 
         A container that differs from the parameters is replaced after approval at the gate `recreate-container`; the
-        images in the registry are kept. If `registry.data_dir` changed, the gate names the directory where they stay.
+        images and foreign settings are kept. Another `registry.data_dir` is refused until it has a copy of the images.
         Raises ApplyFailed and GateRefused.
         """
         access = ClosedToOthers("the registry's data", (self.site.registry.data_dir,))

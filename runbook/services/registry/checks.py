@@ -32,6 +32,7 @@ from runbook.services.registry.certificate import Certificate
 from runbook.services.registry.client import Registry
 from runbook.services.registry.container import ContainerReport
 from runbook.services.registry.diagnose import NO_SUCH_IMAGE, TRANSIENT_ERRORS, explain, find_known
+from runbook.services.registry.location import LAYOUT, RegistrySettings
 from runbook.services.registry.manifests import Manifest
 from runbook.services.registry.names import image_reference
 from runbook.services.registry.steps import credentials
@@ -177,18 +178,25 @@ def stored(hosts: Hosts) -> CheckOutcome:
 def _complete(hosts: Hosts, manifest: Manifest, version: str) -> CheckOutcome:
     repository = manifest.repository
     disk = on_disk(hosts, manifest, version)
+    if not disk.evaluated:
+        return disk
     table = pd.DataFrame([_disk_row(hosts, disk)], columns=_COLUMNS)
     return CheckOutcome(disk.holds, f"{repository}:{version} is {manifest.digest[:19]}…, {disk.text}", table, _DAMAGED)
 
 
 def on_disk(hosts: Hosts, manifest: Manifest, tag: str) -> CheckOutcome:
     """Check that the registry's disk has a tag and all its blobs, and that each blob matches its digest."""
-    storage = f"{hosts.site.registry.data_dir}/docker/registry/v2"
+    settings = RegistrySettings.ask(hosts)
+    if settings.unknown:
+        return CheckOutcome(False, settings.problem, hint="check the host and the registry's container")
+    if settings.directory is None:
+        return CheckOutcome.not_evaluated(settings.problem)
+    storage = f"{settings.directory}/{LAYOUT}"
     digests = list(dict.fromkeys((manifest.digest, *(blob.digest for blob in manifest.blobs if not blob.urls))))
     script = BEATING + _ON_DISK.format(
         directory=quote(storage),
         link=quote(f"repositories/{manifest.repository}/_manifests/tags/{tag}/current/link"),
-        hexes=" ".join(digest.partition(":")[2] for digest in digests),
+        hexes=" ".join(quote(digest.partition(":")[2]) for digest in digests),
     )
     (output,) = hosts.having("registry").run(script, deadline=DEADLINE).values()
     if not output.ok:
@@ -205,7 +213,8 @@ def on_disk(hosts: Hosts, manifest: Manifest, tag: str) -> CheckOutcome:
 
 
 def _disk_row(hosts: Hosts, disk: CheckOutcome) -> tuple[str, str, str]:
-    return "on disk", hosts.site.having("registry")[0].name, f"{'✓' if disk.holds else '✗'} {disk.text}"
+    mark = "✓" if disk.holds else "✗" if disk.evaluated else "–"
+    return "on disk", hosts.site.having("registry")[0].name, f"{mark} {disk.text}"
 
 
 _ON_DISK = """\
@@ -287,7 +296,7 @@ def _push_and_pull(hosts: Hosts, tag: str, name: str, rows: list[tuple[str, str,
         raise _RoundTripFailed(text, "another client has pushed meanwhile: run it again")
     disk = on_disk(hosts, manifest, version)
     rows.append(_disk_row(hosts, disk))
-    if not disk.holds:
+    if disk.evaluated and not disk.holds:  # the pulls prove a storage that is not a directory
         raise _RoundTripFailed(disk.text, disk.hint)
     others = [other.name for other in hosts.having("docker") if other.name != host]
     if not others:
@@ -339,7 +348,7 @@ def pullable(hosts: Hosts) -> CheckOutcome:
     manifest, tag = smallest
     name = f"{hosts.site.registry_address}/{manifest.repository}"
     disk = on_disk(hosts, manifest, tag)
-    if not disk.holds:
+    if disk.evaluated and not disk.holds:
         return CheckOutcome(False, f"{manifest.repository}:{tag}: {disk.text}", hint=disk.hint)
     members = sorted(hosts.having("docker"), key=lambda host: "registry" in host.roles)
     if not members:
@@ -348,7 +357,8 @@ def pullable(hosts: Hosts) -> CheckOutcome:
     pull = _pull(hosts.only(host), image_reference(name, manifest.digest), manifest.digest)
     if not pull.holds:
         return CheckOutcome(False, f"{host} cannot pull {name}:{tag}: {pull.text}", hint=pull.hint)
-    return CheckOutcome(True, f"{host} pulled {name}:{tag}, {manifest.digest[:19]}…; the registry has all its blobs")
+    blobs = "the registry has all its blobs" if disk.holds else disk.text
+    return CheckOutcome(True, f"{host} pulled {name}:{tag}, {manifest.digest[:19]}…; {blobs}")
 
 
 def smallest_image(registry: Registry) -> tuple[Manifest, str] | None:

@@ -139,7 +139,8 @@ class ContainerReport:
                 return finding("killed for lack of memory", f"{self.name}: {self.status}", hint)
             evidence = "\n".join([f"{self.name}: {self.status}", *self.log[-4:]])
             return finding("container not running", evidence, f"run section {section}, which starts it")
-        if port not in (ports := self.published(container_port)):
+        shares_network = self.inspected.get("HostConfig", {}).get("NetworkMode") == "host"
+        if port not in (ports := self.published(container_port)) and not shares_network:
             evidence = f"{self.name} is published at {', '.join(map(str, ports)) or 'no port'}, expected {port}"
             return finding("container published at another port", evidence, f"run section {section}")
         return None

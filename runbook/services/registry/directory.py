@@ -21,6 +21,7 @@ from runbook.remote.session import SshSession
 from runbook.remote.shell import quote
 from runbook.remote.streams import read_stream, write_stream
 from runbook.services.registry.client import Registry
+from runbook.services.registry.location import LAYOUT, RegistrySettings
 from runbook.services.registry.names import digest_name
 from runbook.services.registry.storage import DEADLINE
 
@@ -112,12 +113,14 @@ class StoredFiles:
 
 
 class StorageDirectory:
-    """`registry.data_dir` on the registry's host. An object hashes each file once, unless the file changes."""
+    """The directory of the host in which the registry's container keeps its images.
 
-    def __init__(self, hosts: Hosts) -> None:
+    `settings` are those of the container; `read` renews them. An object hashes each file once, unless it changes.
+    """
+
+    def __init__(self, hosts: Hosts, settings: RegistrySettings | None = None) -> None:
         self._hosts = hosts
-        self._settings = hosts.site.registry
-        self._root = quote(f"{self._settings.data_dir}/docker/registry/v2")
+        self._known = settings
         self._intact: dict[tuple[str, BlobFile], bool] = {}
 
     @property
@@ -132,11 +135,12 @@ class StorageDirectory:
         except UnexpectedAnswer:  # from 2.5.1 on, one directory that cannot be read fails the catalog
             served = set()
         try:
+            self._known = None  # the container may have been replaced
             files = StoredFiles.parse(self._output(self.list_script(), "list the registry's files"))
         except (HostUnreachable, BecomeFailed, StepFailed) as error:
             return StoredFiles(unavailable=error.message)
         if served - files.repositories and not files.errors:
-            return StoredFiles(unavailable=f"{self.host}: {self._settings.data_dir} is not the registry's storage")
+            return StoredFiles(unavailable=f"{self.host}: {self._settings.directory} is not the registry's storage")
         return files
 
     def damaged(self, files: StoredFiles, digests: Iterable[str]) -> set[str]:
@@ -175,6 +179,16 @@ class StorageDirectory:
     def restart_script(self) -> str:
         """Return the sh text that restarts the container."""
         return f"cat >/dev/null && docker restart {quote(self._settings.container)}\n"
+
+    @property
+    def _settings(self) -> RegistrySettings:
+        if self._known is None:
+            self._known = RegistrySettings.ask(self._hosts)
+        return self._known
+
+    @property
+    def _root(self) -> str:
+        return quote(f"{self._settings.require_directory()}/{LAYOUT}")
 
     @property
     def _session(self) -> SshSession:

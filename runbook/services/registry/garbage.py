@@ -35,9 +35,10 @@ from runbook.remote.step import Change, Step
 from runbook.secrets import mask
 from runbook.services.registry import checks, storage
 from runbook.services.registry.client import Registry
+from runbook.services.registry.location import CONFIG_OF, RegistrySettings
 from runbook.services.registry.manifests import Descriptor
 from runbook.services.registry.names import image_reference
-from runbook.services.registry.steps import CONFIG, container
+from runbook.services.registry.steps import container
 from runbook.services.registry.tables import TaggedImage, survey
 from runbook.site import Site
 from runbook.steps.api import ApiStep
@@ -146,7 +147,8 @@ def dry_run(hosts: Hosts, *, untagged: bool = False) -> Garbage:
     and DryRunFailed.
     """
     site = hosts.site
-    ((host, output),) = hosts.having("registry").run(dry_run_script(site, untagged), deadline=DEADLINE).items()
+    script = dry_run_script(site, untagged, RegistrySettings.ask(hosts).directory)
+    ((host, output),) = hosts.having("registry").run(script, deadline=DEADLINE).items()
     garbage = read_dry_run(host, output, site.registry.container, untagged)
     if not garbage.digests:
         return garbage
@@ -171,7 +173,7 @@ def read_dry_run(host: str, output: Output, name: str, untagged: bool) -> Garbag
         return Garbage(
             host,
             refused=f"registry {version} has no garbage collection (added in {FIRST_VERSION})",
-            hint=f"run an image from {FIRST_VERSION} on; it can use {present.get('directory', 'the same directory')}",
+            hint=f"run an image from {FIRST_VERSION} on; it can use {present.get('directory') or 'the same storage'}",
         )
     if untagged and "untagged" not in features:
         return Garbage(
@@ -233,33 +235,27 @@ def find_conflict(images: Iterable[TaggedImage], garbage: frozenset[str], untagg
     return None
 
 
-def dry_run_script(site: Site, untagged: bool) -> str:
-    """Return the sh text of a dry run. `read_dry_run` parses its output."""
+def dry_run_script(site: Site, untagged: bool, directory: str | None = None) -> str:
+    """Return the sh text of a dry run. `read_dry_run` parses its output.
+
+    `directory` has the images on the host. Without it, the sizes of blobs stay unknown.
+    """
     return BEATING + (_FEATURES + _DRY_RUN).format(
         patience=int(DEADLINE),
         name=quote(site.registry.container),
         find_config=_find_config(site.registry.container),
-        damaged=storage.damaged_script(site.registry.data_dir),
+        damaged=storage.damaged_script(directory) if directory else ":\n",
         option=_UNTAGGED * untagged,
         required="untagged" if untagged else "collect",
-        directory=quote(site.registry.data_dir),
+        directory=quote(directory or ""),
     )
 
 
 def _find_config(name: str) -> str:
-    """Return the sh text that sets `config` to the configuration file of the registry in a container.
-
-    The registry takes it from its last argument, otherwise from a variable (`resolveConfiguration` of distribution).
-    """
-    return _FIND_CONFIG.format(name=quote(name), default=CONFIG)
+    """Return the sh text that sets `config` to the configuration file of the registry in a container."""
+    return f"{CONFIG_OF}config=$(config_path {quote(name)})\n"
 
 
-_FIND_CONFIG = """\
-config=$(docker inspect --type container -f '{{{{range .Config.Env}}}}{{{{println .}}}}{{{{end}}}}
-{{{{range .Args}}}}{{{{println .}}}}{{{{end}}}}' {name} |
-  sed -nE 's,^(REGISTRY_CONFIGURATION_PATH=)?(/[^ ]*[.]ya?ml)$,\\2,p' | tail -n 1)
-[ -n "$config" ] || config={default}
-"""
 # Registry 2.3 has no subcommands: it takes the first word for the path of its configuration, and its help lists none of
 # these options.
 _FEATURES = """\
@@ -284,7 +280,7 @@ echo "status=$status"
 if [ $status -ne 0 ]; then
 {damaged}fi
 digests=$(printf '%s\\n' "$out" | sed -n 's/^blob eligible for deletion: sha256:\\([0-9a-f]*\\)$/\\1/p' | sort -u)
-cd {directory}/docker/registry/v2 2>/dev/null && [ -n "$digests" ] && {{
+[ -n {directory} ] && cd {directory}/docker/registry/v2 2>/dev/null && [ -n "$digests" ] && {{
   for hex in $digests; do
     bytes=$(stat -c %s "blobs/sha256/${{hex%"${{hex#??}}"}}/$hex/data" 2>/dev/null) && echo "size=sha256:$hex $bytes"
   done
@@ -386,12 +382,13 @@ def nothing_lost(site: Site, required: Required) -> CheckOutcome:
 
 
 def require_desired_container(registry_host: Hosts) -> None:
-    """Raise StepFailed if the container differs from what section 7.3 requires."""
+    """Raise StepFailed if the container differs from what section 7.3 requires, or cannot be recreated."""
     step = container(registry_host.site)
     for host, output in registry_host.run(step.probe()).items():
         if output.error is not None:
             raise output.error
-        if change := step.plan(output.stdout):
+        container(registry_host.site, read_only=True).plan(output.stdout)  # refuses what a replacement would lose
+        if (change := step.plan(output.stdout)) and not change.kept:
             raise StepFailed(
                 f"{host}: {step.label} differs from the parameters:\n{change.diff.rstrip()}",
                 "run section 7.3 first: it shows the consequences and asks for approval",

@@ -30,11 +30,19 @@ from runbook.remote.step import Change, Step
 from runbook.secrets import Secret
 from runbook.services.common.daemon import PackagedDaemon, started_at
 from runbook.services.common.versions import version_numbers
-from runbook.services.docker import settings as docker_settings
+from runbook.services.docker import restart as docker_restart
 from runbook.services.docker import steps as docker_steps
 from runbook.services.docker.client import SETTINGS
 from runbook.services.docker.workload import REMEMBER, RUNNING, Workload
 from runbook.services.registry.certificate import Certificate
+from runbook.services.registry.location import CONFIG as CONFIG
+from runbook.services.registry.location import STORAGE as STORAGE
+from runbook.services.registry.replacement import CERTIFICATE_FILE as CERTIFICATE_FILE
+from runbook.services.registry.replacement import DELETE_ENABLED as DELETE_ENABLED
+from runbook.services.registry.replacement import FILES as FILES
+from runbook.services.registry.replacement import READ_ONLY as READ_ONLY
+from runbook.services.registry.replacement import TLS, USERS
+from runbook.services.registry.replacement import RegistryContainer as RegistryContainer
 from runbook.services.registry.trust import (
     CERTIFICATES,
     DROPIN,
@@ -47,36 +55,15 @@ from runbook.services.registry.trust import (
     same_host,
     trusts,
 )
-from runbook.services.versions.routes import registry_notes
 from runbook.site import Site
 from runbook.steps import Absent, Directory, EditedFile, File
-from runbook.steps.containers import RECREATE, Container
+from runbook.steps.containers import RECREATE
 from runbook.steps.files import CONTENT_CAP
 from runbook.steps.images import Image
 from runbook.steps.json_file import JsonMembers
 from runbook.steps.labels import ContainerDirectory
 from runbook.steps.services import newer, watched
 
-STORAGE = "/var/lib/registry"
-"""The directory of the images, in the container."""
-CONFIG = "/etc/docker/registry/config.yml"
-"""The configuration of a registry 2, in the container."""
-FILES = "/etc/registry"
-"""The directory of certificate, key and htpasswd, on the host and in the container."""
-CERTIFICATE_FILE = f"{FILES}/certificate.pem"
-DELETE_ENABLED = "REGISTRY_STORAGE_DELETE_ENABLED"
-READ_ONLY = "REGISTRY_STORAGE_MAINTENANCE_READONLY"
-"""The variable for read-only mode. Its value is JSON: with ..._READONLY_ENABLED=true the registry does not start."""
-
-_TLS = {
-    "REGISTRY_HTTP_TLS_CERTIFICATE": CERTIFICATE_FILE,
-    "REGISTRY_HTTP_TLS_KEY": f"{FILES}/key.pem",
-}
-_USERS = {
-    "REGISTRY_AUTH": "htpasswd",
-    "REGISTRY_AUTH_HTPASSWD_REALM": "registry",
-    "REGISTRY_AUTH_HTPASSWD_PATH": f"{FILES}/htpasswd",
-}
 _PASSWORD_SIZE = 72  # bytes that bcrypt accepts
 
 _DROPIN_DIRECTORY = str(PurePosixPath(DROPIN).parent)
@@ -92,31 +79,6 @@ def image(site: Site) -> Image:
     return Image.of(site.image(site.registry.image))
 
 
-@dataclass(frozen=True)
-class RegistryContainer(Container):
-    """The registry's container. `note` is added to the label, to distinguish several steps for the container.
-
-    The variables for TLS, users and read-only mode are not secret, so their values are shown. The container is
-    recreated if one of them is set but should not be.
-    """
-
-    note: str = ""
-
-    SHOWN = frozenset({*_TLS, *_USERS, READ_ONLY})
-
-    @property
-    def label(self) -> str:
-        return f"{super().label}{self.note and f' ({self.note})'}"
-
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        """Raises StepFailed if a new image is not supported, or may not be able to read the stored images."""
-        if (change := super().plan(state, pending)) is None:
-            return None
-        current = self._inspected(facts(state).get("container", ""))
-        notes = registry_notes(current["Config"]["Image"] if current else "", self.image)
-        return replace(change, consequence="; ".join([change.consequence, *notes]))
-
-
 def container(site: Site, *, read_only: bool = False, gate: str | None = RECREATE, note: str = "") -> RegistryContainer:
     """Return the step for the registry's container (7.3).
 
@@ -127,7 +89,7 @@ def container(site: Site, *, read_only: bool = False, gate: str | None = RECREAT
     environment: dict[str, str | Secret] = {DELETE_ENABLED: str(settings.delete_enabled).lower()}
     volumes = {settings.data_dir: STORAGE}
     if settings.security == "tls":
-        environment |= _TLS | (_USERS if settings.user is not None else {})
+        environment |= TLS | (USERS if settings.user is not None else {})
         volumes[FILES] = FILES
     if read_only:
         environment[READ_ONLY] = '{"enabled":true}'
@@ -139,6 +101,7 @@ def container(site: Site, *, read_only: bool = False, gate: str | None = RECREAT
         volumes=volumes,
         gate=gate,
         note=note,
+        allowed=settings.allowed_settings,
     )
 
 
@@ -393,12 +356,13 @@ class DockerWithTrust(PackagedDaemon):
     registry: str = field(kw_only=True)
     secure: bool = field(kw_only=True, default=False)
     trust: Trust = field(kw_only=True, default=Trust())
+    has_guards: bool = field(default=True, kw_only=True, compare=False, repr=False)
 
     def probe(self) -> str:
         return (
             f"{super().probe()}{RUNNING}case $unit in (*ActiveState=active*)\n"
             "  echo \"registries=$(docker info -f '{{json .RegistryConfig}}' 2>/dev/null)\"\nesac\n"
-            f"{_PROBE_REMOVED.format(file=SETTINGS, directory=SETTINGS.rpartition('/')[0])}{docker_settings.PROBE}"
+            f"{_PROBE_REMOVED.format(file=SETTINGS, directory=SETTINGS.rpartition('/')[0])}{docker_restart.PROBE}"
         )
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
@@ -406,11 +370,18 @@ class DockerWithTrust(PackagedDaemon):
             raise StepFailed(*conflict)
         change = PackagedDaemon.plan(self._gated_for(Workload.read(state)), state, pending)
         is_up = facts(state)["SubState"] != "auto-restart"  # between two crashes there is no process to signal
-        if change is None:
-            return None
+        if change is None or "restart" not in change.actions:
+            return change
         if change.actions != ("restart",) or not is_up or not self._can_reload(pending):
-            return docker_settings.DaemonSettings.read(state).activated_by(change)
-        return replace(change, summary="reload", actions=("reload",), gate=None, consequence="")
+            docker = docker_restart.DockerRestart.read(state)
+            if DROPIN in pending:
+                return docker.rewriting(DROPIN, change, self._is_own)
+            return docker.guarded(change, self._is_own)
+        return replace(change, summary="reload", actions=("reload",), gate=None, further_gates=(), consequence="")
+
+    def _is_own(self, entry: str) -> bool:
+        """Return whether an insecure registry is the site's, or one that the runbook's drop-in has added."""
+        return covers(entry, self.registry) or same_host(entry, self.registry) or entry in (self.trust.added or ())
 
     def _gated_for(self, workload: Workload) -> DockerWithTrust:
         """Return this step with the gate that a restart needs while `workload` runs."""

@@ -16,6 +16,7 @@ from runbook.hashing import sha256
 from runbook.remote.hosts import Hosts
 from runbook.remote.probes import values
 from runbook.remote.shell import quote
+from runbook.services.registry.location import LAYOUT, RegistrySettings
 from runbook.wording import first
 
 DEADLINE = 600.0
@@ -33,7 +34,7 @@ fi
 
 def damaged_script(data_dir: str) -> str:
     """Return the sh text whose output `damaged_files` reads. It changes nothing."""
-    return _DAMAGED.format(root=quote(f"{data_dir}/docker/registry/v2"), empty=sha256(b""))
+    return _DAMAGED.format(root=quote(f"{data_dir}/{LAYOUT}"), empty=sha256(b""))
 
 
 def damaged_files(host: str, output: str) -> Iterator[Finding]:
@@ -58,8 +59,16 @@ def damaged_files(host: str, output: str) -> Iterator[Finding]:
 
 def findings(hosts: Hosts) -> Iterator[Finding]:
     """Yield the damaged files on the registry's host. Raises nothing."""
-    for host, output in hosts.run(damaged_script(hosts.site.registry.data_dir), deadline=DEADLINE).items():
+    if not hosts.having("registry"):
+        return
+    settings = RegistrySettings.ask(hosts)
+    if settings.unknown:
+        host, hint = hosts.site.having("registry")[0].name, "check the host and the registry's container"
+        yield Finding(host, "the registry's files could not be read", settings.problem, hint, Severity.UNKNOWN)
+    if settings.directory is None:
+        return
+    for host, output in hosts.run(damaged_script(settings.directory), deadline=DEADLINE).items():
         yield from damaged_files(host, output.stdout)
         if reason := output.failure() if output.error else first(output.stderr.splitlines(), 3):
-            hint = "check the host and the disk of registry.data_dir"
+            hint = f"check the host and the disk of {settings.directory}"
             yield Finding(host, "the registry's files could not be read", reason, hint, Severity.UNKNOWN)

@@ -21,7 +21,7 @@ from urllib.parse import urlsplit
 from runbook import secrets
 from runbook.secrets import Secret
 from runbook.site import Site
-from runbook.steps.containers import RECREATE, Container
+from runbook.steps.containers import RECREATE, Container, ServiceContainer
 from runbook.steps.images import Image
 
 Address = tuple[str, int]
@@ -29,6 +29,10 @@ Address = tuple[str, int]
 
 DEFAULT: Address = ("localhost", 5000)
 """The registry that the web UI queries without variables."""
+
+_NAMES = ("HOST", "PORT", "URL", "NAME", "READONLY", "TRUST_ANY_SSL", "BASIC_AUTH")
+MANAGED = frozenset({"env READONLY", *(f"env REGISTRY_{name}" for name in _NAMES)})
+"""The settings of the container that follow from the parameters."""
 
 
 def image(site: Site) -> Image:
@@ -39,12 +43,14 @@ def image(site: Site) -> Image:
 def container(site: Site) -> Container:
     """Return the step for the container (8.2). Raises SecretError if the registry's password cannot be resolved."""
     settings = site.registry_web
-    return Container(
+    return ServiceContainer(
         settings.container,
         site.image(settings.image).tag,
         ports={settings.port: settings.container_port},
         environment=variables(site),
         gate=RECREATE,
+        allowed=settings.allowed_settings,
+        managed=MANAGED,
     )
 
 

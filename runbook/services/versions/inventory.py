@@ -13,6 +13,7 @@ from runbook.remote.hosts import Hosts, Output
 from runbook.remote.probes import values
 from runbook.remote.shell import Facts, facts, quote
 from runbook.services.common.daemon import started_at
+from runbook.services.versions.docker_package import docker_probe
 from runbook.services.versions.table import Component
 from runbook.site import HostParameters, Role, Site
 from runbook.site.software import Software
@@ -91,8 +92,10 @@ def package_of(site: Site, component: Component) -> tuple[str, str | None]:
 
 def question(site: Site) -> str:
     """Return the sh text whose output `HostVersions.read` reads. It changes nothing."""
-    components = dict.fromkeys(PACKAGED.values())
+    components = (Component.MESOS, Component.MARATHON)
     calls = "".join(f"package {component} {quote(package_of(site, component)[0])}\n" for component in components)
+    calls += docker_probe(site.docker.package)
+    calls += f'docker_name=${{docker_rpm%% *}}; package {Component.DOCKER} "${{docker_name:-docker}}"\n'
     return f"(\n{_PACKAGES}{calls}{_DAEMONS}{CGROUP}{watched(['/'])})\n"
 
 

@@ -18,7 +18,7 @@ _RESTART = Change("restart", actions=("restart",))
 
 # Mesosphere's package enables both units, also in an upgrade. After a reboot, a host without the role would run a
 # master with the package's quorum of 1, and the steps that disable it again may never be reached.
-_KEEP_DISABLED = """\
+KEEP_DISABLED = """\
 off=
 for unit in mesos-master mesos-slave; do
   [ "$(systemctl is-enabled $unit 2>/dev/null)" != disabled ] || off="$off $unit"
@@ -29,12 +29,12 @@ trap 'for unit in $off; do systemctl disable $unit || exit 1; done' EXIT
 
 def gated(change: Change, hop: Hop, effect: str) -> Change:
     """Return the change of a package behind the gate `upgrade`. `effect`: what it does to the daemons."""
-    return replace(change, gate=UPGRADE, consequence="; ".join([f"{hop}: {effect}", *hop.notes]))
+    return change.with_gate(UPGRADE, "; ".join([f"{hop}: {effect}", *hop.notes]))
 
 
 def _before_upgrade(order: UpgradeOrder, host: str, change: Change) -> Sequence[Precondition]:
     """A package is replaced only if the restart that follows is possible, so that the two stay together."""
-    if change.gate != UPGRADE:
+    if UPGRADE not in change.gates:
         return ()
     return order.before_package(host), *(order.then(host, _RESTART) if order.then else ())
 
@@ -45,6 +45,7 @@ class MesosPackage(Package):
 
     order: UpgradeOrder = field(kw_only=True, compare=False, repr=False)
     needs_cgroup_v1: bool = field(default=False, kw_only=True)
+    has_guards: bool = field(default=True, kw_only=True, compare=False, repr=False)
 
     def probe(self) -> str:
         return super().probe() + CGROUP
@@ -65,7 +66,7 @@ class MesosPackage(Package):
         return _before_upgrade(self.order if is_master else replace(self.order, role="mesos_slave"), host, change)
 
     def script(self, change: Change) -> str:
-        return (_KEEP_DISABLED if change.gate == UPGRADE else "") + super().script(change)
+        return (KEEP_DISABLED if UPGRADE in change.gates else "") + super().script(change)
 
 
 @dataclass(frozen=True)
@@ -73,6 +74,7 @@ class MarathonPackage(Rpm):
     """The package of Marathon. The file must contain the version of the parameters, which is the one that is judged."""
 
     order: UpgradeOrder = field(kw_only=True, compare=False, repr=False)
+    has_guards: bool = field(default=True, kw_only=True, compare=False, repr=False)
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         if (change := super().plan(state, pending)) is None:

@@ -8,6 +8,7 @@ Sources: systemd.service(5) and systemd.exec(5) of systemd 219.
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass, field, replace
 
 from runbook.errors import StepFailed
@@ -86,6 +87,8 @@ class MemberUnit(EditedFile):
     def _edited(self, before: bytes) -> bytes:
         if before and not before.startswith(OWN_UNIT.encode()):
             raise StepFailed(f"{self.path} exists, and the runbook did not write it", _OTHER_WAY)
+        if not re.fullmatch(r"[\w.@][\w.@-]*", self.user):  # read on the host, and part of a command in the unit
+            raise StepFailed(f"{self.user!r} cannot be the user of a unit", "set zookeeper.user")
         script = before_start(self.site).replace("$USER", self.user)
         return _UNIT.format(
             own=OWN_UNIT,

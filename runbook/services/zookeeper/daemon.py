@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shlex
 from dataclasses import dataclass, field, replace
 
 from runbook.errors import StepFailed
@@ -10,10 +11,11 @@ from runbook.remote.diff import Differences, before_after
 from runbook.remote.shell import facts, quote
 from runbook.remote.step import Change, state_path
 from runbook.services.common.daemon import activating
-from runbook.services.zookeeper import files, process
+from runbook.services.zookeeper import files, process, restart
 from runbook.services.zookeeper.config import SETTING
 from runbook.services.zookeeper.files import READ_FILES, MemberFiles
 from runbook.services.zookeeper.process import BOOT_STARTERS, JAVA, UNIT, UNIT_FILE, make_directory
+from runbook.services.zookeeper.restart import MemberRestart
 from runbook.services.zookeeper.running import RunningSettings, of_dynamic_file
 from runbook.site import Site
 from runbook.steps import CommandService
@@ -54,7 +56,7 @@ WRITTEN_TOGETHER = 2.0
 
 
 _PROBE = r"""
-member_processes | sed 's/^/runs=/'
+member_processes | sed 's/^/member=/'
 echo "unit=$(running_unit)"
 ! has_own_unit || echo own_unit=yes
 ! has_java "$conf" || echo java=yes
@@ -64,8 +66,16 @@ echo "unit=$(running_unit)"
 _CHOOSE_UNIT = r"""
 running=$(running_unit); unit=$running
 pid_of >/dev/null || for f in $(boot_starters | grep '\.service$'); do
-  ! grep -qF "$home/bin/zkServer.sh" "$f" || unit=${f##*/}
+  ! grep -qF -e "$home/bin/zkServer.sh" -e "$conf/" "$f" || unit=${f##*/}
 done
+"""
+
+# The variables come from a process of the member's user, so only that user's shell gets them, and no command line does.
+# zkServer.sh is given zoo.cfg if it would read another one.
+_INHERIT = r"""
+inheriting() { printf %s "$inherited" | as_user "$user" sh -c 'eval "$(cat)"; exec "$@" </dev/null' sh "$@"; }
+config=$conf/zoo.cfg
+[ -d "$home/conf" ] && [ "$(readlink -f "$home/conf/zoo.cfg")" != "$(readlink -f "$config")" ] || config=
 """
 
 _START_UNIT = """\
@@ -84,7 +94,8 @@ class ManagedMember(MemberService):
 
     It keeps its user, unless `zookeeper.user` names another, and the unit that started it. With
     `zookeeper.start_at_boot`, a member that was started by hand is restarted by the runbook's unit. A restart that
-    activates files which others changed (`MemberFiles`) needs the gate `activate-foreign-flags`.
+    activates files which others changed (`MemberFiles`) needs the gate `activate-foreign-flags`. It keeps the options
+    and variables of its process, or is refused before the stop (`MemberRestart`).
     """
 
     site: Site = field(kw_only=True, repr=False, compare=False)
@@ -94,15 +105,15 @@ class ManagedMember(MemberService):
         return process.functions(self.site)
 
     def probe(self) -> str:
-        return super().probe() + JAVA + _PROBE + files.probe()
+        return super().probe() + JAVA + _PROBE + files.probe() + restart.PROBE
 
     def compare(self, state: str, pending: frozenset[str]) -> Differences:
         current = facts(state)
-        if "runs" in current and not current["pid"]:
+        if "member" in current and not current["pid"]:
             raise StepFailed(
-                f"process {current['runs']} is the member, but {self.pid_file} does not name it: zkServer.sh cannot "
+                f"process {current['member']} is the member, but {self.pid_file} does not name it: zkServer.sh cannot "
                 "stop it, and would start a second one",
-                f"correct zookeeper.pid_dir; or, if the file was lost: echo {current['runs']} > {self.pid_file}",
+                f"correct zookeeper.pid_dir; or, if the file was lost: echo {current['member']} > {self.pid_file}",
             )
         differences = dict(super().compare(state, pending))
         if self.running and current["pid"] and self._needs_own_unit(state, pending):
@@ -124,7 +135,25 @@ class ManagedMember(MemberService):
         if "stop" not in change.actions:
             return replace(change, diff=change.diff + "".join(f"+foreign {file}\n" for file in changed))
         waiting = [str(file) for file in changed if file.waits]
+        comparison = self._compared(state, pending)
+        waiting += [f"{setting} gets another value" for setting in comparison.changed]
+        if comparison.inherited:
+            note = f" kept from the process: {', '.join(comparison.inherited)}\n"
+            change = replace(change, diff=change.diff + note, content=comparison.exports.encode())
         return activating(change, waiting, f"the restart activates changes by others: {'; '.join(waiting)}")
+
+    def _compared(self, state: str, pending: frozenset[str]) -> MemberRestart:
+        """Compare the process with its next start. Raises StepFailed if that would lose a setting."""
+        unit = UNIT if self._needs_own_unit(state, pending) else facts(state).get("unit", "")
+        edited = any(file.waits for file in MemberFiles(state).changes(()))
+        comparison = MemberRestart.read(self.site, state, unit, edited)
+        if comparison.lost:
+            places = f"{self.site.zookeeper.conf_dir}/zookeeper-env.sh{unit and ' or in the unit'}"
+            raise StepFailed(
+                f"ZooKeeper is not restarted: {unit or 'zkServer.sh'} would lose {', '.join(comparison.lost)}",
+                f"set that in {places} (options: SERVER_JVMFLAGS); or, to give it up, restart this member by hand",
+            )
+        return comparison
 
     def _obstacle_of_unit(self, state: str, pending: frozenset[str]) -> tuple[str, str] | None:
         """Return message and hint if a unit could not start the member as the parameters describe it."""
@@ -142,6 +171,7 @@ class ManagedMember(MemberService):
 
     def _prepare(self, change: Change) -> str:
         zookeeper, text = self.site.zookeeper, super()._prepare(change) + BOOT_STARTERS + _CHOOSE_UNIT
+        text += f"inherited={quote((change.content or b'').decode())}{_INHERIT}"
         if zookeeper.start_at_boot:
             text += f"! has_own_unit || unit={UNIT}\n"
         for directory in (zookeeper.pid_dir, zookeeper.log_dir) if starts(change) else ():
@@ -150,7 +180,11 @@ class ManagedMember(MemberService):
 
     def _command(self, action: str) -> str:
         unit, by_unit = ("$unit", _START_UNIT) if action == "start" else ("$running", 'systemctl stop "$running"')
-        return f'if [ -n "{unit}" ]; then\n  {by_unit}\nelse {super()._command(action)}\nfi'
+        if action == "start":
+            by_script = f"inheriting env LC_ALL={quote(self.locale)} {shlex.join(self.start)}"
+        else:
+            by_script = f'ZOOPIDFILE="$pids" {shlex.join(self.stop)}'
+        return f'if [ -n "{unit}" ]; then\n  {by_unit}\nelse {by_script} ${{config:+"$config"}}\nfi'
 
     def script(self, change: Change) -> str:
         note = _NOTE_FILES.format(state=state_path(), file=files.started_with())

@@ -18,6 +18,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from runbook.findings import Finding, Findings
 from runbook.remote.hosts import Output
 from runbook.remote.probes import ahead, loopback_names, shortened, values
+from runbook.remote.shell import quote
 from runbook.secrets import mask
 from runbook.services.zookeeper.config import BOM, PROCESS, member_differences, pid_file, server_lines, zoo_cfg_path
 from runbook.services.zookeeper.known_failures import (
@@ -92,7 +93,7 @@ def _pid_file(report: MemberReport) -> Iterator[Finding]:
             "`zkServer.sh start` reports 'already running', exits with 0 and starts nothing",
             f"rm {path}   (do not run zkServer.sh stop or restart first: it would kill -9 that process)",
         )
-    elif process is None and report.running:
+    elif process is None and report.running and not report.facts.get("unit"):
         state = "does not exist" if pid is None else f"contains {pid or 'nothing'}, which is gone"
         yield report.finding(
             "the pid file does not name the running ZooKeeper",
@@ -187,7 +188,7 @@ def _data(report: MemberReport, quorum: bool) -> Iterator[Finding]:
     """
     directory = report.data
     if "nodata" in report.facts:
-        hint = f"mkdir -p {directory}; chown {report.user} {directory}; apply section 2.2.1"
+        hint = f"mkdir -p {quote(directory)}; chown {quote(report.user)} {quote(directory)}; apply section 2.2.1"
         yield report.finding("the data directory is missing", f"{directory} does not exist", hint)
         return
     if "writable" not in report.facts:
@@ -196,9 +197,9 @@ def _data(report: MemberReport, quorum: bool) -> Iterator[Finding]:
     files = (*report.files, *report.txn_files)
     owners = Counter(file.owner for file in files)
     if len(owners) > 1:
-        stores = " ".join(report.stores)
+        stores = " ".join(map(quote, report.stores))
         evidence = f"files in {stores} belong to {', '.join(sorted(owners))}: several users started it"
-        hint = f"chown -R {report.user} {stores}; if it must run as another user, set zookeeper.user first"
+        hint = f"chown -R {quote(report.user)} {stores}; if it must run as another user, set zookeeper.user first"
         yield report.finding("data files have different owners", evidence, hint)
     # A damaged snapshot matters only if none is intact: ZooKeeper uses the newest intact one, and the logs after it.
     snapshots = [file for file in report.files if file.name.startswith("snapshot.")]

@@ -11,6 +11,7 @@ Sources: zkServer.sh and zkEnv.sh of 3.4.6 and 3.8.4; FileTxnSnapLog.java.
 from __future__ import annotations
 
 import posixpath
+import shlex
 import stat
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass
@@ -147,8 +148,8 @@ class MemberFiles:
         # Other programs may share the remaining directories, so only version-2 is changed with all its files.
         data = dict.fromkeys("".join(path.partition("/version-2")[:2]) for path in denied if "/version-2" in path)
         others = [path for path in denied if "/version-2" not in path]
-        commands = [f"chown -R {self.user} {' '.join(data)}"] if data else []
-        commands += [f"chown {self.user} {' '.join(others)}"] if others else []
+        commands = [shlex.join(["chown", "-R", self.user, *data])] if data else []
+        commands += [shlex.join(["chown", self.user, *others])] if others else []
         return f"the user {self.user} has no access to {first(denied, 5)}", " && ".join(commands)
 
     def findings(self, host: str, allowed: Collection[str]) -> Iterator[Finding]:
@@ -169,7 +170,7 @@ class MemberFiles:
                 yield Finding(host, "any user may write a file", f"{path} has mode {mode}", f"chmod o-w {path}")
             if owner not in owners:
                 evidence = f"{path} belongs to {owner}, and ZooKeeper runs as {self.user}"
-                yield Finding(host, "a file has a foreign owner", evidence, f"chown {self.user} {path}")
+                yield Finding(host, "a file has a foreign owner", evidence, shlex.join(["chown", self.user, path]))
 
 
 def _difference(earlier: Collection[str], current: Collection[str]) -> str:

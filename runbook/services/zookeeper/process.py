@@ -28,6 +28,7 @@ BOOT_STARTERS = r"""
 boot_starters() {
   _start='^[^#]*(zkServer\.sh|zookeeper-server["[:space:]])'
   grep -lsE "$_start" /etc/systemd/system/*.wants/*.service
+  grep -LsE "$_start" /etc/systemd/system/*.wants/zookeeper.service /etc/systemd/system/*.wants/zookeeper-server.service
   for _file in /etc/rc3.d/S*zookeeper*; do [ ! -x "$_file" ] || echo "$_file"; done
   [ ! -x /etc/rc.local ] || grep -lsE "$_start" /etc/rc.local
   grep -lsE "^@reboot${_start#^}" /etc/crontab /etc/cron.d/* /var/spool/cron/* /var/spool/cron/crontabs/*
@@ -63,13 +64,20 @@ last_user() {{
   running_user || owner_of_newest "$data"/version-2/* || owner_of_newest "$logs"/zookeeper*.out || id -un
 }}
 member_user() {{ {user}; }}
-running_unit() {{
-  _pid=$(pid_of) && _unit=$(sed -n 's,.*/\([^/]*\.service\)$,\1,p' "/proc/$_pid/cgroup" | tail -n 1) || return 1
+unit_of() {{
+  _pid=$1; _unit=$(sed -n 's,.*/\([^/]*\.service\)$,\1,p' "/proc/$_pid/cgroup" 2>/dev/null | tail -n 1)
   case $_unit in
     (''|rc-local.service) return 1;;
     (*[Zz]oo[Kk]eeper*) echo "$_unit";;
     (*) systemctl show -p MainPID "$_unit" 2>/dev/null | grep -qx "MainPID=$_pid" && echo "$_unit";;
   esac
+}}
+running_unit() {{ _pid=$(pid_of) && unit_of "$_pid"; }}
+pid_of() {{
+  pid=$(cat "$pids" 2>/dev/null)
+  case $pid in (''|*[!0-9]*) ;; (*) ours "$pid" && echo "$pid" && return 0;; esac
+  for pid in $(member_processes); do unit_of "$pid" >/dev/null && echo "$pid" && return 0; done
+  return 1
 }}
 has_own_unit() {{ grep -qsxF {own_unit} {unit_file}; }}
 """
@@ -80,6 +88,7 @@ def functions(site: Site) -> str:
 
     - `$conf`, `$home`, `$data`, `$txns` (dataLogDir, or else dataDir), `$logs`, and the pid file `$pids`.
     - `member_processes`: the ids of the host's processes that run with the site's zoo.cfg, whatever the pid file has.
+    - `pid_of`, which also finds a member that a unit runs in the foreground, without a pid file.
     - `last_user`: the user of the process. For a stopped member, the owner of the newest file that it wrote.
     - `member_user`: the user as which it must start: `zookeeper.user`, or else `last_user`.
     - `running_unit`: the systemd unit that started the process; it fails if there is none.

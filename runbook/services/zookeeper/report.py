@@ -97,6 +97,7 @@ for p in $(host_processes {process}); do
   else echo "neighbour=$p $c"
   fi
 done
+echo "unit=$(running_unit)"
 if [ -e "$pids" ]; then
   pid=$(head -c 20 "$pids" | tr -cd '0-9'); echo "pidfile=$pid"
   [ -n "$pid" ] && [ -d "/proc/$pid" ] && echo "pidprocess=$(command_of "$pid")"

@@ -83,11 +83,12 @@ class RunningMember:
         """Return the sh text that prints what `parse` reads."""
         path, epoch = quote(zoo_cfg_path(site)), quote(f"{site.zookeeper.data_dir}/version-2/currentEpoch")
         daemon = CommandService("zookeeper", (), (), pid_file(site), PROCESS, (zoo_cfg_path(site), myid_path(site)))
+        probe = process.functions(site) + daemon.probe().removeprefix(daemon.functions)  # with the member's `pid_of`
         return (
-            f'{COMMAND_OF}{daemon.probe()}if [ -n "$pid" ]; then echo "command=$(command_of "$pid")"; fi\n'
+            f'{COMMAND_OF}{probe}if [ -n "$pid" ]; then echo "command=$(command_of "$pid")"; fi\n'
             f"if grep -qs '[1-9]' {epoch}; then echo served=yes; fi\n"
             f'echo "myid=$(head -n 1 {quote(myid_path(site))} 2>/dev/null | tr -cd 0-9)"\n'
-            f"{_PRINT_BACKUPS.format(backups=state_path('backup'), path=path)}{process.functions(site)}"
+            f"{_PRINT_BACKUPS.format(backups=state_path('backup'), path=path)}"
             '[ -n "$pid" ] || [ -z "$(member_processes)" ] || echo unnamed=yes\n'
             f"if [ -r {path} ]; then\necho \"cfg=$(base64 < {path} | tr -d '\\n')\"\n"
             f"{of_dynamic_file(path, PRINT_DYNAMIC)}fi\n"

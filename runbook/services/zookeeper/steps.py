@@ -46,15 +46,22 @@ from runbook.steps.units import SafePaths
 
 @dataclass(frozen=True)
 class MyId(File):
-    """The file `myid`, which may also belong to the owner of its directory."""
+    """The file `myid`, which may also belong to the owner of its directory, or be a link to the right id."""
 
     def probe(self) -> str:
         return (
             f"{super().probe()}stat -L -c 'directory_owner=%U' {quote(posixpath.dirname(self.path))} 2>/dev/null || :\n"
+            f'[ ! -f {quote(self.path)} ] || echo "id=$(head -n 1 {quote(self.path)})"\n'
         )
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         current = facts(state)
+        desired = self.content.decode() if isinstance(self.content, bytes) else self.content
+        if current.get("id") == desired.strip():
+            if current["kind"] == "link":
+                return None
+            if current.get("size") == str(len(current["id"])) and desired != current["id"]:  # no newline: no restart
+                return replace(self, content=current["id"]).plan(state, pending)
         kept = current.get("directory_owner", "root") != "root" and current.get("owner") == current["directory_owner"]
         step = replace(self, owner=current["uid"], group=current["gid"]) if kept else self
         return super(MyId, step).plan(state, pending)
@@ -332,6 +339,7 @@ def service(
         running_settings=running_settings,
         guard=MemberGuard(site, hosts, former),
         user=site.zookeeper.user,
+        has_guards=True,
         site=site,
     )
 

@@ -47,6 +47,15 @@ SETTINGS = {
 SHARED, OWN = layer("shared", 1 << 20), layer("own")
 
 
+DOCKER = """\
+echo "$*" >> docker.log
+case $* in
+  (*'{{.Id}} registry') echo 1;;
+  (*' container={{json .}} 1') cat container;;
+  ('exec 1 cat '*) echo 'storage: {filesystem: {rootdirectory: /images}}';;
+esac"""
+
+
 class Daemon:
     """A registry, and an SSH server as its host. `docker` is a double there, which notes its arguments."""
 
@@ -56,7 +65,7 @@ class Daemon:
         self.url, self.storage = self.running.url, self.running.storage
         self.fleet = stack.enter_context(fleet.running(directory, 1))
         self.host = self.fleet["node1"]
-        self.program("docker", 'echo "$*" >> docker.log')
+        self.program("docker", DOCKER)
         self.program("systemctl", "exit 3")
 
     def program(self, name: str, text: str) -> None:
@@ -105,8 +114,10 @@ def part(daemon: Daemon, *images: str, data: str = "data", version: str = "2.8")
         registry={"port": int(daemon.url.rpartition(":")[2])},
         images={"registry": {"tag": f"registry:{version}", "file": "r.tar", "sha256": "a" * 64}},
     )
-    settings = site.registry.model_copy(update={"data_dir": str(daemon.directory / data)})  # a file may not name /tmp
-    hosts = Hosts.of(site.model_copy(update={"registry": settings}))
+    binds = [f"{daemon.directory / data}:/images"]  # not `registry.data_dir`
+    container = {"Id": "1", "Name": "/registry", "Config": {}, "HostConfig": {"Binds": binds}}
+    (daemon.host.home / "container").write_text(f"container={json.dumps(container)}\n")
+    hosts = Hosts.of(site)
     return RegistryPart(daemon.stack.enter_context(hosts), BackupSelection(images=images))
 
 

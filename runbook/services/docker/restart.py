@@ -1,0 +1,245 @@
+"""What the running Docker has and its next start would lack, after a restart or a change of its package.
+
+Sources: dockerd's reference; Docker's docs/deprecated.md; docker-engine.spec of 1.11.1 and 1.12.6, whose unit is not a
+configuration file; moby/moby#22847 ('no sockets found').
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from runbook.errors import StepFailed
+from runbook.remote.probes import values
+from runbook.remote.shell import facts
+from runbook.remote.step import Change
+from runbook.services.common.flags import ACTIVATE, DROP
+from runbook.services.common.launch import Launch, LaunchQuery
+from runbook.services.common.start_script import UNKNOWN
+from runbook.services.docker.client import SETTINGS
+from runbook.services.docker.settings import PROBE as SETTINGS_PROBE
+from runbook.services.docker.settings import DaemonSettings
+from runbook.services.versions.routes import Hop
+from runbook.services.versions.table import VersionRange
+from runbook.steps.units import shown
+
+_PROGRAM = "dockerd?(-current|-latest)?"
+QUERY = LaunchQuery("docker", _PROGRAM, "daemon|(.*/)?dockerd(-current|-latest)?", f".*/s?bin/{_PROGRAM}")
+
+PROBE = QUERY.probe + SETTINGS_PROBE
+"""The sh text whose output `DockerRestart.read` reads."""
+
+PACKAGE_PROBE = r"""
+rpm -V --nodeps "${docker_rpm%% *}" 2>/dev/null | sed -n 's,^..5[^ ]*  *\(/.*/docker[.]service\)$,edited_unit=\1,p'
+[ ! -f /etc/systemd/system/docker.socket ] || echo own_socket=yes
+"""
+"""What `DockerRestart.upgrade_notes` needs besides. It follows `docker_probe`."""
+
+Option = tuple[str, str]
+"""The long name of an option, and its value."""
+
+_LONG = {
+    "-b": "--bridge",
+    "-D": "--debug",
+    "-g": "--data-root",
+    "-G": "--group",
+    "-H": "--host",
+    "-l": "--log-level",
+    "-s": "--storage-driver",
+    "--graph": "--data-root",
+}
+_VITAL = re.compile("--(data-root|storage-driver|storage-opt|userns-remap|bridge|bip|fixed-cidr|config-file)")
+"""The options that decide where images and containers lie, and which addresses containers get."""
+_VARIABLES = r"(?i:(https?|no)_proxy)|DOCKER_(TMPDIR|DRIVER|RAMDISK|CERT_PATH)"
+_WITHOUT_SOCKET = VersionRange((1, 12), (18, 9, 0))
+_REMOVED = (("daemon", (17, 6), "dockerd"), ("-g", (23,), "--data-root"), ("--graph", (23,), "--data-root"))
+"""A word of the command, the first version that refuses it, and its successor."""
+
+
+@dataclass(frozen=True, repr=False)
+class DockerRestart:
+    """The running Docker and its next start."""
+
+    state: str
+    launch: Launch
+    settings: DaemonSettings
+
+    @classmethod
+    def read(cls, state: str) -> DockerRestart:
+        """Read the output of PROBE."""
+        return cls(state, QUERY.read(state), DaemonSettings.read(state))
+
+    @property
+    def is_read(self) -> bool:
+        """Whether the process of the daemon itself was found, and not only a wrapper."""
+        process = self.launch.process
+        return process is not None and bool(re.fullmatch(f"(.*/)?{_PROGRAM}", process.arguments[0]))
+
+    def other_options(self) -> tuple[str, str] | None:
+        """Return the options of the process and of the next start, masked, if they are known to differ."""
+        process, start = self.launch.process, self.launch.next_start
+        if process is None or start is None or not self.is_read or UNKNOWN in "".join(start.arguments):
+            return None
+        if sorted(_options(process.arguments)) == sorted(self._upcoming):
+            return None
+        return _command(process.arguments), _command(start.arguments)
+
+    def guarded(self, change: Change, given_up: Callable[[str], bool] = lambda entry: False) -> Change:
+        """Return a change that restarts Docker, behind a gate if it activates settings that others wrote.
+
+        `given_up` tells the insecure registries that the caller removes on purpose. Raises StepFailed if Docker would
+        lose a setting, get another storage or bridge, or cannot be read.
+        """
+        if change.after_crash:
+            return self.settings.activated_by(change)
+        if obstacles := self.obstacles(given_up):
+            place = self.launch.next_start.place if self.launch.next_start else "its unit"
+            raise StepFailed(
+                f"Docker is not restarted: it would {'; '.join(obstacles)}",
+                f"correct {place} or the files that it names; or drain the host, and restart Docker by hand",
+            )
+        change = self.settings.activated_by(change)
+        if gained := [option for option in self._gained() if option[0] != "--insecure-registry"]:
+            return change.with_gate(ACTIVATE, f"the restart activates {_text(gained)}, which the runbook did not set")
+        return change
+
+    def obstacles(self, given_up: Callable[[str], bool] = lambda entry: False) -> list[str]:
+        """Return what a restart must not do, but would. Raises StepFailed if the running Docker cannot be read."""
+        self.launch.require_known()
+        process = self.launch.process
+        if process is None or not self.is_read:
+            raise StepFailed("could not read the command line of Docker", "check the host, then run this again")
+        if process.unit != QUERY.unit:
+            return [f"start beside process {process.pid}, which docker.service did not start"]
+        dropped = self._dropped(given_up)
+        lost = [*self.launch.lost(_VARIABLES, options=False), *([_text(dropped)] if dropped else [])]
+        vital = [option for option in self._gained() if _VITAL.fullmatch(option[0])]
+        return [*([f"lose {', '.join(lost)}"] if lost else []), *([f"switch to {_text(vital)}"] if vital else [])]
+
+    def rewriting(self, drop_in: str, change: Change, given_up: Callable[[str], bool]) -> Change:
+        """Like `guarded`, if `drop_in` is first made to repeat the unit's command, which may have been edited since."""
+        change = self.guarded(change, given_up)
+        if change.after_crash or drop_in not in values(self.state, "launch_dropin"):
+            return change
+        bare = self.read(self.state.replace(f"launch_dropin={drop_in}\n", ""))
+        dropped = bare._dropped(given_up)
+        if vital := [option for option in (*dropped, *bare._gained()) if _VITAL.fullmatch(option[0])]:
+            raise StepFailed(
+                f"Docker is not restarted: its process and its unit differ in {_text(vital)}",
+                f"correct the unit; or drain the host, remove {drop_in}, and restart Docker by hand",
+            )
+        return change.with_gate(DROP, f"the unit no longer has {_text(dropped)}") if dropped else change
+
+    def _dropped(self, given_up: Callable[[str], bool]) -> list[Option]:
+        return [
+            (name, value)
+            for name, value in _options(self.launch.process.arguments if self.launch.process else ())
+            if not self._keeps(name, value) and not (name == "--insecure-registry" and given_up(value))
+        ]
+
+    @property
+    def _upcoming(self) -> list[Option]:
+        return _options(self.launch.next_start.arguments) if self.launch.next_start else []
+
+    def _keeps(self, name: str, value: str) -> bool:
+        if (name, value) == ("--host", "fd://"):  # the default socket takes its place
+            return True
+        upcoming = [*self._upcoming, *_of_file(self.settings.content)]
+        candidates: list[str | None] = [other for key, other in upcoming if key == name]
+        return any(self.launch.keeps(value, other) for other in (*candidates, None))
+
+    def _gained(self) -> list[Option]:
+        reported = facts("\n".join(values(self.state, "daemon_uses")))
+        current = [
+            *_options(self.launch.process.arguments if self.launch.process else ()),
+            ("--storage-driver", reported.get("Storage Driver")),
+            ("--data-root", reported.get("Docker Root Dir")),
+        ]
+        return [
+            option
+            for option in self._upcoming
+            if option not in current and not _is_packaged(option)
+            if not (UNKNOWN in "".join(option) and self.launch.unchanged)
+        ]
+
+    def upgrade_notes(self, hop: Hop, renamed: bool) -> list[str]:
+        """Return what another package does to the unit. `renamed`: whether that package has another name.
+
+        Raises StepFailed if Docker would lose options, or would not start.
+        """
+        self.launch.require_known()
+        if (start := self.launch.next_start) is None:
+            return []
+        present = facts(self.state)
+        unit = present.get("launch_fragment", "")
+        is_replaced = unit.startswith(("/usr/lib/", "/lib/"))
+        texts = {path: self.launch.files.get(path, "") for path in (unit, *values(self.state, "launch_dropin"))}
+        staying = "\n".join(text for path, text in texts.items() if path != unit or not is_replaced)
+        keeps_command = bool(re.search(r"(?m)^\s*ExecStart\s*=", staying))
+        if hop.desired in _WITHOUT_SOCKET and hop.current not in _WITHOUT_SOCKET and "own_socket" not in present:
+            if keeps_command and ("--host", "fd://") in self._upcoming:
+                raise StepFailed(
+                    f"{hop}: {start.place} has -H fd://, but the new package has no docker.socket",
+                    f"move the options to {SETTINGS} and remove that file; or remove -H fd:// there",
+                )
+            if re.search(r"(?m)^\s*Requires\s*=.*docker\.socket", staying):
+                message = f"{hop}: the unit requires docker.socket, which the new package lacks"
+                raise StepFailed(message, "remove that line: `systemctl cat docker` shows its file")
+        words = {word.partition("=")[0] for word in start.arguments} if keeps_command else set()
+        words |= {f"--{key}" for key in self.settings.content}
+        for word, since, successor in _REMOVED:
+            if word in words and hop.desired in VersionRange(since):
+                message = f"{hop}: the new version does not start with `{word}`"
+                hint = f"use {successor} in {start.place} or {SETTINGS}; if Docker lacks it, take a smaller hop first"
+                raise StepFailed(message, hint)
+        if not is_replaced or not (renamed or "edited_unit" in present):
+            return []
+        options = [] if keeps_command else [option for option in self._upcoming if not _is_packaged(option)]
+        lost = [_text(options)] if options else []
+        for name, place in start.places.items():
+            is_used = re.fullmatch(_VARIABLES, name) or re.search(rf"\$\{{?{name}\b", staying)
+            if is_used and (place == unit or (place in texts[unit] and place not in staying)):
+                lost.append(f"the variable {name}")
+        if lost:
+            raise StepFailed(
+                f"{hop}: the package replaces {unit}, and Docker would lose {', '.join(lost)}",
+                f"move the options from there to {SETTINGS}, and the variables to a drop-in; then run this again",
+            )
+        return [f"the package replaces {unit}, which was edited"] if "edited_unit" in present else []
+
+
+def _options(arguments: Sequence[str]) -> list[Option]:
+    """Return the options of Docker's command in one spelling."""
+    words = [word for word in arguments[1:] if word != "daemon"]
+    options = []
+    for word, following in zip(words, [*words[1:], "-"], strict=False):
+        name, equals, value = word.partition("=")
+        if word.startswith(("-", UNKNOWN)):
+            value = value if equals else "true" if following.startswith("-") else following
+            options.append((_LONG.get(name, name), value))
+    return options
+
+
+def _is_packaged(option: Option) -> bool:
+    return option == ("--host", "fd://") or option[0] == "--containerd"
+
+
+def _of_file(content: Mapping[str, Any]) -> Iterator[Option]:
+    """Yield the options that the settings of daemon.json stand for. Most lists have the plural as their key."""
+    for key, value in content.items():
+        items = value if isinstance(value, list) else [value]
+        if isinstance(value, dict):
+            items = [f"{name}={item}" for name, item in value.items()]
+        for name in (f"--{key}", f"--{re.sub('ies$', 'y', key).removesuffix('s')}"):
+            yield from ((_LONG.get(name, name), item if isinstance(item, str) else json.dumps(item)) for item in items)
+
+
+def _command(arguments: Sequence[str]) -> str:
+    return shown(" ".join(word for word in arguments[1:] if word != "daemon"))
+
+
+def _text(options: Sequence[Option]) -> str:
+    return " ".join(f"{name}={shown(value)}" for name, value in options)

@@ -1,0 +1,205 @@
+"""The step for the registry's container, which is replaced only with its images and its settings.
+
+Sources: those of `runbook.services.registry.location`; `registry/storage/paths.go` of distribution.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from typing import Any
+
+from runbook.errors import StepFailed
+from runbook.remote.probes import values
+from runbook.remote.shell import facts, quote
+from runbook.remote.step import Change
+from runbook.services.registry.location import LAYOUT, ROOT_VARIABLE, STORAGE, RegistrySettings, find_script
+from runbook.services.versions.routes import registry_notes
+from runbook.steps.container_drift import variables
+from runbook.steps.containers import Container, ServiceContainer
+
+FILES = "/etc/registry"
+"""The directory of certificate, key and htpasswd, on the host and in the container."""
+CERTIFICATE_FILE = f"{FILES}/certificate.pem"
+DELETE_ENABLED = "REGISTRY_STORAGE_DELETE_ENABLED"
+READ_ONLY = "REGISTRY_STORAGE_MAINTENANCE_READONLY"
+"""The variable for read-only mode. Its value is JSON: with ..._READONLY_ENABLED=true the registry does not start."""
+TLS = {
+    "REGISTRY_HTTP_TLS_CERTIFICATE": CERTIFICATE_FILE,
+    "REGISTRY_HTTP_TLS_KEY": f"{FILES}/key.pem",
+}
+USERS = {
+    "REGISTRY_AUTH": "htpasswd",
+    "REGISTRY_AUTH_HTPASSWD_REALM": "registry",
+    "REGISTRY_AUTH_HTPASSWD_PATH": f"{FILES}/htpasswd",
+}
+
+_LOCAL_DRIVERS = ("filesystem", "inmemory")
+_OFFICIAL = {"storage": {"cache", "delete", "filesystem", "maintenance", "tag"}, "http": {"addr", "debug", "headers"}}
+"""What the config.yml of an official image may have, besides `version`, `log` and `health`."""
+
+# A copy has every blob in its size, and every link with its content.
+_UNCOPIED = rf"""
+stored() {{
+  [ -e "$1/{LAYOUT}" ] || return 0
+  (cd "$1/{LAYOUT}" && find -L . -name _uploads -prune -o -type f -name data -printf '%p %s\n' &&
+    {{ grep -Ra --include=link '' . || [ $? = 1 ]; }})
+}}
+uncopied() {{
+  {{ stored "$2"; echo original; stored "$1" || echo unreadable; }} 2>/dev/null |
+    awk '$0 == "original" {{ compare = 1; next }} !compare {{ copy[$0]; next }}
+      !($0 in copy) {{ n++ }} END {{ print n + 0 }}'
+}}
+"""
+
+# The root directory is known only once the output is parsed, so every mount is searched for one.
+_COPIES = r"""
+timeout 30 docker diff "${id:-none}" 2>/dev/null | grep -F -e " ${_file:-none}" | sed -n 's/^[AC] /edited=/p'
+docker inspect --type container -f '{{range .Mounts}}{{println .Source}}{{end}}' "${id:-none}" 2>/dev/null |
+  while IFS= read -r source; do
+    [ -d "$source" ] || continue
+    echo "$source"
+    [ "$source" = "$data_dir" ] ||
+      timeout 10 find -H "$source" -mindepth 2 -maxdepth 4 -name docker -type d -prune -printf '%h\n' 2>/dev/null
+  done | while IFS= read -r root; do
+    if [ "$(readlink -m "$root")" = "$(readlink -m "$data_dir")" ]; then echo "same_directory=$root"
+    else echo "uncopied=$(uncopied "$root" "$data_dir") $root"; fi
+  done
+"""
+
+
+@dataclass(frozen=True)
+class RegistryContainer(ServiceContainer):
+    """The registry's container. `note` is added to the label, to distinguish several steps for the container.
+
+    The volume for /var/lib/registry names the directory of the images. A container that keeps them there is right,
+    wherever it mounts that directory. One that keeps them elsewhere is replaced only if the directory has a complete
+    copy. A storage driver such as s3 is kept.
+
+    The runbook's variables for TLS, users and read-only mode are removed if they should not be set. Users that an
+    administrator configured in another way are kept.
+    """
+
+    note: str = ""
+
+    SHOWN = frozenset({*TLS, *USERS, READ_ONLY, ROOT_VARIABLE})
+
+    @property
+    def label(self) -> str:
+        return f"{super().label}{self.note and f' ({self.note})'}"
+
+    @property
+    def _data_dir(self) -> str:
+        return next((host for host, inside in self.volumes.items() if inside == STORAGE), "")
+
+    def _probe_more(self) -> str:
+        find = find_script(self.name, next(iter(self.ports), 0))
+        return f"{super()._probe_more()}{find}data_dir={quote(self._data_dir)}{_UNCOPIED}{_COPIES}"
+
+    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+        """Raises StepFailed if a replacement would lose images or settings, or if its image is not supported."""
+        inspected = None if "silent" in facts(state) else self._existing(state)
+        notes = registry_notes(inspected["Config"]["Image"] if inspected else "", self.image)
+        if inspected is None:
+            change = super().plan(state, pending)
+        else:
+            settings = RegistrySettings.read(inspected, state)
+            step = self.fitted(inspected, settings, state)
+            change = Container.plan(step, state, pending)
+            if change is not None and "replace" in change.actions:
+                self._require_settings(inspected, settings, state)
+                change = self._with_images(change, settings, state)
+        if change is None or change.kept:
+            return change
+        return replace(change, consequence="; ".join([change.consequence, *notes]))
+
+    def fitted(self, inspected: Mapping[str, Any], settings: RegistrySettings, state: str) -> RegistryContainer:
+        """Return this step in the terms of a container that reaches the same effect with other mounts or variables."""
+        current, step = variables(inspected["Config"]), self._with_access(inspected, settings)
+        if settings.unknown:
+            return step
+        environment, volumes, managed = dict(step.environment), dict(step.volumes), set(step.managed)
+        loses_file = self._loses_file(inspected, settings, state)
+        has_effect = environment.get(DELETE_ENABLED) == str(settings.deletes).lower()
+        if has_effect and not loses_file and DELETE_ENABLED not in current:
+            del environment[DELETE_ENABLED]
+        if ROOT_VARIABLE in current or (loses_file and settings.root != STORAGE):
+            environment[ROOT_VARIABLE] = current.get(ROOT_VARIABLE, settings.root)
+        implied = {"command"} if settings.mount_of(settings.file) else set()  # another image may read another file
+        mount = settings.mount_of(settings.root)
+        volumes.pop(self._data_dir, None)
+        if mount is not None and self._is_in_place(settings, state):
+            implied.add(mount.setting)
+        elif self._data_dir and settings.kind("storage") in _LOCAL_DRIVERS:
+            volumes[self._data_dir] = settings.root
+            if mount is not None and mount.destination == settings.root:
+                managed.add(mount.setting)
+        return replace(
+            step, environment=environment, volumes=volumes, managed=frozenset(managed), implied=frozenset(implied)
+        )
+
+    def _with_access(self, inspected: Mapping[str, Any], settings: RegistrySettings) -> RegistryContainer:
+        """Return this step so that it removes TLS and users only where the runbook has set them."""
+        current, environment, removable = variables(inspected["Config"]), self.environment, {READ_ONLY}
+        users = {name: value for name, value in current.items() if name.startswith("REGISTRY_AUTH")}
+        if users.items() <= USERS.items() and not settings.configured.get("auth"):
+            removable |= USERS.keys()
+        else:
+            environment = {name: value for name, value in environment.items() if name not in USERS}
+        if all(current.get(name, path) == path for name, path in TLS.items()):
+            removable |= TLS.keys()
+        managed = {f"env {name}" for name in removable}
+        if TLS.items() <= current.items() and USERS.keys() <= removable:
+            managed.add(f"volume {FILES}")
+        return replace(self, environment=environment, managed=frozenset(managed))
+
+    def _is_in_place(self, settings: RegistrySettings, state: str) -> bool:
+        return settings.directory in (self._data_dir, *values(state, "same_directory"))
+
+    def _loses_file(self, inspected: Mapping[str, Any], settings: RegistrySettings, state: str) -> bool:
+        """Return whether the configuration file belongs to an image that is replaced."""
+        image_id = facts(state).get("image", inspected["Image"]).partition(" ")[0]
+        return image_id != inspected["Image"] and settings.mount_of(settings.file) is None
+
+    def _require_settings(self, inspected: Mapping[str, Any], settings: RegistrySettings, state: str) -> None:
+        """Raise StepFailed unless the new container will have the configuration file of the current one."""
+        if settings.unknown:
+            hint = f"repair that file; or, if {self._data_dir} has the images, remove the container with `docker rm -f`"
+            raise StepFailed(settings.problem, hint)
+        hint = f"copy it to the host (docker cp {settings.container}:{settings.file} .), and mount it in the container"
+        if settings.file in values(state, "edited") and settings.mount_of(settings.file) is None:
+            raise StepFailed(f"{settings.file} was edited inside {settings.container}: a new one would lose it", hint)
+        own = sorted(settings.configured.keys() - {"version", "log", "health", *_OFFICIAL})
+        for section, usual in _OFFICIAL.items():
+            if isinstance(content := settings.configured.get(section), dict):
+                own += [f"{section}.{key}" for key in sorted(content.keys() - usual)]
+        if own and self._loses_file(inspected, settings, state):
+            message = f"{settings.file} of the current image sets {', '.join(own)}, which {self.image} may lack"
+            raise StepFailed(message, hint)
+
+    def _with_images(self, change: Change, settings: RegistrySettings, state: str) -> Change:
+        """Return a replacement that is known to serve the same images. Raises StepFailed otherwise."""
+        if self._is_in_place(settings, state) or settings.kind("storage") not in _LOCAL_DRIVERS:
+            return change
+        name, target = settings.container, self._data_dir
+        if (directory := settings.directory) is None:
+            raise StepFailed(
+                f"{settings.problem}: a new container would not have them",
+                "save them with `runbook backup`, remove the container, run this again, and restore them",
+            )
+        if f"0 {directory}" not in values(state, "uncopied"):
+            raise StepFailed(
+                f"{name} keeps its images in {directory}, and registry.data_dir {target} has no complete copy of them",
+                f"set registry.data_dir to {directory}; or copy them: cp -a {quote(directory)}/. {quote(target)}; "
+                f"or, to leave them behind: docker rm -f {name}",
+            )
+        # Images may be pushed until the container stops.
+        again = (
+            f'{_UNCOPIED}[ "$(uncopied {quote(directory)} {quote(target)})" = 0 ] ||\n'
+            "  { echo images were pushed since the copy: copy them again >&2; back; }\n"
+        )
+        return replace(
+            change,
+            content=again.encode() + (change.content or b""),
+            consequence=f"{change.consequence}; {target} already has all images of {directory}",
+        )

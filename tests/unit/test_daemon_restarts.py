@@ -1,0 +1,225 @@
+"""A restart of ZooKeeper or Docker keeps what the process has, or is refused before the stop."""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+from pathlib import Path
+
+import pytest
+from docker_payloads import answer
+from local_host import PRESENT, LocalHost, encoded, write_program
+from zookeeper_payloads import site
+
+from runbook.concurrency import poll
+from runbook.errors import StepFailed
+from runbook.remote import step as step_module
+from runbook.remote.step import Change
+from runbook.services.docker.restart import DockerRestart
+from runbook.services.docker.steps import REGISTRY_DROP_IN, DockerPackage
+from runbook.services.versions.docker_package import docker_probe, installed_docker
+from runbook.services.zookeeper.steps import identity, service
+
+CONF, HOME = site().zookeeper.conf_dir, site().zookeeper.home
+ENV = f"{CONF}/zookeeper-env.sh"
+PACKAGED = "/usr/lib/systemd/system/docker.service"
+RESTART = Change("restart", actions=("restart",))
+
+
+def file(path: str, text: str) -> str:
+    return f"launch_file=1 {encoded(text)} {path}\n"
+
+
+def unit(text: str, path: str = PACKAGED) -> str:
+    return f"launch_{'dropin' if path.endswith('.conf') else 'fragment'}={path}\n{file(path, text)}"
+
+
+def runs(command: str, **environment: str) -> str:
+    lines = [f"runs={word}" for word in command.split()]
+    lines += [f"environ={name} {value}" for name, value in environment.items()]
+    return "\n".join(["launch=read", *lines, ""])
+
+
+# ZooKeeper
+
+
+def member(options: str, env_file: str = "", **environment: str) -> str:
+    """Return the state of a member whose zoo.cfg is newer than its process."""
+    return (
+        f"pid=7\nticks=1000\nhertz=100\nuptime=1000\nnow=5000.0\nunit=\njava=yes\nwatched=4500 {CONF}/zoo.cfg\n"
+        f"launch_absent={CONF}/java.env\n{file(ENV, env_file)}"
+        + file(f"{HOME}/bin/zkServer.sh", 'java "-Dzookeeper.log.dir=${ZOO_LOG_DIR}" $JVMFLAGS')
+        + file(f"{HOME}/bin/zkEnv.sh", 'export SERVER_JVMFLAGS="-Xmx${ZK_SERVER_HEAP}m $SERVER_JVMFLAGS"')
+        + runs(f"java -Dzookeeper.log.dir=. -cp a.jar {options} QuorumPeerMain {CONF}/zoo.cfg", **environment)
+    )
+
+
+BY_UNIT = f"running_user=root\nunit=zk.service\n{unit(f'ExecStart={HOME}/bin/zkServer.sh start', '/etc/zk.service')}"
+
+
+@pytest.mark.parametrize(
+    ("state", "exports"),
+    [
+        (member("-Xmx1000m -Xmx300m", SERVER_JVMFLAGS="-Xmx1000m -Xmx300m"), b"export SERVER_JVMFLAGS=-Xmx300m\n"),
+        (member("-Xss1m -Da=b", 'JVMFLAGS="$JVMFLAGS -Da=b"', JVMFLAGS="-Xss1m -Da=b"), b"export JVMFLAGS=-Xss1m\n"),
+        (member("-Xmx2000m", ZK_SERVER_HEAP="2000"), b"export ZK_SERVER_HEAP=2000\n"),
+        (member("", JAVA_HOME="/opt/jdk", TERM="xterm"), b"export JAVA_HOME=/opt/jdk\n"),
+        (member("-Xmx2g", "JVMFLAGS=-Xmx$(size)"), None),
+        (member("-Xmx2g", "export JVMFLAGS=-Xmx2g", JVMFLAGS="-Xmx2g") + BY_UNIT, None),
+    ],
+    ids=["profile", "appended", "heap variable", "Java", "computed", "unit"],
+)
+def test_a_member_inherits_what_no_file_sets(state: str, exports: bytes | None) -> None:
+    change = service(site()).plan(state)
+    assert change is not None
+    assert (change.content, change.gates) == (exports, ())
+
+
+@pytest.mark.parametrize(
+    ("state", "message"),
+    [
+        (member("-Xmx2g"), "would lose -Xmx2g"),
+        (member("-Xmx2g", "JVMFLAGS=-Xss1m", JVMFLAGS="-Xmx2g"), "would lose -Xmx2g"),
+        (member("-Xmx2g", JVMFLAGS="-Xmx2g") + BY_UNIT, "zk.service would lose -Xmx2g"),
+        (member("-Xmx2g", JVMFLAGS="-Xmx2g") + "own_unit=yes\n", "zookeeper.service would lose -Xmx2g"),
+        (member("") + BY_UNIT + "launch_user=zk\n", "would lose user zk"),
+        (member("") + "other_config=/srv/zoo.cfg\n", "the configuration /srv/zoo.cfg"),
+        (member("-Dx.superDigest=super:c2Vj"), r"superDigest=\*\*\*"),
+        (member("").replace("launch=read", ""), "could not determine"),
+    ],
+    ids=["by hand", "overwritten", "unit", "own unit", "user", "zoo.cfg", "secret", "unknown"],
+)
+def test_a_member_that_would_lose_a_setting_is_not_stopped(state: str, message: str) -> None:
+    with pytest.raises(StepFailed, match=message):
+        service(site(start_at_boot=True)).plan(state)
+
+
+def test_an_edited_heap_is_not_overridden_by_the_old_one() -> None:
+    state = member("-Xmx1g", 'export JVMFLAGS="-Xmx2g $JVMFLAGS"', JVMFLAGS="-Xmx1g") + f"read=b 4500 , {ENV}\n"
+    change = service(site()).plan(state)
+    assert change is not None
+    assert (change.content, change.gates) == (None, ("activate-foreign-flags",))
+    assert "-Xmx1g gets another value" in change.consequence
+
+
+ZKSERVER = """\
+cd "${0%/*}/.."
+[ "$1" = start ] || { kill "$(cat "$ZOOPIDFILE")"; exit; }
+sh bin/java $SERVER_JVMFLAGS QuorumPeerMain "$PWD/conf/zoo.cfg" >/dev/null 2>&1 &
+echo $! > zookeeper_server.pid"""
+
+
+@pytest.mark.parametrize("shell", PRESENT)
+def test_the_heap_of_a_login_survives_a_restart(tmp_path: Path, shell: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(step_module, "STATE_DIR", f"{tmp_path}/state")
+    for name, text in {"zkServer.sh": ZKSERVER, "java": "read -r _ < forever", "systemctl": ":"}.items():
+        write_program(tmp_path / "bin", name, text)
+    os.mkfifo(tmp_path / "forever")
+    (tmp_path / "conf").mkdir()
+    (tmp_path / "conf/zoo.cfg").touch()
+    places = dict.fromkeys(("home", "data_dir", "pid_dir", "log_dir"), str(tmp_path))
+    step, path = service(site(conf_dir=f"{tmp_path}/conf", **places)), {"PATH": f"{tmp_path}/bin:/usr/bin:/bin"}
+    host, pid_file = LocalHost(shell, tmp_path / "state", environment=path), tmp_path / "zookeeper_server.pid"
+
+    def command() -> str:
+        return Path(f"/proc/{int(pid_file.read_text())}/cmdline").read_text()
+
+    subprocess.run([tmp_path / "bin/zkServer.sh", "start"], env=path | {"SERVER_JVMFLAGS": "-Xmx300m"}, check=True)
+    try:
+        pid, before = pid_file.read_text(), poll(command, until=lambda text: "-Xmx300m" in text, seconds=60)
+        change = step.plan(host.probe(step), frozenset({f"{tmp_path}/conf/zoo.cfg"}))
+        assert change is not None
+        frame = host.make(step, change)
+        assert (frame.status, frame.err, command()) == (0, "", before)
+        assert pid_file.read_text() != pid
+    finally:
+        os.kill(int(pid_file.read_text()), signal.SIGKILL)
+
+
+def test_myid_may_be_a_link() -> None:
+    (myid,) = identity(site(), site().hosts[0])
+    assert myid.plan("kind=link\ntarget=/etc/myid\nid=1\n") is None
+    with pytest.raises(StepFailed, match="link"):
+        myid.plan("kind=link\ntarget=/etc/myid\nid=2\n")
+
+
+# Docker
+
+
+def docker(running: str, options: str, **environment: str) -> str:
+    text = "EnvironmentFile=/etc/sysconfig/docker\nExecStart=/usr/bin/docker daemon $OPTIONS"
+    files = unit(text) + file("/etc/sysconfig/docker", f"OPTIONS='{options}'")
+    return files + runs(f"/usr/bin/docker daemon {running}", **environment)
+
+
+@pytest.mark.parametrize(
+    ("state", "message"),
+    [
+        (docker("-g /srv", ""), "lose --data-root=/srv"),
+        (docker("--bip=10.1.0.1/24", "--bip 10.2.0.1/24"), "lose --bip=10.1.0.1/24"),
+        (docker("", "-s overlay"), "switch to --storage-driver=overlay"),
+        (docker("", "", HTTP_PROXY="http://proxy"), "lose HTTP_PROXY"),
+        (docker("", "") + "launch_unit=\n", "docker.service did not start"),
+        (runs("/bin/sh -c start"), "could not read the command line"),
+        ("", "could not determine"),
+    ],
+    ids=["graph", "bridge", "storage", "proxy", "by hand", "wrapper", "unknown"],
+)
+def test_docker_that_would_lose_a_setting_is_not_restarted(state: str, message: str) -> None:
+    with pytest.raises(StepFailed, match=message):
+        DockerRestart.read(state).guarded(RESTART)
+
+
+def test_an_option_may_change_its_spelling_or_move_to_daemon_json() -> None:
+    moved = encoded('{"insecure-registries": ["a:1"]}')
+    state = docker("-g /srv --insecure-registry a:1", "--graph=/srv") + f"daemon_json={moved}\n"
+    assert DockerRestart.read(state).guarded(RESTART) == RESTART
+
+
+def test_a_rewritten_drop_in_is_judged_by_the_command_that_it_will_repeat() -> None:
+    def rewritten(option: str) -> Change:
+        state = docker(option, "") + unit(f"ExecStart=\nExecStart=/usr/bin/docker daemon {option}", REGISTRY_DROP_IN)
+        return DockerRestart.read(state).rewriting(REGISTRY_DROP_IN, RESTART, lambda entry: False)
+
+    assert rewritten("--debug").gates == ("drop-settings",)
+    with pytest.raises(StepFailed, match="differ in --data-root=/srv"):
+        rewritten("-g /srv")
+
+
+ENGINE = "installed=\ndocker_rpm=docker-engine 1.11.1-1\ndriver=devicemapper\ncontainer=web (nginx:1)\n"
+PLAIN = ENGINE + docker("-H fd://", "-H fd://")
+DROP_IN = unit("ExecStart=\nExecStart=/usr/bin/docker daemon -H fd://", REGISTRY_DROP_IN)
+EDITED = f"edited_unit={PACKAGED}\n"
+
+
+def test_an_upgrade_by_rename_has_both_gates_and_names_the_hop() -> None:
+    change = DockerPackage("docker-ce", "17.03.2-1").plan(PLAIN + EDITED)
+    assert change is not None
+    assert change.gates == ("upgrade", "restart-docker")
+    assert change.summary == "replace docker-engine 1.11.1-1 by docker-ce 17.03.2-1"
+    assert all(text in change.consequence for text in ("1.11.1-1 -> 17.03.2-1", "web (nginx:1)", "which was edited"))
+
+
+@pytest.mark.parametrize(
+    ("package", "state", "message"),
+    [
+        (DockerPackage("docker-ce", "24.0.9-1"), PLAIN, "drops the storage driver devicemapper"),
+        (DockerPackage("docker-ce"), PLAIN, "set docker.package to docker-engine"),
+        (DockerPackage("docker-engine", "1.12.6-1"), PLAIN + DROP_IN, "has -H fd://"),
+        (DockerPackage("docker-ce", "19.03.9-1"), PLAIN + DROP_IN, "does not start with `daemon`"),
+        (DockerPackage("docker-engine", "1.12.6-1"), ENGINE + docker("-g /a", "-g /a") + EDITED, "lose --data-root"),
+        (DockerPackage("docker-ce", "19.03.9-1"), "installed=\ndocker_rpm=docker-ce ?\n", "rpm cannot read"),
+    ],
+    ids=["storage", "no version", "socket", "command", "edited unit", "broken rpm"],
+)
+def test_an_upgrade_is_judged_before_its_gate(package: DockerPackage, state: str, message: str) -> None:
+    with pytest.raises(StepFailed, match=message):
+        package.plan(state)
+
+
+@pytest.mark.parametrize("shell", PRESENT)
+def test_docker_is_found_under_another_name(tmp_path: Path, shell: str) -> None:
+    rpm = 'case $* in (*moby-engine) echo "20.10.1-1  moby-engine";; (*) echo is not installed; exit 1;; esac'
+    output = answer(tmp_path, shell, docker_probe("docker-ce"), rpm=rpm).stdout
+    assert installed_docker(output) == ("moby-engine", "20.10.1-1")
