@@ -85,6 +85,7 @@ class HostRun:
     record: the name of the record, under which the host keeps backups.
     seconds: how long a script or an upload may take without progress.
     deliveries: the outcomes of relays and uploads for the next wave.
+    with_guards: returns a step with the guards that it needs, given the output of its probe.
     """
 
     session: SshSession
@@ -93,6 +94,7 @@ class HostRun:
     record: str
     seconds: float
     deliveries: dict[Upload, Delivery] = field(default_factory=dict)
+    with_guards: Callable[[Step, str], Step] | None = field(default=None, kw_only=True)
     _runs: list[_StepRun] = field(init=False)
     _wave: list[_StepRun] = field(default_factory=list)
     _reconnects: int = 0
@@ -168,7 +170,18 @@ class HostRun:
         if untouched:
             self._began = time.monotonic()
         self._probe()
+        if self._add_guards():
+            self._probe()
         self._plan()
+
+    def _add_guards(self) -> bool:
+        """Replace the steps that lack guards. Return whether there were any: their guards have probes too."""
+        replaced = False
+        for run in self._left:
+            step = self.with_guards(run.step, run.state) if self.with_guards else run.step
+            replaced |= step is not run.step
+            run.step = step
+        return replaced
 
     def is_converged(self) -> bool:
         """Return whether the host is known to have no difference. Nothing is recorded."""

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from functools import partial
+from importlib import import_module
 from pathlib import Path
 from types import TracebackType
 from typing import Self
@@ -23,6 +24,7 @@ from runbook.remote.checks import CheckOutcome, Precondition, require
 from runbook.remote.connection import OPENING, Gateway
 from runbook.remote.engine import HostRun
 from runbook.remote.gates import Approval
+from runbook.remote.guarding import CallGuards, DaemonRules
 from runbook.remote.login import Login
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import BAD, ApplyResult
@@ -32,7 +34,7 @@ from runbook.remote.step import Step
 from runbook.remote.targets import NOT_SELECTED, Targets
 from runbook.remote.waves import Waves, foresee
 from runbook.secrets import mask
-from runbook.site import HostParameters, Site
+from runbook.site import HostParameters, Role, Site
 from runbook.wording import first, plural
 
 DEADLINE = 300.0
@@ -192,14 +194,18 @@ class Hosts:
         seconds for which a script or an upload may make no progress. `targets` limits which hosts
         are changed, how many at the same time, and how many may fail before no further change is started.
 
+        A service or package of the cluster's daemons gets the gates and preconditions that it has in the daemon's
+        chapter. The hosts are then changed as by `rolling`, in the daemon's order.
+
         Raises ApplyFailed if a step failed or a host could not be reached. Raises GateRefused if a change was not
         approved; the hosts concerned then skip all changes of that wave and of later waves. Raises CheckFailed if the
         precondition of a step does not hold; no further change is started then. These errors carry the results of all
         hosts. Raises ValueError if two steps of a host have the same label.
         """
-        runs, waves = self._runs(steps, deadline), self._waves(steps)
-        _announce(name, self.mode, runs)
-        _look(runs)
+        runs, guards = self._probed(steps, name, deadline)
+        if guards.rules and self.mode is Mode.APPLY:
+            return self._roll(steps, runs, _Turns(self.members).within(guards, runs), name, deadline)
+        waves = self._waves(steps)
         waves.make(runs)
         if self.mode is Mode.PLAN:
             foresee(self.approval, runs)
@@ -236,12 +242,31 @@ class Hosts:
         if self.mode is not Mode.APPLY:
             return self.apply(steps, name, deadline)
         hosts = order(self.members)
-        names = [host.name for host in hosts]
-        if sorted(names) != sorted(host.name for host in self.members):
+        if sorted(host.name for host in hosts) != sorted(host.name for host in self.members):
             raise ValueError(f"`order` must return each of {', '.join(host.name for host in self.members)} once")
-        runs, waves = {run.host: run for run in self._runs(steps, deadline)}, self._waves(steps)
-        _announce(name, self.mode, list(runs.values()))
-        _look(list(runs.values()))
+        runs, guards = self._probed(steps, name, deadline)
+        turns = _Turns(hosts, (until,), before, all_well, patience).within(guards, runs)
+        return self._roll(steps, runs, turns, name, deadline)
+
+    def _probed(self, steps: Steps, name: str, deadline: float) -> tuple[list[HostRun], CallGuards]:
+        """Begin a call: probe and plan on all hosts. Verify changes nothing and shows no gate, so it adds no guards."""
+        runs, guards = self._runs(steps, deadline), CallGuards(self.site, self._daemon_rules)
+        if self.mode is not Mode.VERIFY:
+            for host, run in zip(self.members, runs, strict=True):
+                run.with_guards = partial(guards.guarded, host)
+        _announce(name, self.mode, runs)
+        _look(runs)
+        return runs, guards
+
+    def _daemon_rules(self, role: Role) -> DaemonRules:
+        # The services are a layer above. They are loaded on use: no caller must have to register them to be safe.
+        rules: DaemonRules = import_module("runbook.services.guarding.daemons").rules_of(self, role)
+        return rules
+
+    def _roll(self, steps: Steps, probed: Sequence[HostRun], turns: _Turns, name: str, deadline: float) -> ApplyResult:
+        runs, waves = {run.host: run for run in probed}, self._waves(steps)
+        hosts, patience = turns.hosts, turns.patience
+        names = [host.name for host in hosts]
         if not any(run.failed for run in runs.values()):
             waves.ask([runs[name] for name in names])
         watched = self._watched(steps, deadline) if not all(run.finished for run in runs.values()) else set()
@@ -256,16 +281,16 @@ class Hosts:
                 continue
             conditions = []
             if earlier := [other for other in hosts[:position] if other.name in watched]:
-                probe = partial(all_well, earlier) if all_well else partial(_each_is_well, until, earlier)
+                probe = partial(turns.are_well, earlier)
                 conditions.append(Precondition(f"the hosts before {host.name} are well", probe, patience))
-            if before is not None:
+            if turns.before is not None:
                 conditions.append(
-                    Precondition(f"the cluster can do without {host.name}", partial(before, host), patience)
+                    Precondition(f"the cluster can do without {host.name}", partial(turns.before, host), patience)
                 )
             waves.make([run], conditions)
             if any(result.status is Status.CHANGED for result in run.results) and not (run.failed or waves.stopped):
                 try:
-                    require([Precondition(f"{host.name} is back", partial(until, host), patience)])
+                    require([Precondition(f"{host.name} is back", partial(turns.is_well, host), patience)])
                 except CheckFailed as error:
                     waves.stopped = error
         return _concluded(name, self.mode, list(runs.values()), waves.stopped)
@@ -292,6 +317,33 @@ class Hosts:
             if not self.targets.include(run.host):
                 run.skip(NOT_SELECTED)
         return runs
+
+
+@dataclass(frozen=True)
+class _Turns:
+    """The hosts of a rolling change in order, and what must hold between them (see `Hosts.rolling`)."""
+
+    hosts: Sequence[HostParameters]
+    until: tuple[Callable[[HostParameters], CheckOutcome], ...] = ()
+    before: Callable[[HostParameters], CheckOutcome] | None = None
+    all_well: Callable[[Sequence[HostParameters]], CheckOutcome] | None = None
+    patience: float = 0.0
+
+    def within(self, guards: CallGuards, runs: Sequence[HostRun]) -> _Turns:
+        """Return the turns that also keep the rules of the daemons which the runs may change."""
+        if not guards.rules or all(run.finished for run in runs):
+            return self
+        patience = max(self.patience, guards.patience)
+        return _Turns(guards.order(self.hosts), (guards.is_well, *self.until), self.before, None, patience)
+
+    def is_well(self, host: HostParameters) -> CheckOutcome:
+        for until in self.until:
+            if not (outcome := until(host)).holds:
+                break
+        return outcome
+
+    def are_well(self, hosts: Sequence[HostParameters]) -> CheckOutcome:
+        return self.all_well(hosts) if self.all_well else _each_is_well(self.is_well, hosts)
 
 
 def _steps_of(host: HostParameters, steps: Steps) -> Sequence[Step]:

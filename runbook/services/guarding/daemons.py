@@ -1,0 +1,209 @@
+"""The rules of each daemon (`remote.guarding.DaemonRules`), taken from its chapter."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Sequence
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+
+from runbook.remote.checks import CheckOutcome, Precondition
+from runbook.remote.hosts import Hosts
+from runbook.remote.step import Change, Step
+from runbook.services.docker import steps as docker
+from runbook.services.docker.checks import DockerSnapshot
+from runbook.services.docker.client import SETTINGS, daemon_states
+from runbook.services.docker.workload import REMEMBER
+from runbook.services.guarding.step import JudgedStep
+from runbook.services.marathon import steps as marathon
+from runbook.services.marathon.checks import Instances, can_spare
+from runbook.services.mesos import slaves
+from runbook.services.mesos import steps as mesos
+from runbook.services.mesos.checks import MasterEnsemble
+from runbook.services.mesos.flags import MASTER, SLAVE
+from runbook.services.mesos.forecast import forecasts
+from runbook.services.versions.order import UpgradeOrder
+from runbook.services.versions.steps import KEEP_DISABLED, MarathonPackage, MesosPackage
+from runbook.services.zookeeper import steps as zookeeper
+from runbook.services.zookeeper.running import ensemble_of, running_members
+from runbook.site import HostParameters, Role
+from runbook.steps import CommandService, Package, Rpm, Service
+from runbook.steps.daemons import package_name
+
+
+class _Rules(ABC):
+    """The rules for one call. `hosts` are all that have the role."""
+
+    patience = 60.0
+
+    def __init__(self, hosts: Hosts, role: Role) -> None:
+        self.site, self.role = hosts.site, role
+        self.hosts = replace(hosts, members=tuple(hosts.site.having(role)))
+        self._must_run: dict[str, bool] = {}
+
+    def guarded(self, host: HostParameters, step: Step) -> Step:
+        if isinstance(step, Package):
+            return self.package(host, step, step.name, step.version)
+        if isinstance(step, Rpm):
+            return self.package(host, step, step.package, step.version)
+        if not isinstance(step, Service | CommandService):
+            raise ValueError(f"{step.label}: only a service or a package can get the guards of {self.role}")
+        self._must_run[host.name] = step.running
+        return self.service(host, step)
+
+    def order(self, hosts: Sequence[HostParameters]) -> Sequence[HostParameters]:
+        return hosts
+
+    def is_well(self, host: HostParameters) -> CheckOutcome:
+        # A host that is not selected has no step here, and counts like those that are.
+        if self._must_run.get(host.name, any(self._must_run.values())):
+            return self.is_back(host)
+        return CheckOutcome(True, f"its {self.role} is not started by these steps")
+
+    @abstractmethod
+    def service(self, host: HostParameters, step: Service | CommandService) -> Step:
+        """Return a step for the daemon with its guards."""
+
+    @abstractmethod
+    def package(self, host: HostParameters, step: Step, name: str, version: str | None) -> Step:
+        """Return a step for a package of the daemon with its guards."""
+
+    @abstractmethod
+    def is_back(self, host: HostParameters) -> CheckOutcome:
+        """Check that the daemon works on a host."""
+
+    def _unless_declared(self, section: str, name: str, version: str | None) -> tuple[str, str] | None:
+        """Refuse another package than that of the parameters: the order of an upgrade is judged by them."""
+        declared = self.site.value(section)
+        if (name, version) == (declared.package, declared.version):
+            return None
+        return (
+            f"the step installs {name} {version or 'in any version'}, expected {declared.package} {declared.version}",
+            f"give the step the values of {section}.package and {section}.version, or leave it to the chapters",
+        )
+
+
+class _ZooKeeperRules(_Rules):
+    def service(self, host: HostParameters, step: Service | CommandService) -> Step:
+        return JudgedStep(step, replace(zookeeper.service(self.site, hosts=self.hosts), running=step.running))
+
+    def package(self, host: HostParameters, step: Step, name: str, version: str | None) -> Step:
+        return JudgedStep(step, zookeeper.service(self.site, hosts=self.hosts))
+
+    def order(self, hosts: Sequence[HostParameters]) -> Sequence[HostParameters]:
+        return ensemble_of(self.site, running_members(self.site, self.hosts)).order(hosts)
+
+    def is_back(self, host: HostParameters) -> CheckOutcome:
+        return ensemble_of(self.site, running_members(self.site, self.hosts)).is_back(host.name)
+
+
+class _MesosRules(_Rules):
+    def package(self, host: HostParameters, step: Step, name: str, version: str | None) -> Step:
+        steps = mesos.install(self.site, UpgradeOrder(self.site, self.role, self.hosts))
+        judge = next(replace(other, software=None) for other in steps if isinstance(other, MesosPackage))
+        return JudgedStep(step, judge, KEEP_DISABLED, self._unless_declared("mesos", name, version))
+
+
+class _MasterRules(_MesosRules):
+    def service(self, host: HostParameters, step: Service | CommandService) -> Step:
+        if step.running:
+            return JudgedStep(step, mesos.master_service(self.site, hosts=self.hosts))
+        return JudgedStep(step, _service(mesos.without_master(_without_roles(host), self.site), MASTER))
+
+    def order(self, hosts: Sequence[HostParameters]) -> Sequence[HostParameters]:
+        return MasterEnsemble.ask(self.site, self.hosts).order(hosts)
+
+    def is_back(self, host: HostParameters) -> CheckOutcome:
+        return MasterEnsemble.ask(self.site).is_back(host.name)
+
+
+class _SlaveRules(_MesosRules):
+    def __init__(self, hosts: Hosts, role: Role) -> None:
+        super().__init__(hosts, role)
+        expected = forecasts(self.site, self.hosts)
+        self._rolling = slaves.RollingSlaves(self.site, self.hosts, expected, slaves.destroying(expected))
+
+    def service(self, host: HostParameters, step: Service | CommandService) -> Step:
+        steps = self._rolling.steps(host) if step.running else mesos.without_slave(_without_roles(host))
+        return JudgedStep(step, _service(steps, SLAVE))
+
+    def is_back(self, host: HostParameters) -> CheckOutcome:
+        return self._rolling.is_back(host)
+
+
+class _MarathonRules(_Rules):
+    patience = 90.0
+
+    def service(self, host: HostParameters, step: Service | CommandService) -> Step:
+        judge = marathon.service(self.site, host, self.hosts)
+
+        def guard(name: str, change: Change) -> Sequence[Precondition]:
+            spared = Precondition(f"the cluster can do without {name}", partial(can_spare, self.hosts, host))
+            return (*judge.preconditions(name, change), spared)
+
+        return JudgedStep(step, replace(judge, running=step.running, guard=guard))
+
+    def package(self, host: HostParameters, step: Step, name: str, version: str | None) -> Step:
+        declared, order = self.site.marathon, UpgradeOrder(self.site, self.role, self.hosts)
+        # A judge installs nothing, so it needs no file.
+        judge = MarathonPackage(declared.package, declared.version, Path("none.rpm"), "0" * 64, order=order)
+        return JudgedStep(step, judge, refusal=self._unless_declared("marathon", name, version))
+
+    def order(self, hosts: Sequence[HostParameters]) -> Sequence[HostParameters]:
+        return Instances.ask(self.site).order(hosts)
+
+    def is_back(self, host: HostParameters) -> CheckOutcome:
+        return Instances.ask(self.site).is_back(host.name)
+
+
+class _DockerRules(_Rules):
+    patience = docker.PATIENCE
+
+    def __init__(self, hosts: Hosts, role: Role) -> None:
+        super().__init__(hosts, role)
+        self._before = DockerSnapshot.take(self.site, daemon_states(self.hosts))
+
+    def service(self, host: HostParameters, step: Service | CommandService) -> Step:
+        judge = replace(docker.service(self.site), running=step.running, restart_if_newer=(SETTINGS,))
+        return JudgedStep(step, judge, REMEMBER if step.running else "")
+
+    def package(self, host: HostParameters, step: Step, name: str, version: str | None) -> Step:
+        daemon = self._before.daemons[host.name]
+        self._must_run.setdefault(host.name, bool(daemon.pid or daemon.problem or daemon.awaited))
+        shipped = docker.install(self.site, host)
+        assert isinstance(shipped, Package)
+        software = step.software if isinstance(step, Package) else None
+        refusal = None
+        if name != package_name(name) or set(name) & set("*?["):
+            refusal = f"cannot tell which version of Docker {name} installs", "give the step a plain name and a version"
+        return JudgedStep(step, replace(shipped, name=name, version=version, software=software), REMEMBER, refusal)
+
+    def order(self, hosts: Sequence[HostParameters]) -> Sequence[HostParameters]:
+        return sorted(hosts, key=lambda host: self._before.daemons[host.name].awaited is None)
+
+    def is_back(self, host: HostParameters) -> CheckOutcome:
+        return self._before.recovered(self.hosts, host)
+
+
+def _without_roles(host: HostParameters) -> HostParameters:
+    return host.model_copy(update={"roles": ()})
+
+
+def _service(steps: Sequence[Step], name: str) -> Step:
+    """Return the service among the steps of a chapter. If the chapter refuses the host, its only step says why."""
+    return next((step for step in steps if isinstance(step, Service) and step.name == name), steps[0])
+
+
+_RULES: dict[Role, type[_Rules]] = {
+    "zookeeper": _ZooKeeperRules,
+    "mesos_master": _MasterRules,
+    "mesos_slave": _SlaveRules,
+    "marathon": _MarathonRules,
+    "docker": _DockerRules,
+}
+
+
+def rules_of(hosts: Hosts, role: Role) -> _Rules:
+    """Return the rules of a role's daemon for one call of `hosts`. Raises RunbookError if they cannot be read."""
+    return _RULES[role](hosts, role)

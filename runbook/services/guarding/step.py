@@ -1,0 +1,101 @@
+"""A step that does what its author wrote, under the gates and preconditions of the step in the daemon's chapter."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
+
+from runbook.errors import StepFailed
+from runbook.remote.checks import Precondition
+from runbook.remote.queries import Queries
+from runbook.remote.shell import facts
+from runbook.remote.step import Change, Step, state_path
+from runbook.services.versions.routes import UPGRADE
+from runbook.steps import CommandService, Service
+from runbook.steps.services import interrupts
+
+SEPARATOR = "--- the state of the daemon"
+_REQUEST = state_path("requested-restart")
+"""No such file exists. A service that watches it plans a restart if it is pending."""
+_HARMLESS = frozenset({"enable", "disable", "disable --runtime"})
+
+
+@dataclass
+class JudgedStep(Step):
+    """`step` on one host. If it plans a change, `judge` plans the same; only the script of `step` runs.
+
+    prelude: sh text that runs before a change that is judged.
+    refusal: message and hint if no change is allowed at all.
+    """
+
+    step: Step
+    judge: Step
+    prelude: str = ""
+    refusal: tuple[str, str] | None = None
+    _judged: Change | None = field(default=None, init=False)  # belongs to the last plan
+
+    def __post_init__(self) -> None:
+        if isinstance(self.judge, Service | CommandService):
+            self.judge = replace(self.judge, restart_if_newer=(*self.judge.restart_if_newer, _REQUEST))
+
+    @property
+    def label(self) -> str:
+        return self.step.label
+
+    @property
+    def touches(self) -> frozenset[str]:
+        return self.step.touches
+
+    @property
+    def reads(self) -> frozenset[str]:
+        # The guards take a pending change of the daemon's settings for that of the chapter. These are not, so they are
+        # written first, and judged as they are.
+        flags = {path for path in self.step.activates if path.rpartition("/")[0] in self.judge.activates}
+        return self.step.reads | self.judge.activates | flags
+
+    @property
+    def activates(self) -> frozenset[str]:
+        return self.step.activates
+
+    @property
+    def queries(self) -> Queries:
+        return self.step.queries
+
+    def probe(self) -> str:
+        return f"(\n{self.step.probe()}\n) || exit 1\necho\necho '{SEPARATOR}'\n{self.judge.probe()}"
+
+    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+        own, _, daemon = state.partition(f"\n{SEPARATOR}\n")
+        change, self._judged = self.step.plan(own, pending), None
+        if change is None or change.kept or (change.actions and _HARMLESS.issuperset(change.actions)):
+            return change
+        if self.refusal:
+            raise StepFailed(*self.refusal)
+        if _is_service(self.judge) and not _is_service(self.step):  # a package whose scriptlets may restart the daemon
+            if not facts(own).get("installed"):
+                return change
+            change = change.with_gate(UPGRADE, change.summary)
+        judged = self.judge.plan(daemon, pending | {_REQUEST})
+        if judged is None or judged.kept or (interrupts(change) and not interrupts(judged)):
+            raise StepFailed(
+                f"cannot tell whether it is safe to {change.summary}: '{self.judge.label}' is in another state",
+                "plan the daemon's chapter; if this is no daemon of the cluster, pass has_guards=True",
+            )
+        self._judged = judged
+        for position, gate in enumerate(judged.gates):
+            change = change.with_gate(gate, "" if position else judged.consequence)
+        return change.covering(*judged.covered_gates)
+
+    def preconditions(self, host: str, change: Change) -> Sequence[Precondition]:
+        of_daemon = self.judge.preconditions(host, self._judged) if self._judged else ()
+        return (*self.step.preconditions(host, change), *of_daemon)
+
+    def reviewed(self, change: Change) -> Sequence[str]:
+        return self.step.reviewed(change)
+
+    def script(self, change: Change) -> str:
+        return (self.prelude if self._judged else "") + self.step.script(change)
+
+
+def _is_service(step: Step) -> bool:
+    return isinstance(step, Service | CommandService)

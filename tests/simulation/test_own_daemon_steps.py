@@ -1,0 +1,132 @@
+"""Plain services and packages for the cluster's daemons, as a user's chapter has them, judged by the invariants."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+
+import pytest
+
+from runbook.chapter import Chapter, section
+from runbook.remote.checks import CheckOutcome
+from runbook.remote.step import Change, Step
+from runbook.services.guarding.step import SEPARATOR, JudgedStep
+from runbook.steps import File, Package, Service
+
+from . import commands, shell
+from .commands import Run
+from .model import MASTER, SLAVE, ZOOKEEPER, Cluster, Host
+from .moves import Command, Edit, Incident, Setup
+from .parameters import Parameters
+from .simulation import Simulation, _file, simulated
+
+LIMITS = "/etc/limits"
+ALIASES = {"mesos-master.service": MASTER, "leader": MASTER, "mesos-agent": SLAVE, "zookeeper-server": ZOOKEEPER}
+Own = Callable[..., Run]
+
+
+class OwnService(Service):
+    """A subclass with a guard of its own."""
+
+    def preconditions(self, host: str, change: Change) -> tuple[()]:
+        return ()
+
+
+def restart(unit: str, **options: object) -> list[Step]:
+    return [File(LIMITS, "1\n"), OwnService(unit, enabled=None, restart_if_newer=(LIMITS,), **options)]
+
+
+def _resolved(step: Step) -> Step:
+    step = step.step if isinstance(step, JudgedStep) else step
+    return replace(step, name=ALIASES.get(step.name, step.name)) if isinstance(step, Service) else step
+
+
+@pytest.fixture
+def simulation() -> Iterator[Simulation]:
+    with simulated():
+        yield Simulation(Setup("2", Parameters(marathons="1"), web=3), Counter())
+
+
+@pytest.fixture
+def own(simulation: Simulation) -> Iterator[Own]:
+    """Runs steps on all hosts, in a chapter that stands in for chapter 2."""
+    probe, perform = shell.probe, shell.perform
+
+    def probing(cluster: Cluster, host: Host, step: Step) -> str:
+        plain = _resolved(step)
+        state = probe(cluster, host, plain) + (f"Id={plain.name}.service\n" if isinstance(plain, Service) else "")
+        return f"{state}\n{SEPARATOR}\n{probe(cluster, host, step.judge)}" if isinstance(step, JudgedStep) else state
+
+    def run(steps: list[Step], rolling: bool = False, plan: Run | None = None, **options: str) -> Run:
+        class OwnChapter(Chapter):
+            number, title = "2", "Own"
+
+            @section("2.1", "Steps")
+            def steps(self) -> None:
+                if rolling:
+                    self.hosts().rolling(steps, until=lambda host: CheckOutcome(True, "unchecked"))
+                else:
+                    self.hosts().apply(steps)
+
+        patch.setattr(commands, "_cells", lambda notebook: (OwnChapter, ("steps",)))
+        command = Run(simulation.cluster, Command(**options), Counter(), None, plan and plan.record)
+        command.execute("2", simulation.parameters, _file(simulation.parameters))
+        return command
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(shell, "probe", probing)
+        patch.setattr(shell, "perform", lambda model, host, step, change: perform(model, host, _resolved(step), change))
+        yield run
+
+
+def changed(run: Run) -> list[str]:
+    return [host for host, what in run.judge.changes if not what.startswith("file")]
+
+
+@pytest.mark.parametrize("rolling", [False, True])
+@pytest.mark.parametrize("unit", [MASTER, "mesos-master.service", "leader", "zookeeper-server"])
+def test_the_leader_restarts_last(simulation: Simulation, own: Own, unit: str, rolling: bool) -> None:
+    cluster = simulation.cluster
+    masters = {process.pid: host for host, process in cluster.running(MASTER).items()}
+    leader = cluster.zookeeper_leader if "zookeeper" in unit else masters[cluster.master_leader]
+    run = own(restart(unit), rolling)
+    assert (run.error, len(changed(run)), changed(run)[-1:]) == (None, 3, [leader])
+    assert not changed(own(restart(unit), rolling))
+
+
+@pytest.mark.parametrize("daemon", [MASTER, ZOOKEEPER])
+def test_a_restart_that_would_cost_the_quorum_is_refused(simulation: Simulation, own: Own, daemon: str) -> None:
+    simulation.play(Incident("kill", "node3", daemon))
+    run = own(restart(daemon), hosts="12")
+    assert "can do without" in str(run.error)
+    assert not changed(run)
+
+
+def test_a_master_is_not_restarted_with_another_quorum(own: Own) -> None:
+    path = "/etc/mesos-master/quorum"
+    run = own([File(path, "1\n"), Service(MASTER, restart_if_newer=(path,))])
+    assert "has its settings" in str(run.error)
+    assert not changed(run)
+
+
+def test_stopping_masters_needs_the_gate_and_keeps_the_quorum(own: Own) -> None:
+    stop = [Service(MASTER, running=False, gate="own-gate")]
+    assert "stop-mesos-master" in str(own(stop, approval="--approve own-gate").error)
+    assert "own-gate" in str(own(stop, approval="--approve stop-mesos-master").error)
+    assert len(changed(own(stop))) == 1
+
+
+def test_no_slave_follows_one_that_is_not_back(simulation: Simulation, own: Own) -> None:
+    simulation.play(Incident("spoil", "node2", SLAVE))
+    run = own(restart("mesos-agent"))
+    assert "node2 is back" in str(run.error)
+    assert changed(run) == ["node1", "node2"]
+
+
+def test_the_package_of_mesos_is_an_upgrade(simulation: Simulation, own: Own) -> None:
+    upgrade = [Package("mesos", "1.0.4-2.0.1")]
+    assert "mesos.version" in str(own(upgrade).error)
+    simulation.play(Edit("mesos", "1.0.4-2.0.1"))
+    assert "gate 'upgrade' was not approved" in str(own(upgrade, approval="").error)
+    assert len(changed(own(upgrade, approval="--plan", plan=own(upgrade, mode="plan")))) == 3

@@ -1,0 +1,75 @@
+"""Which daemon a unit or package is, and why yum does not find a package."""
+
+from __future__ import annotations
+
+import subprocess
+from pathlib import Path
+
+import pytest
+from notebook_runs import SITE
+
+from runbook.remote.step import Change
+from runbook.site import Site
+from runbook.steps import Package, Service
+from runbook.steps.daemons import PROGRAMS, roles_of_service
+
+
+@pytest.mark.parametrize(
+    ("step", "roles"),
+    [
+        (Service("docker.socket"), "docker"),
+        (Service("mesos-agent.service"), "mesos_slave"),
+        (Service("marathon-lb"), ""),
+        (Service("marathon", has_guards=True), ""),
+        (Package("docker-ce"), "docker"),
+        (Package("docker-compose"), ""),
+        (Package("mesos-1.0.4-2.0.1.x86_64"), "mesos_master mesos_slave"),
+        (Package("marat*"), "marathon"),
+    ],
+)
+def test_names(step: Service | Package, roles: str) -> None:
+    assert list(step.unguarded_roles(Site.load(SITE), "")) == roles.split()
+
+
+@pytest.mark.parametrize(
+    ("words", "roles"),
+    [
+        ("java -cp /opt/x.jar org.apache.zookeeper.server.quorum.QuorumPeerMain zoo.cfg", ("zookeeper",)),
+        ("java -jar /usr/bin/marathon", ("marathon",)),
+        ("java -cp /opt/zookeeper.jar kafka.Kafka zk://node1/marathon", ()),
+        ("docker daemon", ("docker",)),
+        ("docker run redis", ()),
+        ("mesos-master", ("mesos_master",)),
+    ],
+)
+def test_a_unit_is_recognised_by_its_process(tmp_path: Path, words: str, roles: tuple[str, ...]) -> None:
+    for name, text in {"1/comm": "wrapper\n", "1/task/1/children": "2 ", "2/comm": f"{words.split()[0]}\n"}.items():
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(text)
+    (tmp_path / "2" / "cmdline").write_text(words.replace(" ", "\0") + "\0")
+    (tmp_path / "1" / "exe").symlink_to("/bin/sh")
+    for main in (1, 2):
+        script = f"unit=MainPID={main}\n{PROGRAMS.replace('/proc/', './')}"
+        output = subprocess.check_output(["sh", "-c", script], cwd=tmp_path, text=True)
+        assert roles_of_service(output, "anything") == roles
+
+
+@pytest.mark.parametrize(("version", "status"), [(None, 1), ("2-1", 1), ("2-1", 0)])
+@pytest.mark.parametrize(
+    ("file", "text", "cause"),
+    [
+        ("yum.conf", "[main]\n#exclude=mesos\nexclude=kernel*,\n  mes*\nx=mesos\n", "yum.conf line 4 excludes mes*"),
+        ("yum.repos.d/a.repo", "[a]\nexclude = mesos\n", "a.repo line 2 excludes mesos"),
+        ("yum/pluginconf.d/versionlock.list", "0:mesos-dns-1-1.*\n0:mesos-1-1.*", "version lock 0:mesos-1-1.*"),
+    ],
+)
+def test_a_hidden_package_is_named_with_its_cause(
+    tmp_path: Path, version: str | None, status: int, file: str, text: str, cause: str
+) -> None:
+    (tmp_path / file).parent.mkdir(parents=True, exist_ok=True)
+    (tmp_path / file).write_text(text)
+    script = Package("mesos", version).script(Change("install")).replace("/etc/", "./")
+    script = f"yum() {{ return {status}; }}\nrpm() {{ echo 1-1; }}\n{script}"
+    ended = subprocess.run(["sh", "-c", script], cwd=tmp_path, capture_output=True, text=True, check=False)
+    (line,) = (line for line in ended.stderr.splitlines() if line.startswith("./"))
+    assert (ended.returncode, cause in line) == (1, True)
