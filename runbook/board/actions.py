@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from runbook.concurrency import poll
-from runbook.errors import AppLocked, NotFound, StepFailed
+from runbook.errors import AppLocked, StepFailed
 from runbook.events import emit
 from runbook.remote.step import Change
 from runbook.services.marathon.app_data import AppTransition, guarded
@@ -20,6 +20,8 @@ from runbook.services.marathon.client import AppChange, Marathon
 from runbook.services.marathon.deployments import CHANGE
 from runbook.services.marathon.diagnose import explain_lock, slaves_of
 from runbook.services.marathon.recovery import KILL
+from runbook.services.marathon.rollback import rollback_transitions
+from runbook.services.marathon.shared_data import DataWriters
 from runbook.services.marathon.tables import named_tasks
 from runbook.site import Site
 from runbook.steps.api import ApiStep, State
@@ -38,6 +40,11 @@ class _BoardStep(ApiStep[Marathon, State]):
     service = "marathon"
 
     site: Site
+
+    def _guarded(self, change: Change, *transitions: AppTransition) -> Change:
+        """Return the change with the gate of its data. Raises StepFailed like `DataWriters.beside`."""
+        writers = DataWriters(self.site, [item.desired for item in transitions if item.desired])
+        return guarded(change, self.site, *map(writers.beside, transitions))
 
     def _accepted(self, deployment: str | None) -> None:
         """Record the deployment that carries out the change."""
@@ -83,7 +90,7 @@ class Scale(_BoardStep[App | None]):
             f"-instances: {current}\n+instances: {self.instances}\n",
         )
         change = Change(summary, diff, gate=CHANGE, consequence=consequence, evidence=tasks)
-        return guarded(change, self.site, AppTransition.scaling(state, self.instances))
+        return self._guarded(change, AppTransition.scaling(state, self.instances))
 
     def apply(self, client: Marathon, change: Change) -> AppChange:
         return self._deploy(client, lambda: client.scale(self.app, self.instances))
@@ -111,7 +118,7 @@ class Restart(_BoardStep[App | None]):
         diff = "".join(f"-{task}\n" for task in tasks["task"])
         summary = f"replace {plural(len(tasks), 'task')}"
         change = Change(summary, diff, gate=CHANGE, consequence=f"{self.label}: {summary}", evidence=tasks)
-        return guarded(change, self.site, AppTransition(state, state))
+        return self._guarded(change, AppTransition(state, state))
 
     def apply(self, client: Marathon, change: Change) -> AppChange:
         return self._deploy(client, lambda: client.restart(self.app))
@@ -139,7 +146,7 @@ class KillTask(_BoardStep[App | None]):
             return None
         consequence = f"{self.label}; Marathon then starts another one"
         change = Change("end the task", f"-{self.task}\n", gate=KILL, consequence=consequence)
-        return guarded(change, self.site, AppTransition.killing(state, self.task))
+        return self._guarded(change, AppTransition.killing(state, self.task))
 
     def apply(self, client: Marathon, change: Change) -> None:
         client.kill_task(self.app, self.task)
@@ -171,8 +178,7 @@ class RollBack(_BoardStep[_Rollback | None]):
         deployment = self._find(client)
         if deployment is None:
             return None
-        apps = filter(None, map(client.find, sorted(deployment["affectedApps"])))
-        return deployment, [_undoing(client, app, deployment["version"]) for app in apps]
+        return deployment, rollback_transitions(client, deployment)
 
     def _find(self, client: Marathon) -> Mapping[str, Any] | None:
         return next((item for item in client.deployments() if item["id"] == self.deployment), None)
@@ -184,7 +190,7 @@ class RollBack(_BoardStep[_Rollback | None]):
         apps, started = ", ".join(deployment["affectedApps"]), deployment["version"]
         consequence = f"cancel the deployment of {apps} (started {started}), and restore the previous state"
         change = Change(f"restore {apps}", f"-{self.deployment}\n", gate=CHANGE, consequence=consequence)
-        return guarded(change, self.site, *transitions)
+        return self._guarded(change, *transitions)
 
     def apply(self, client: Marathon, change: Change) -> str:
         deployment = client.roll_back(self.deployment)
@@ -195,12 +201,3 @@ class RollBack(_BoardStep[_Rollback | None]):
         """Wait until Marathon has cancelled the deployment. Raises StepFailed if it has not after `CANCELLED` s."""
         poll(lambda: self._find(client) is None, seconds=CANCELLED)
         super().verify(client, change, applied)
-
-
-def _undoing(client: Marathon, app: App, version: str) -> AppTransition:
-    """Return the transition to the definition before `version`; a restart if Marathon does not list the versions."""
-    try:
-        previous = client.version_before(app["id"], version)
-    except NotFound:
-        return AppTransition(app, app)
-    return AppTransition(app, None) if previous is None else AppTransition.restoring(app, previous)

@@ -34,7 +34,7 @@ def sources_of(site: Site, changed: Changed) -> Sources:
     if site.having("mesos_master"):
         ensemble, masters = masters_of(site), masters_of(site)
         add("masters", lambda publish: publish(readers.mesos_masters(site, ensemble)), 5.0, ensemble)
-        add("mesos", lambda publish: publish(readers.mesos_state(masters)), 3.0, masters)
+        add("mesos", lambda publish: publish(readers.mesos_state(masters, site)), 3.0, masters)
     if site.having("marathon"):
         marathon, stream = Marathon.of(site), Marathon.of(site)
 

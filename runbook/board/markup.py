@@ -9,12 +9,12 @@ from typing import Any
 import ipywidgets
 from markupsafe import Markup
 
-from runbook.board.health import SILENT, instance_state, master_state
 from runbook.board.labels import Labels
 from runbook.board.sources import Reading
 from runbook.board.state import MarathonState, MastersState, MemberState, WaitingApp
 from runbook.pages.markup import badge, error, quiet, table
 from runbook.services.mesos.election import MasterView
+from runbook.services.overview.daemon_states import failure_state, instance_state, master_state
 from runbook.views.marks import MARKS, UNFINISHED
 from runbook.wording import duration
 
@@ -85,7 +85,7 @@ def _number(value: int | None) -> str:
 def members(ensemble: Sequence[MemberState], labels: Labels) -> Markup:
     """Return the members of the ensemble."""
     rows = [
-        (member.host, badge(SILENT), *[""] * 5)
+        (member.host, badge(failure_state(member.error)), *[""] * 5)
         if member.error
         else (
             member.host,
@@ -107,7 +107,7 @@ def masters(state: MastersState, labels: Labels) -> Markup:
             uptime = _minutes(view.uptime.total_seconds()) if view.uptime else ""
             rows.append((host, badge(master_state(view)), view.leader or "–", view.version, uptime))
         else:
-            rows.append((host, badge(SILENT), "", "", ""))
+            rows.append((host, badge(master_state(view)), "", "", ""))
     quorum = labels("quorum", _number(state.replicas), len(state.views), state.quorum)
     head = [labels(name) for name in ("host", "state", "leader", "version", "uptime")]
     return heading(labels("masters")) + table(head, rows) + quiet(quorum)
@@ -116,7 +116,7 @@ def masters(state: MastersState, labels: Labels) -> Markup:
 def marathons(state: MarathonState, labels: Labels) -> Markup:
     """Return the instances of Marathon."""
     rows = [
-        (view.name, badge(SILENT), "", "")
+        (view.name, badge(instance_state(view)), "", "")
         if view.problem
         else (view.name, badge(instance_state(view)), view.leader or "–", view.version or "")
         for view in state.instances

@@ -213,8 +213,8 @@ class BoardPage:
             case "masters":
                 self._put("masters", markup.masters(data, self._labels))
             case "mesos":
-                self.slaves.fill(rows.slave_rows(data, self._site.names))
-                self.tasks.fill(rows.task_rows(data, self._site.names))
+                self.slaves.fill(rows.slave_rows(data, {**self._site.names, **data.names}))
+                self.tasks.fill(rows.task_rows(data, {**self._site.names, **data.names}))
                 self._charts.update(data, self._samples)
             case "marathon":
                 self._paint_marathon(data)

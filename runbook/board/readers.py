@@ -33,6 +33,7 @@ from runbook.services.common.zookeeper_session import session_of
 from runbook.services.marathon.client import Marathon
 from runbook.services.mesos.client import Masters
 from runbook.services.mesos.election import read_election
+from runbook.services.mesos.host_names import host_names
 from runbook.services.zookeeper.client import four_letter_word, parse_mntr, parse_srvr
 from runbook.site import HostParameters, Site
 from runbook.wording import duration, first, plural
@@ -81,13 +82,16 @@ def mesos_masters(site: Site, masters: Masters) -> MastersState:
     return MastersState(views, replicas, site.quorum)
 
 
-def mesos_state(masters: Masters) -> MesosState:
-    """Read the state of the cluster from the leading master."""
+def mesos_state(masters: Masters, site: Site | None = None) -> MesosState:
+    """Read the state of the cluster from the leading master. With `site`, also find the host of each slave."""
     leader = masters.leader()
     answer = leader.state_answer()
     cluster = decode_state(answer)
     leader.check_leads(answer, cluster.pid, cluster.leader, cluster.elected_time)
-    return MesosState(cluster, leader.draining())
+    slaves = [{"hostname": slave.hostname, "pid": slave.pid} for slave in cluster.slaves]
+    names = host_names(site, {"slaves": slaves}) if site else {}
+    known = {slave.hostname: names[slave.hostname] for slave in cluster.slaves if slave.hostname in names}
+    return MesosState(cluster, leader.draining(), known)
 
 
 def slaves_frame(cluster: ClusterState) -> pd.DataFrame:
@@ -102,7 +106,7 @@ def slaves_frame(cluster: ClusterState) -> pd.DataFrame:
 
 def marathon_state(marathon: Marathon, mesos: Callable[[], MesosState | None]) -> MarathonState:
     """Read apps, deployments and queue. `mesos` returns the last state of Mesos, which explains why apps wait."""
-    apps, queue = marathon.apps(), marathon.queue()
+    apps, queue = marathon.apps_with_tasks(), marathon.queue()
     waiting = list(_waiting(marathon, queue, mesos())) if queue else []
     return MarathonState(marathon.views(), apps, marathon.deployments(), waiting)
 
@@ -186,7 +190,7 @@ def docker_containers(hosts: Hosts) -> Containers:
         ContainerRecord(row["host"], row["container"], row["image"], row["status"], row["ports"], row["task"])
         for row in rows
     ]
-    return Containers(running, errors)
+    return Containers(running, errors, frozenset(host for host, output in outputs.items() if output.error))
 
 
 def registry_repositories(registry: Registry, publish: Publish[RegistryState]) -> None:

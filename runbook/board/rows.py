@@ -15,6 +15,7 @@ from runbook.board.labels import Labels
 from runbook.board.state import Containers, MarathonEvent, MarathonState, MesosState, RegistryState, SlaveRecord
 from runbook.board.table import Column, Row, Share
 from runbook.secrets import mask
+from runbook.services.marathon import completeness
 from runbook.services.marathon.apps import app_of_task
 from runbook.services.marathon.tables import task_place, task_state
 from runbook.site.ports import PortRanges
@@ -160,14 +161,9 @@ def app_rows(marathon: MarathonState) -> Sequence[Row]:
 
 
 def app_state(app: Mapping[str, Any], waiting: bool = False) -> str:
-    """Return `suspended`, `deploying`, `waiting`, `unhealthy` or `running`."""
-    if app.get("deployments"):
-        return "deploying"
-    if not app.get("instances"):
-        return "suspended"
-    if waiting or app.get("tasksRunning", 0) < app["instances"]:
-        return "waiting"
-    return "unhealthy" if app.get("tasksUnhealthy") else "running"
+    """Return the state of an app as `status` does. `waiting`: it is in the launch queue, which was read later."""
+    state = completeness.app_state({"instances": 0, **app})
+    return "waiting" if waiting and state == "running" else state
 
 
 def _failure(failure: Mapping[str, Any] | None) -> str:

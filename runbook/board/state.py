@@ -9,7 +9,7 @@ Source: recorded from Mesos 0.28.0; 'HTTP Endpoints' of Mesos' documentation for
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
 
@@ -19,6 +19,7 @@ from runbook.errors import RunbookError, UnexpectedAnswer
 from runbook.services.common.http import Answer
 from runbook.services.marathon.client import InstanceView
 from runbook.services.mesos.election import MasterView
+from runbook.services.overview.daemon_states import slave_state
 
 FAILED = frozenset(f"TASK_{state}" for state in ("FAILED", "LOST", "ERROR", "DROPPED", "GONE"))
 """The task states that mean a failure, after which the framework starts a replacement."""
@@ -159,12 +160,14 @@ class MesosState:
 
     cluster: ClusterState
     draining: frozenset[str] = frozenset()
+    names: Mapping[str, str] = field(default_factory=dict)
+    """The name of each slave's host in the parameters, by the slave's hostname."""
 
     def state_of(self, slave: SlaveRecord) -> str:
-        """Return `active`, `draining` or `inactive`."""
-        if slave.deactivated or self.draining & {slave.hostname, slave.address}:
-            return "draining"
-        return "active" if slave.active else "inactive"
+        """Return `slave_state`, or `draining` for a slave that an operator takes out of use."""
+        state = slave_state(active=slave.active, deactivated=slave.deactivated)
+        is_scheduled = state == "active" and self.draining & {slave.hostname, slave.address}
+        return "draining" if is_scheduled or slave.deactivated else state
 
 
 @dataclass(frozen=True)
@@ -235,6 +238,8 @@ class Containers:
 
     running: Sequence[ContainerRecord]
     errors: Mapping[str, str]
+    unreachable: frozenset[str] = frozenset()
+    """Those of the `errors` whose Docker could not be asked, because SSH failed."""
 
 
 # the registry

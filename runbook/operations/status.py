@@ -1,4 +1,4 @@
-"""The state of a cluster at a glance: one look at each service, without SSH commands, a kernel or a record."""
+"""The state of a cluster at a glance: one look at each service, without a kernel or a record."""
 
 from __future__ import annotations
 
@@ -10,10 +10,21 @@ from runbook.concurrency import run_concurrently
 from runbook.errors import RunbookError, ServiceError
 from runbook.findings import Severity
 from runbook.secrets import mask
+from runbook.services.marathon.apps import app_id
 from runbook.services.marathon.client import InstanceView, Marathon
+from runbook.services.marathon.completeness import app_state
 from runbook.services.mesos.checks import masters_of
 from runbook.services.mesos.client import State
 from runbook.services.mesos.election import MasterView, address_of
+from runbook.services.mesos.host_names import host_names
+from runbook.services.overview.daemon_states import (
+    SILENT,
+    UNKNOWN,
+    failure_state,
+    instance_state,
+    master_state,
+    slave_state,
+)
 from runbook.services.registry.client import Registry
 from runbook.services.zookeeper.checks import Ensemble
 from runbook.site import Role, Site
@@ -29,6 +40,7 @@ WELL = ("leader", "follower", "observer", "standalone", "standby", "active", "ru
 class PartStatus:
     """One part of the cluster. `warning`: it works with less than it should have. `problem`: it does not work.
 
+    `unknown`: whether it works depends on members that could not be asked; `summary` has the cause.
     `members`: the state of each host or app, by name. What a service wrote is masked in `summary`.
     """
 
@@ -87,7 +99,9 @@ def _ask_mesos(site: Site) -> Iterator[PartStatus]:
             return
         leaders = [master for master in masters.masters if _leads(views[master.name])]
         try:
-            yield slaves_status(site, leaders[0].state()) if leaders else _unknown("slaves", "no master leads")
+            yield (
+                slaves_status(site, leaders[0].state()) if leaders else _unknown("slaves", "no leading master answers")
+            )
         except ServiceError as error:
             yield _unknown("slaves", error.message)
 
@@ -97,15 +111,23 @@ def _ask_marathon(site: Site) -> Iterator[PartStatus]:
         views = marathon.views()
     instances = _with_framework(marathon_status(views), site, views)
     yield instances
-    serving = [host for host in site.having("marathon") if instances.members[host.name] != "no answer"]
+    serving = [host for host in site.having("marathon") if instances.members[host.name] not in (SILENT, UNKNOWN)]
     if not serving:
         yield _unknown("apps", "Marathon does not answer")
         return
     with Marathon.of(site, serving) as marathon:
         try:
-            yield apps_status(marathon.apps(), own_apps(site))
+            yield apps_status(marathon.apps_with_tasks(), _declared_instances(site))
         except ServiceError as error:
             yield _unknown("apps", error.message)
+
+
+def _declared_instances(site: Site) -> dict[str, int]:
+    """Return the least number of instances of the own apps and of MySQL, by key."""
+    declared = {key: site.apps[key].get("instances") or 0 for key in own_apps(site)}
+    if site.mysql.image in site.images:
+        declared[site.mysql.app] = site.mysql.instances
+    return declared
 
 
 def _with_framework(status: PartStatus, site: Site, views: Sequence[InstanceView]) -> PartStatus:
@@ -136,7 +158,9 @@ def _ask_registry(site: Site) -> Iterator[PartStatus]:
         with Registry.of(site) as registry:
             registry.ping()
     except ServiceError as error:
-        yield PartStatus("registry", Severity.PROBLEM, mask(error.message), {host: "no answer"})
+        state = failure_state(error)
+        severity = Severity.UNKNOWN if state == UNKNOWN else Severity.PROBLEM
+        yield PartStatus("registry", severity, mask(error.message), {host: state})
     else:
         yield PartStatus("registry", Severity.OK, f"answers at {site.registry_address}", {host: "running"})
 
@@ -147,67 +171,68 @@ def zookeeper_status(ensemble: Ensemble) -> PartStatus:
     modes = {member.host: member.mode for member in ensemble.members}
     healthy = ("leader", "follower", "observer") if len(modes) > 1 else ("standalone",)
     count = f"{serving} of {plural(len(ensemble.voters), 'voter')}, quorum {ensemble.majority}"
-    return _elected("ZooKeeper", [member.host for member in ensemble.leaders], count, modes, healthy)
+    causes = {member.host: member.problem for member in ensemble.members if member.silent}
+    if not ensemble.leaders:  # a member that serves has a leader, whose port a firewall may hide
+        causes = {member.host: member.problem for member in ensemble.unknown}
+    modes |= dict.fromkeys(causes, UNKNOWN)
+    status = _elected("ZooKeeper", [member.host for member in ensemble.leaders], count, modes, healthy)
+    if status.state is Severity.OK and ensemble.leaders[0].synced is not None and not (led := ensemble.led()).holds:
+        return replace(status, state=Severity.WARNING, summary=led.text)
+    possible = serving + sum(voter.host in causes for voter in ensemble.voters)
+    return _with_causes(status, causes, may_work=not ensemble.leaders and possible >= ensemble.majority)
 
 
 def masters_status(views: Mapping[str, MasterView | RunbookError], quorum: int) -> PartStatus:
     """Judge the masters by their own reports."""
-
-    def state(view: MasterView | RunbookError) -> str:
-        if not isinstance(view, MasterView):
-            return "no answer"
-        if view.elected:
-            return "leader" if view.recovered else "recovering"
-        return "standby" if view.leader else "knows no leader"
-
-    states = {name: state(view) for name, view in views.items()}
+    states = {name: master_state(view) for name, view in views.items()}
     answering = sum(isinstance(view, MasterView) for view in views.values())
     leaders = [name for name, view in views.items() if _leads(view)]
     count = f"{answering} of {plural(len(views), 'master')}, quorum {quorum}"
-    return _elected("masters", leaders, count, states, ("leader", "standby"), works=answering >= quorum)
+    status = _elected("masters", leaders, count, states, ("leader", "standby"), works=answering >= quorum)
+    errors = {name: view.message for name, view in views.items() if isinstance(view, RunbookError)}
+    causes = {name: message for name, message in errors.items() if states[name] == UNKNOWN}
+    possible = sum(state in ("leader", "standby", UNKNOWN) for state in states.values())
+    may_lead = len(leaders) <= 1 and "recovering" not in states.values()
+    return _with_causes(status, causes, may_work=may_lead and possible >= quorum)
 
 
 def marathon_status(views: Sequence[InstanceView]) -> PartStatus:
     """Judge the instances of Marathon. An instance that answers has reached a leader."""
-    states = {
-        view.name: "no answer" if view.problem else "leader" if view.leader == view.address else "standby"
-        for view in views
-    }
+    states = {view.name: instance_state(view) for view in views}
     names = {view.address: view.name for view in views}
     leaders = sorted({names.get(view.leader, view.leader) for view in views if view.leader})
     count = f"{sum(not view.problem for view in views)} of {plural(len(views), 'instance')}"
-    return _elected("Marathon", leaders, count, states, ("leader", "standby"))
+    status = _elected("Marathon", leaders, count, states, ("leader", "standby"))
+    causes = {view.name: view.problem for view in views if view.problem and view.silent}
+    return _with_causes(status, causes, may_work=not leaders)
 
 
 def slaves_status(site: Site, leader: State) -> PartStatus:
     """Judge the slaves of a site by the state of the leading master."""
-    states, names = {host.name: "not registered" for host in site.having("mesos_slave")}, site.names
+    states, names = {host.name: "not registered" for host in site.having("mesos_slave")}, host_names(site, leader)
     # A host is listed twice until its earlier registration times out: the active one counts.
     for slave in sorted(leader["slaves"], key=lambda slave: slave.get("active", True)):
         name = names.get(slave["hostname"]) or names.get(address_of(slave["pid"]).rpartition(":")[0])
-        state = "deactivated" if slave.get("deactivated") else "active" if slave.get("active", True) else "inactive"
+        state = slave_state(active=slave.get("active", True), deactivated=bool(slave.get("deactivated")))
         states[name or slave["hostname"]] = state
     active = sum(state == "active" for state in states.values())
     return _judged("slaves", f"{active} of {len(states)} active", states, ("active",), works=active > 0)
 
 
 def apps_status(apps: Sequence[Mapping[str, Any]], declared: Iterable[str] = ()) -> PartStatus:
-    """Judge the apps, as Marathon lists them with their counts.
+    """Judge the apps, as Marathon lists them with their counts and tasks.
 
-    An app without any task is down. One of the keys `declared` that Marathon does not list is missing.
+    One of the keys `declared` that Marathon does not list is missing. If `declared` maps them to numbers of instances,
+    an app that was scaled below its number lacks tasks, and one that was suspended is down.
     """
+    least = {app_id(key): count for key, count in declared.items()} if isinstance(declared, Mapping) else {}
+    apps = [{**app, "instances": max(app["instances"], least.get(app["id"], 0))} for app in apps]
 
     def state(app: Mapping[str, Any]) -> str:
-        running, wanted = app["tasksRunning"], app["instances"]
-        if wanted and not running and not app.get("deployments"):
-            return "down"
-        if app.get("tasksUnhealthy"):
-            return "unhealthy"
-        if app.get("deployments"):
-            return "deploying"
-        return f"{running} of {wanted} tasks" if running < wanted else "running" if wanted else "suspended"
+        word = app_state(dict(app))
+        return f"{app['tasksRunning']} of {app['instances']} tasks" if word == "waiting" else word
 
-    states = {f"/{key}": "missing" for key in declared} | {app["id"]: state(app) for app in apps}
+    states = {app_id(key): "missing" for key in declared} | {app["id"]: state(app) for app in apps}
     running, wanted = (sum(app[name] for app in apps) for name in ("tasksRunning", "instances"))
     summary = f"{plural(len(apps), 'app')}, {running} of {plural(wanted, 'task')}"
     works = {"down", "missing"}.isdisjoint(states.values())
@@ -215,7 +240,7 @@ def apps_status(apps: Sequence[Mapping[str, Any]], declared: Iterable[str] = ())
 
 
 def _leads(view: MasterView | RunbookError) -> bool:
-    return isinstance(view, MasterView) and view.elected is not None and view.recovered
+    return master_state(view) == "leader"
 
 
 def _elected(
@@ -231,6 +256,16 @@ def _judged(part: str, summary: str, states: Mapping[str, str], healthy: Sequenc
     others = [f"{name}: {state}" for name, state in states.items() if state not in healthy]
     state = Severity.PROBLEM if not works else Severity.WARNING if others else Severity.OK
     return PartStatus(part, state, f"{summary}; {first(others, NAMED)}" if others else summary, states)
+
+
+def _with_causes(status: PartStatus, causes: Mapping[str, str], *, may_work: bool) -> PartStatus:
+    """Add why members could not be asked. `may_work`: the part works if these members do, so no problem is proven."""
+    if not causes:
+        return status
+    reasons = mask(first(list(dict.fromkeys(causes.values())), NAMED))
+    if status.state is Severity.PROBLEM and may_work:
+        return replace(status, state=Severity.UNKNOWN, summary=f"could not ask {first(list(causes), NAMED)}: {reasons}")
+    return replace(status, summary=f"{status.summary}; {reasons}")
 
 
 def _unknown(part: str, reason: str) -> PartStatus:

@@ -13,7 +13,7 @@ import json
 import re
 import tarfile
 import zlib
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
@@ -116,6 +116,7 @@ class Image(Step):
 
     `without_archive`: only look for the tag. Such a step can verify, but not load (`apply_images`).
     `irreplaceable`: why another image must not lose the tag. The step then fails instead.
+    `guard`: gets a change and the tags that it takes from other images, and returns the change with its gate.
     """
 
     tag: str
@@ -123,6 +124,9 @@ class Image(Step):
     sha256: str
     without_archive: bool = field(default=False, kw_only=True)
     irreplaceable: str = field(default="", kw_only=True)
+    guard: Callable[[Change, Collection[str]], Change] | None = field(
+        default=None, kw_only=True, compare=False, repr=False
+    )
 
     def __post_init__(self) -> None:
         _, colon, version = self.tag.rpartition("/")[2].partition(":")
@@ -165,12 +169,34 @@ class Image(Step):
     def queries(self) -> Queries:
         return ((_IMAGES, self.tag),)
 
+    @property
+    def _other_tags(self) -> list[str]:
+        """The further tags of the archive, if `guard` must know them: loading it replaces their images too."""
+        if self.guard is None or self.without_archive:
+            return []
+        try:
+            return sorted(archived(self.file).keys() - {familiar(self.tag)})
+        except StepFailed:
+            return []  # `plan` reports it
+
+    def _probe_others(self) -> str:
+        """Return the sh text that prints the images of `_other_tags`, unless this image is loaded already."""
+        if not (tags := self._other_tags):
+            return ""
+        desired = archived_id(self.file, self.tag) or ""
+        return (
+            f'[ "${{image%% *}}" = {quote(desired)} ] || for tag in {" ".join(map(quote, tags))}; do\n'
+            f"  other=$(docker inspect --type image -f '{_IDENTITY}' \"$tag\" 2>/dev/null) || other=\n"
+            '  printf \'%s=%s\\n\' "$tag" "$other"\ndone\n'
+        )
+
     def probe(self) -> str:
         remote = quote(self._remote)
         return (
             f'image=${{{_IMAGES.variable(self.tag)}-}}\nif [ -z "$image" ]; then\n{ASK_DOCKER}'
             f"image=$(docker inspect --type image -f '{_IDENTITY}' {quote(self.tag)} 2>/dev/null) || image=\nfi\n"
             "printf 'image=%s\\n' \"$image\"\n"
+            f"{self._probe_others()}"
             f"s=$(sha256sum 2>/dev/null < {remote}) || s=\n"
             f'if [ "${{s%% *}}" = {self.sha256} ]; then echo staged=yes; else echo staged=no; fi\n'
         )
@@ -202,7 +228,10 @@ class Image(Step):
         if others := images.keys() - {familiar(self.tag)}:
             summary += f"; it also contains {', '.join(sorted(others))}"
         diff = before_after({self.tag: (current or "no such image", desired)})
-        return Change(summary, diff, actions=("load",), uploads=uploads)
+        change = Change(summary, diff, actions=("load",), uploads=uploads)
+        replaced = [familiar(self.tag)] if current else []
+        replaced += [tag for tag in self._other_tags if present.get(tag, "").partition(" ")[0] not in ("", images[tag])]
+        return self.guard(change, replaced) if self.guard and replaced else change
 
     def _plan_by_tag(self, present: Facts) -> Change | None:
         action, diff = f"load {self.file.name}", before_after({self.tag: ("no such image", "present")})

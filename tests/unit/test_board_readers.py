@@ -129,7 +129,7 @@ def test_events_arrive_one_by_one_and_closing_ends_the_stream() -> None:
 def test_members_of_the_ensemble_and_the_states_of_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
     def ask(address: str, port: int, word: str) -> str:
         if address.endswith("3"):
-            raise EndpointUnreachable("node3 does not listen", "start it")
+            raise EndpointUnreachable("node3 does not listen", "start it") from ConnectionRefusedError()
         return text_of(f"zookeeper-3.4.6/leader.{word}.txt")
 
     monkeypatch.setattr(readers, "four_letter_word", ask)

@@ -108,7 +108,8 @@ def test_refused_move_changes_nothing_and_shows_both_places(cluster: Cluster) ->
 
 
 def test_creation_and_rerun_ask_nothing(cluster: Cluster) -> None:
-    site, _ = cluster
+    site, fake = cluster
+    fake.apps.clear()
     step = DeployedApp(site, DB | {"id": "/new"} | UNTIED)
     assert [step.run(Mode.APPLY).results[0].status for _ in range(2)] == [Status.CHANGED, Status.OK]
 
@@ -131,8 +132,7 @@ def test_steps_with_a_gate_keep_it_unless_the_data_may_move(cluster: Cluster) ->
     assert all("/opt/db on node1" in planned(site, step).consequence for step in steps)
     fake.put(DB | UNTIED)
     assert [planned(site, step).gate for step in steps] == [MOVE_DATA, MOVE_DATA, "change-app", "delete-app"]
-    strict = site.model_copy(update={"approvers": {"change-app": 2}})
-    assert planned(strict, Restart(strict, "db")).gate == "change-app"
+    assert [planned(site, step).covered_gates for step in steps[:2]] == [("change-app",), ("kill-task",)]
 
 
 @pytest.mark.parametrize(("previous", "gate"), [({"mem": 64}, "change-app"), ({"constraints": ELSEWHERE}, MOVE_DATA)])
@@ -191,7 +191,8 @@ def test_constraints_that_tie_an_app_to_one_host(constraint: list[str], host: st
     ],
 )
 def test_creation_asks_only_if_tasks_may_share_data(cluster: Cluster, more: App, gate: str | None) -> None:
-    site, _ = cluster
+    site, fake = cluster
+    fake.apps.clear()
     change = planned(site, DeployedApp(site, DB | {"id": "/new"} | more))
     assert change.gate == gate
     assert (f"/opt/db on node1; {SHARED}" in change.consequence) is (gate is not None)

@@ -11,6 +11,7 @@ from mysql_site import SECRETS, site
 from runbook.errors import StepFailed
 from runbook.remote.step import Step
 from runbook.services.docker.steps import image_steps
+from runbook.services.marathon.client import Marathon
 from runbook.services.mysql.steps import preparation
 from runbook.site import ImageParameters
 
@@ -34,5 +35,7 @@ def test_a_tag_without_a_minor_version_does_not_move(tag: str, tmp_path: Path, m
 
 
 def test_a_tag_with_a_minor_version_may_move(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    for listing in ("apps", "pods"):
+        monkeypatch.setattr(Marathon, listing, lambda marathon: [])
     for step in loading("mysql:5.7", tmp_path, monkeypatch):
         assert step.plan(f"image={IMAGE} []\nstaged=no\n") is not None

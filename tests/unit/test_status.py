@@ -12,6 +12,8 @@ from typing import Any
 
 import pytest
 from click.testing import CliRunner
+from fake_marathon import marathon_site
+from fake_marathon import parameters as fake_parameters
 from loopback import Loopback, Request, answer
 from mesos_site import site
 
@@ -31,6 +33,7 @@ from runbook.services.marathon.client import InstanceView
 from runbook.services.mesos.election import MasterView
 from runbook.services.zookeeper.checks import Ensemble, EnsembleMember
 from runbook.services.zookeeper.client import parse_srvr
+from runbook.site import Site
 
 OK, WARNING, PROBLEM = Severity.OK, Severity.WARNING, Severity.PROBLEM
 SRVR = """\
@@ -68,7 +71,11 @@ def test_zookeeper(modes: str, state: Severity, summary: str) -> None:
 
 def master(state: str) -> MasterView | EndpointUnreachable:
     if state == "-":
-        return EndpointUnreachable("refused")
+        error = EndpointUnreachable("refused")
+        error.__cause__ = ConnectionRefusedError()
+        return error
+    if state == "?":
+        return EndpointUnreachable("no route to host")
     elected = datetime(2016, 5, 12, tzinfo=UTC) if state in ("leader", "recovering") else None
     return MasterView("a:1", "0.28.0", "a:1", elected, 2, state == "leader", None)
 
@@ -79,6 +86,11 @@ def master(state: str) -> MasterView | EndpointUnreachable:
         ("leader standby standby", OK),
         ("leader standby -", WARNING),
         ("leader - -", PROBLEM),  # it still leads, but can no longer write its registry
+        ("leader standby ?", WARNING),
+        ("leader - ?", Severity.UNKNOWN),
+        ("? ? ?", Severity.UNKNOWN),
+        ("- - ?", PROBLEM),
+        ("leader leader ?", PROBLEM),
         ("recovering standby standby", PROBLEM),
     ],
 )
@@ -110,7 +122,14 @@ def test_a_slave_that_registered_again_counts_once() -> None:
         ({"instances": 0, "tasksRunning": 0}, "suspended", OK),
         ({"tasksRunning": 1}, "1 of 2 tasks", WARNING),
         ({"tasksUnhealthy": 1}, "unhealthy", WARNING),
-        ({"tasksRunning": 0, "deployments": [{"id": "d"}]}, "deploying", WARNING),
+        ({"tasksRunning": 0, "deployments": [{"id": "d"}]}, "down", PROBLEM),
+        ({"deployments": [{"id": "d"}]}, "deploying", WARNING),
+        ({"healthChecks": [{}], "tasksHealthy": 1}, "health unknown", WARNING),
+        (
+            {"versionInfo": {"lastConfigChangeAt": "2016-06-02"}, "tasks": [{"version": "2016-06-01"}]},
+            "outdated",
+            WARNING,
+        ),
         ({"tasksRunning": 0}, "down", PROBLEM),
     ],
 )
@@ -122,6 +141,31 @@ def test_apps(app: dict[str, Any], word: str, state: Severity) -> None:
 def test_a_declared_app_that_marathon_lacks_is_a_problem() -> None:
     part = apps_status([{"id": "/shop", "instances": 1, "tasksRunning": 1}], declared=["shop", "team/mail"])
     assert (part.members, part.state) == ({"/shop": "running", "/team/mail": "missing"}, PROBLEM)
+
+
+@pytest.mark.parametrize(("instances", "word"), [(0, "down"), (1, "1 of 2 tasks"), (3, "running")])
+def test_an_app_is_compared_with_its_declared_instances(instances: int, word: str) -> None:
+    part = apps_status([{"id": "/shop", "instances": instances, "tasksRunning": instances}], {"shop": 2})
+    assert part.members == {"/shop": word}
+
+
+def test_declared_mysql_is_missed() -> None:
+    with marathon_site() as (bare, _):
+        image = f"images: {{mysql: {{tag: 'mysql:5.7', file: m.tar, sha256: '{'0' * 64}'}}}}"
+        status = ClusterStatus.ask(Site.parse(fake_parameters(bare.marathon.http_port) + image, Path("site.yml")))
+    assert (status.parts[-1].state, status.parts[-1].members) == (PROBLEM, {"/mysql": "missing"})
+
+
+def test_a_cluster_whose_tunnel_fails_is_unknown() -> None:
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        port = closed.getsockname()[1]
+        text = fake_parameters(port).replace("docker,", "docker, registry,")
+        text += f"ssh: {{port: {port}, tunnel: always}}\n"
+        status = ClusterStatus.ask(Site.parse(text, Path("site.yml")))
+    assert {part.state for part in status.parts} == {Severity.UNKNOWN}
+    assert all("SSH" in part.summary for part in status.parts if part.members), status
+    assert {state for part in status.parts for state in part.members.values()} == {"unknown"}
 
 
 def test_nothing_to_ask_is_not_well() -> None:

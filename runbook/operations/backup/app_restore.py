@@ -27,9 +27,10 @@ from runbook.services.marathon.apps import (
     without_fields,
 )
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.completeness import is_complete
+from runbook.services.marathon.completeness import is_rolled_out
 from runbook.services.marathon.deployments import CHANGE, DELETE, only_scales
 from runbook.services.marathon.own_apps import NAMED
+from runbook.services.marathon.shared_data import DataWriters
 from runbook.services.marathon.validity import refusals
 from runbook.services.registry.client import Registry
 from runbook.services.registry.manifests import manifest_tree, stored_blobs
@@ -75,20 +76,34 @@ class AppRestore:
 
 @dataclass(frozen=True)
 class AppPlanner:
-    """Compares apps with a backup. `saved_version`: that of the Marathon that was saved; empty in format 1."""
+    """Compares apps with a backup. `saved_version`: that of the Marathon that was saved; empty in format 1.
+
+    `writers`: who else can write to the data of an app; by default, the apps that Marathon lists at that time.
+    """
 
     site: Site
     marathon: Marathon
     saved_version: str
+    writers: DataWriters | None = None
 
     def plan(self, app: SavedApp, current: App | None) -> AppRestore | None:
         """Return what the restore of an app would do; None if it is as in the backup. Raises ServiceError."""
+        try:
+            return self._plan(app, current)
+        except StepFailed as error:
+            summary = "create" if current is None else "change"
+            return AppRestore(app, summary, exists=current is not None, obstacle=f"{error.message}; {error.hint}")
+
+    def _with_writers(self, transition: AppTransition) -> AppTransition:
+        return (self.writers or DataWriters(self.site)).beside(transition)
+
+    def _plan(self, app: SavedApp, current: App | None) -> AppRestore | None:
         if current is None:
             return self._creation(app)
         current = self.marathon.with_task_definitions(current)
         desired = without_fields(app.definition, self.marathon.dropped_fields(app.definition))
         if not (differing := differences(desired, current)):
-            waits = app.ran and (current["deployments"] or not is_complete(current))
+            waits = app.ran and not is_rolled_out(current)
             return AppRestore(app, "wait until its instances run", sends=False) if waits else None
         summary = f"change {first([item.field for item in differing], NAMED)}"
         try:
@@ -98,6 +113,7 @@ class AppPlanner:
         if not only_scales(differing) and (obstacle := self._refusal(app, current)):
             return AppRestore(app, summary, obstacle=obstacle)
         transition = replace(AppTransition.between(current, desired), restarts=not only_scales(differing))
+        transition = self._with_writers(transition)
         return self._change(app, summary, transition, transition.gate or (CHANGE if transition.ending else None))
 
     def _change(self, app: SavedApp, summary: str, transition: AppTransition, *needed: str | None) -> AppRestore:
@@ -112,7 +128,7 @@ class AppPlanner:
     def _creation(self, app: SavedApp) -> AppRestore:
         if obstacle := self._refusal(app, None):
             return AppRestore(app, "create", exists=False, obstacle=obstacle)
-        transition = AppTransition.creating(app.definition)
+        transition = self._with_writers(AppTransition.creating(app.definition))
         summary = f"create; {transition.cost}"
         creation = AppRestore(app, summary, exists=False, starts=transition.starts)
         volumes, target = data_volumes(app.definition), tied_to(app.definition)
@@ -120,7 +136,9 @@ class AppPlanner:
         if not (transition.gate or (volumes and transition.starts and not stays)):
             return creation
         hosts = ", ".join(self.site.names.get(host, host) for host in app.hosts) or "a host that is not known"
-        consequence = f"{summary}; {transition.describe(self.site.names)}; it may start without its data on {hosts}"
+        consequence = f"{summary}; {transition.describe(self.site.names)}"
+        if not stays:
+            consequence += f"; it may start without its data on {hosts}"
         return replace(creation, gates=(MOVE_DATA,), rows=((app.id, "", "", consequence),))
 
     def _recreation(self, app: SavedApp, current: App, summary: str, cause: str) -> AppRestore:
@@ -129,7 +147,7 @@ class AppPlanner:
             return AppRestore(
                 app, summary, obstacle=f"{cause}; {risk}; if you accept that, delete it and restore again"
             )
-        transition = AppTransition(current, app.definition)
+        transition = self._with_writers(AppTransition(current, app.definition))
         summary = f"delete and create it, with no task in between, to {summary}"
         return replace(self._change(app, summary, transition, DELETE, transition.gate), deletes=True)
 

@@ -47,6 +47,7 @@ from runbook.services.marathon.client import Json, Marathon
 from runbook.services.marathon.completeness import is_complete, with_known_health
 from runbook.services.marathon.deployments import AbsentApp, DeployedApp
 from runbook.services.marathon.own_apps import NAMED, dependency_runs
+from runbook.services.marathon.shared_data import DataWriters
 from runbook.steps.api import SILENT
 from runbook.store import Backup, BackupWriter
 from runbook.wording import first, plural
@@ -132,7 +133,8 @@ class AppDefinitions(RestorablePart):
         with _OneVersion.of(self.site) as marathon:
             current = _with_tasks(marathon)
             chosen, notes = _adapted(marathon, chosen, saved.values(), current)
-            planner = AppPlanner(self.site, marathon, content.get("version", ""))
+            writers = DataWriters(self.site, [app.definition for app in chosen])
+            planner = AppPlanner(self.site, marathon, content.get("version", ""), writers)
             restores = [item for app in chosen if (item := planner.plan(app, current.get(app.id)))]
         images = AppImages(self.site)
         if lacking := [item.app.id for item in restores if images.is_missing(item)]:
@@ -207,7 +209,7 @@ class AppDefinitions(RestorablePart):
         failures: dict[str, str] = {}
         absent = [item.app.id for item in plan.restores if item.obstacle and not item.exists]
         feasible = [item for item in plan.restores if not item.obstacle]
-        images = AppImages(self.site)
+        images, planned = AppImages(self.site), [item.app.definition for item in plan.restores]
         with _OneVersion.of(self.site) as marathon:
             planner = AppPlanner(self.site, marathon, backup.json(ENTRY).get("version", ""))
             for done, item in enumerate(feasible):
@@ -218,7 +220,8 @@ class AppDefinitions(RestorablePart):
                     failures[item.app.id] = f"not changed, because it depends on {', '.join(stopped)}"
                     continue
                 try:
-                    self._restore_app(planner, images, item, plan.saved)
+                    writers = DataWriters(self.site, planned)  # read anew for each app
+                    self._restore_app(replace(planner, writers=writers), images, item, plan.saved)
                 except SILENT:
                     raise
                 except (ApplyFailed, CheckFailed, SecretError, ServiceError, StepFailed) as error:

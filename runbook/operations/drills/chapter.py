@@ -25,7 +25,7 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import BAD, StepResult
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.completeness import is_complete, with_known_health
+from runbook.services.marathon.completeness import is_rolled_out, with_known_health
 from runbook.services.marathon.stalls import none_stalled
 from runbook.services.marathon.steps import restart_stalled
 from runbook.services.mesos.client import MesosMaster
@@ -247,10 +247,10 @@ def _health(site: Site) -> CheckOutcome:
     if not outcome.holds:
         return outcome
     with Marathon.of(site) as marathon:
-        apps = with_known_health(marathon.apps(), marathon.apps)
-    incomplete = [app["id"] for app in apps if app["deployments"] or not is_complete(app)]
+        apps = with_known_health(marathon.apps_with_tasks(), marathon.apps_with_tasks)
+    incomplete = [app["id"] for app in apps if not is_rolled_out(app)]
     if incomplete:
-        text = f"{', '.join(incomplete)}: deploying, or without all instances"
+        text = f"{', '.join(incomplete)}: outdated, deploying, or without all instances"
         return CheckOutcome(False, text, hint="run the operation cluster_check")
     return replace(outcome, text=f"{outcome.text}, and all apps have their instances")
 

@@ -13,6 +13,9 @@
 - `diagnose`: why Marathon or an app does not run as it should.
 - `recovery`: tasks that crash or lose their host, and their replacements.
 - `validity`, `groups`: definitions that Marathon 1.1 refuses, and dependencies outside an app's group.
+- `shared_data`: the other apps and pods that can write to the data of an app.
+- `images`: the gate before an app with data gets another image under its tag.
+- `rollback`: what the rollback of a deployment does to its apps.
 - `completeness`: whether the tasks of an app are what its definition asks for.
 - `client`, `exchange`: the HTTP API, through all instances of a site, and the errors of one request.
 - `tables`: apps and tasks as DataFrames.

@@ -28,13 +28,23 @@ MOVE_DATA = "move-app-data"
 """The gate before a task may start without the data of its app, or is added on the data of another task."""
 
 
+@dataclass(frozen=True, order=True)
+class SharedVolume:
+    """Another app or pod, `writer`, can write to `place`, which overlaps the volume `own`."""
+
+    writer: str
+    place: str
+    own: DataVolume
+
+
 @dataclass(frozen=True)
 class AppTransition:
     """A change of an app. `current` includes its tasks; `desired` is None if the app is deleted.
 
     `restarts`: tasks are replaced; otherwise only their number changes. `only`: the ids of the tasks that end, if the
     caller chooses them. Marathon then starts each replacement after the end of its predecessor. `relocates`: the
-    caller knows that the data is left behind, although the definitions do not show it.
+    caller knows that the data is left behind, although the definitions do not show it. `shared`: the other writers
+    of its data, which `shared_data.DataWriters` finds.
     """
 
     current: App
@@ -42,6 +52,7 @@ class AppTransition:
     restarts: bool = True
     only: frozenset[str] | None = None
     relocates: bool = False
+    shared: tuple[SharedVolume, ...] = ()
 
     @classmethod
     def creating(cls, app: App) -> AppTransition:
@@ -75,6 +86,8 @@ class AppTransition:
     def gate(self) -> str | None:
         """The gate that the data requires; None if the app has none, or if the change does not concern it."""
         if self.leaves_data or (self.shares_data and self._added > 0):
+            return MOVE_DATA
+        if any(self.adds_writer(item.own) for item in self.shared):
             return MOVE_DATA
         concerned = self.ending or self.desired is None
         has_data = self._before or self._after or data_volumes(self.current) or self._has_unknown_data
@@ -132,6 +145,15 @@ class AppTransition:
         in_use = {(volume.storage, volume.name) for volume in self._before}
         return overlaps and self.only is None and bool(self.ending) and bool(common & in_use)
 
+    def adds_writer(self, volume: DataVolume) -> bool:
+        """Return whether more tasks than now write to a volume of the desired app, or may do so on other hosts."""
+        if self.only is not None:
+            return False
+        if self._instances > len(self._tasks) or volume not in self._before:
+            return True
+        constraints = sorted((self.desired or {}).get("constraints") or ())
+        return any(sorted(app.get("constraints") or ()) != constraints for app in self._in_force)
+
     def describe(self, names: Mapping[str, str]) -> str:
         """Return the data, its hosts, and what happens to it. `names` maps the addresses of hosts to their names."""
         hosts = ", ".join(sorted(names.get(host, host) for host in self._hosts)) or "a host that is not known"
@@ -146,13 +168,18 @@ class AppTransition:
             parts.append(f"afterwards it uses {self._destination(names)}, and the data is not copied")
         if self.shares_data:
             parts.append("two of its tasks may write to the same data at once")
-        return f"{self.current['id']} {'; '.join(parts)}"
+        return f"{self.current['id']} {'; '.join([*parts, *self._other_writers])}"
 
     def rows(self, names: Mapping[str, str]) -> Iterator[tuple[str, str, str, str]]:
         """Yield task, host, data, and the place of the data afterwards for each task; one row if there is no task."""
         places = [(task["id"], task["host"]) for task in self._tasks] or [("", tied_to(self.current))]
         for task, host in sorted(places):
-            yield task, names.get(host, host), self._data, self._destination(names)
+            yield task, names.get(host, host), self._data, "; ".join([self._destination(names), *self._other_writers])
+
+    @property
+    def _other_writers(self) -> list[str]:
+        """The words do not show whether a writer runs, so that a reviewed plan holds after it has started one."""
+        return list(dict.fromkeys(f"{item.writer} can also write to {item.place}" for item in self.shared))
 
     def _destination(self, names: Mapping[str, str]) -> str:
         if self.desired is None or not self._after:
@@ -208,22 +235,17 @@ def guarded(change: Change, site: Site, *transitions: AppTransition) -> Change:
     """Return `change` with a gate that names the data, hosts, and tasks; unchanged if it does not concern any data.
 
     A change that has a gate keeps it. Only `move-app-data` replaces it, so that a standing approval of restarts never
-    covers a move; it does not replace a gate that needs more approvers.
+    covers a move; the replaced gate still counts for the number of approvers.
     """
     concerned = [transition for transition in transitions if transition.gate]
     if not concerned:
         return change
-    gate = change.gate or RESTART_STATEFUL
-    approvers = {str(name): count for name, count in site.approvers.items()}
-    if any(transition.gate == MOVE_DATA for transition in concerned) and (
-        change.gate is None or approvers.get(gate, 1) <= approvers.get(MOVE_DATA, 1)
-    ):
-        gate = MOVE_DATA
+    moves = any(transition.gate == MOVE_DATA for transition in concerned)
+    change = change.escalated(MOVE_DATA) if moves else change.covering(RESTART_STATEFUL)
     descriptions = (transition.describe(site.names) for transition in concerned)
     rows = [row for transition in concerned for row in transition.rows(site.names)]
     return replace(
         change,
-        gate=gate,
         observed=fingerprint(concerned),
         consequence=". ".join([change.consequence or change.summary, *descriptions]),
         evidence=pd.DataFrame(rows, columns=["task", "host", "data", "afterwards"]),

@@ -35,6 +35,7 @@ from runbook.errors import (
     NoLeader,
     NotFound,
     NotReady,
+    RunbookError,
     ServiceError,
     TlsFailed,
     TunnelFailed,
@@ -123,6 +124,7 @@ class Marathon(HttpClient):
     """A client for all instances of one Marathon. `instances` maps their names in messages to `http://host:port`.
 
     `announced_port`: the port by which the instances name each other, if it is not that of these URLs.
+    `kept`: by the id of an app, the fields that are no difference if its desired definition omits them.
     """
 
     def __init__(
@@ -132,6 +134,7 @@ class Marathon(HttpClient):
         timeouts: Timeouts = TIMEOUTS,
         protection: Protection = OPEN,
         announced_port: int | None = None,
+        kept: Mapping[str, Sequence[str]] | None = None,
     ) -> None:
         if not instances:
             raise ValueError("a Marathon needs at least one instance")
@@ -140,6 +143,7 @@ class Marathon(HttpClient):
             for name, url in instances.items()
         }
         self._announced_port = announced_port
+        self._kept = kept or {}
         self._preferred = next(iter(self.instances))
 
     @classmethod
@@ -151,6 +155,7 @@ class Marathon(HttpClient):
             timeouts=timeouts,
             protection=Protection.of_marathon(site),
             announced_port=site.marathon.announced_port,
+            kept={app_id(site.mysql.app): ["acceptedResourceRoles"]},  # MySQL has no parameter for it
         )
 
     def announced(self, instance: str) -> str:
@@ -174,6 +179,11 @@ class Marathon(HttpClient):
         """Return all apps, each with its counts (`tasksRunning`, …), deployments and last failure."""
         embeds = ["apps.counts", "apps.deployments", "apps.lastTaskFailure"]
         return self._list(self._send("GET", "/v2/apps", embed=embeds), "apps")
+
+    def apps_with_tasks(self) -> list[App]:
+        """Return all apps as `apps` does, and their tasks, without which an outdated app cannot be recognised."""
+        embeds = ["apps.tasks", "apps.counts", "apps.deployments", "apps.lastTaskFailure"]
+        return [{"tasks": [], **app} for app in self._list(self._send("GET", "/v2/apps", embed=embeds), "apps")]
 
     def app(self, name: str) -> App:
         """Return one app as `apps` does, and its tasks. Raises NotFound if it does not exist."""
@@ -338,7 +348,8 @@ class Marathon(HttpClient):
         current = self.find(desired["id"])
         if current is None:
             return None, []
-        dropped = self.dropped_fields(desired)
+        kept = [name for name in self._kept.get(current["id"], ()) if name not in desired]
+        dropped = (*self.dropped_fields(desired), *kept)
         compared = without_fields(
             self.sendable(desired, current), (*dropped, "instances") if keep_instances else dropped
         )
@@ -478,7 +489,7 @@ class Marathon(HttpClient):
         try:
             info = self._object(ask(endpoint, "GET", "/v2/info", None, {}), "version", "leader")
         except ServiceError as error:
-            return InstanceView(name, self.announced(name), problem=error.message, silent=_may_serve(error))
+            return InstanceView(name, self.announced(name), problem=error.message, silent=may_serve(error))
         framework = info.get("frameworkId")
         return InstanceView(name, self.announced(name), info["version"], info["leader"], framework, info.get("elected"))
 
@@ -513,8 +524,8 @@ def _actions(step: Any) -> list[Json]:
     ]
 
 
-def _may_serve(error: ServiceError) -> bool:
-    """Return whether an instance that failed to answer this client may answer others. 404 is from another program."""
-    if isinstance(error.answer, Answer):
+def may_serve(error: RunbookError) -> bool:
+    """Return whether a server that failed to answer this client may answer others. 404 is from another program."""
+    if isinstance(error, ServiceError) and isinstance(error.answer, Answer):
         return error.answer.status in range(300, 500) and error.answer.status != 404
     return presence_of(error) is not Presence.ABSENT

@@ -20,8 +20,43 @@ def is_complete(app: App) -> bool:
 
 
 def is_rolled_out(app: App) -> bool:
-    """Return whether an app that is listed with its tasks is complete, and none runs an earlier definition."""
-    return is_complete(app) and not outdated_tasks(app)
+    """Return whether an app that is listed with its tasks is complete, and neither deploying nor outdated."""
+    return app_state(app) in ("running", "suspended")
+
+
+def app_state(app: App) -> str:
+    """Return the state of an app that is listed with its tasks. It is rolled out only if `running` or `suspended`.
+
+    The others, of which the first that applies is returned: `down` (no task runs, with or without a deployment),
+    `deploying`, `outdated` (a task runs an earlier definition), `waiting` (for further tasks), `unhealthy`, and
+    `health unknown` (a task has no result of its health check yet).
+    """
+    running, instances = app.get("tasksRunning", 0), app["instances"]
+    if instances and not running:
+        return "down"
+    if app.get("deployments"):
+        return "deploying"
+    if outdated_tasks(app):
+        return "outdated"
+    if not instances:
+        return "suspended"
+    if running < instances:
+        return "waiting"
+    if app.get("tasksUnhealthy"):
+        return "unhealthy"
+    return "running" if is_complete(app) else "health unknown"
+
+
+def task_counts(app: App) -> str:
+    """Return the numbers behind `app_state`, such as `2 of 2 running, 2 of earlier versions, deploying`."""
+    parts = [f"{app.get('tasksRunning', 0)} of {app['instances']} running"]
+    if app.get("healthChecks"):
+        parts.append(f"{app.get('tasksHealthy', 0)} healthy")
+    if outdated := outdated_tasks(app):
+        parts.append(f"{len(outdated)} of earlier versions")
+    if app.get("deployments"):
+        parts.append("deploying")
+    return ", ".join(parts)
 
 
 def awaits_health_check(app: App) -> bool:

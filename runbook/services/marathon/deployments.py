@@ -43,11 +43,15 @@ from runbook.services.marathon.apps import (
     without_fields,
 )
 from runbook.services.marathon.client import ELECTING, AppChange, Marathon
+from runbook.services.marathon.completeness import is_rolled_out, task_counts
 from runbook.services.marathon.diagnose import STUCK, explain_app, explain_lock, slaves_of
+from runbook.services.marathon.rollback import rollback_hint
+from runbook.services.marathon.shared_data import DataWriters
 from runbook.services.marathon.tables import is_instance, named_tasks, task_state
 from runbook.services.marathon.validity import require_addressable, require_valid
 from runbook.site import Site
 from runbook.site.app_chapters import is_demonstration
+from runbook.site.apps import masked_app
 from runbook.steps.api import SILENT, ApiStep, State, run
 from runbook.wording import plural
 
@@ -74,6 +78,7 @@ class AppStep(ApiStep[Marathon, State]):
 
     `force` cancels another deployment that locks the app. `deadline`: seconds that the deployment may take.
     `gated`: ending tasks of an app without data needs the gate `change-app`.
+    `writers`: those of an earlier reading, for planning many apps at once. By default each plan reads them.
 
     `plan` returns its change through `guarded`. A step that does not is refused for an app that keeps data.
     """
@@ -84,6 +89,7 @@ class AppStep(ApiStep[Marathon, State]):
     force: bool = field(default=False, kw_only=True)
     deadline: float = field(default=DEADLINE, kw_only=True)
     gated: bool = field(default=False, kw_only=True)
+    writers: DataWriters | None = field(default=None, kw_only=True, compare=False, repr=False)
 
     @property
     @abstractmethod
@@ -102,12 +108,16 @@ class AppStep(ApiStep[Marathon, State]):
         """Return what the change does to the app `current`. By default, it replaces all tasks."""
         return AppTransition(current, current)
 
+    def _with_writers(self, transition: AppTransition) -> AppTransition:
+        return (self.writers or DataWriters.of_rollout(self.site)).beside(transition)
+
     def guarded(self, change: Change, current: App, *, only_scales: bool = False) -> Change:
         """Return `change` with the gate that the app's data or tasks require, if any. `current` includes its tasks.
 
         `only_scales`: nothing but the number of instances differs, apart from fields that Marathon ignores.
+        Raises StepFailed like `DataWriters.beside`.
         """
-        transition = self.transition(current)
+        transition = self._with_writers(self.transition(current))
         change = guarded(change, self.site, transition)
         transition = replace(transition, restarts=False) if only_scales else transition
         demonstration = all(is_demonstration(self.name, app) for app in (current, transition.desired or {}))
@@ -121,7 +131,7 @@ class AppStep(ApiStep[Marathon, State]):
         current = client.find(self.name)
         if current is None:
             return ()
-        transition = self.transition(current)
+        transition = self._with_writers(self.transition(current))
         if transition.gate is None or change.observed == fingerprint([transition]):
             return ()
         hint = "run it again; a step of your own must return its change through `guarded`"
@@ -243,7 +253,7 @@ class DeployedApp(AppStep[tuple[App | None, list[AppDifference]]]):
     def plan(self, state: tuple[App | None, list[AppDifference]]) -> Change | None:
         current, differences = state
         if current is None:
-            return self.foreseen()
+            return self._creating(self._with_writers(AppTransition.creating(self.app)))
         change = _change_of(differences)
         return change and self.guarded(change, current, only_scales=only_scales(differences))
 
@@ -252,8 +262,14 @@ class DeployedApp(AppStep[tuple[App | None, list[AppDifference]]]):
         return AppTransition.between(current, desired)
 
     def foreseen(self) -> Change:
-        change = Change("create", "".join(f"+{name}: {value}\n" for name, value in field_values(self.app).items()))
-        return guarded(change, self.site, AppTransition.creating(self.app))
+        return self._creating(AppTransition.creating(self.app))
+
+    def _creating(self, transition: AppTransition) -> Change:
+        diff = "".join(f"+{name}: {value}\n" for name, value in field_values(masked_app(self.app)).items())
+        return guarded(Change("create", diff), self.site, transition)
+
+    def unfinished(self, state: tuple[App | None, list[AppDifference]]) -> Change | None:
+        return _awaited(state[0])
 
     def validate(self, state: tuple[App | None, list[AppDifference]]) -> None:
         current, differences = state
@@ -341,6 +357,9 @@ class ScaledApp(NamedAppStep[App | None]):
     def foreseen(self) -> Change | None:
         return self.plan(None)
 
+    def unfinished(self, state: App | None) -> Change | None:
+        return _awaited(state)
+
     def request(self, client: Marathon) -> AppChange:
         return client.scale(self.name, self.instances, force=self.force)
 
@@ -373,6 +392,13 @@ class AbsentApp(NamedAppStep[App | None]):
     def verify(self, client: Marathon, change: Change | None, applied: AppChange | None) -> None:
         if applied is not None:
             super().verify(client, change, applied)
+
+
+def _awaited(app: App | None) -> Change | None:
+    """Return the wait for a deployment. During one, Marathon lists the new definition even if no task can run it."""
+    if app is None or not app["deployments"]:
+        return None
+    return Change(f"wait for its deployment: {task_counts(app)}")
 
 
 def only_scales(differences: Sequence[AppDifference]) -> bool:
@@ -497,16 +523,14 @@ def previous_version(marathon: Marathon, change: AppChange) -> str:
     if change.outcome in ("created", "deleted") or change.version is None:
         return ""
     try:
-        runs = any(item["id"] == change.deployment for item in marathon.deployments())
-        previous = marathon.version_before(change.app_id, change.version) if runs else None
+        deployment = next((item for item in marathon.deployments() if item["id"] == change.deployment), None)
+        previous = marathon.version_before(change.app_id, change.version) if deployment else None
     except ServiceError:
         return ""  # the explanation has reported a Marathon that does not answer
-    if previous is None:
+    if deployment is None or previous is None:
         return ""
-    return (
-        f"to return to the previous version, {previous.get('version')}, roll the deployment back in `runbook board` or "
-        f"with `curl -X DELETE {marathon.url}/v2/deployments/{change.deployment}`, and restore its old parameters"
-    )
+    how = rollback_hint(marathon, deployment)
+    return f"to return to the previous version, {previous.get('version')}, {how}, and restore its old parameters"
 
 
 def _progress_of(marathon: Marathon, change: AppChange) -> Progress:
@@ -530,8 +554,10 @@ def _progress_of(marathon: Marathon, change: AppChange) -> Progress:
         return progress
     if change.version and _time(app["version"]) > _time(change.version):
         return replace(progress, problem=f"someone else changed the app at {app['version']}, after {change.version}")
-    complete = progress.running == progress.instances and progress.healthy in (None, progress.instances)
-    return replace(progress, done=complete and not progress.old)
+    # Only the caller knows of a restart, and of tasks that a scaling has yet to end.
+    has_settled = progress.running == progress.instances and not progress.old
+    counts = {"tasksRunning": progress.running, "tasksHealthy": progress.healthy, "tasksUnhealthy": 0}  # no lost task
+    return replace(progress, done=has_settled and is_rolled_out(app | counts))
 
 
 def _with_counts(progress: Progress, app: App, deployment: Mapping[str, Any] | None, change: AppChange) -> Progress:

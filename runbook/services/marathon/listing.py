@@ -34,8 +34,7 @@ class AppListing(Marathon):
     @cached_property
     def _listed(self) -> dict[str, App] | ServiceError:
         try:
-            answer = self._send("GET", "/v2/apps", embed=["apps.tasks", "apps.counts", "apps.deployments"])
-            return {app["id"]: {"tasks": [], **app} for app in self._list(answer, "apps")}
+            return {app["id"]: app for app in self.apps_with_tasks()}
         except ServiceError as error:
             return error
 

@@ -18,14 +18,15 @@ from runbook.remote.results import ApplyResult, StepResult
 from runbook.remote.step import Change
 from runbook.rollout.scope import Scope
 from runbook.services.marathon.app_data import AppTransition
-from runbook.services.marathon.apps import App, AppDifference, app_id, app_of, outdated_tasks
+from runbook.services.marathon.apps import App, AppDifference, app_id, app_of
 from runbook.services.marathon.client import Marathon
+from runbook.services.marathon.completeness import app_state, is_rolled_out, task_counts, with_known_health
 from runbook.services.marathon.completeness import is_complete as is_complete
-from runbook.services.marathon.completeness import is_rolled_out, with_known_health
 from runbook.services.marathon.deployments import DeployedApp, only_scales
 from runbook.services.marathon.fit import slaves_of
 from runbook.services.marathon.listing import AppListing
 from runbook.services.marathon.room import Room
+from runbook.services.marathon.shared_data import DataWriters
 from runbook.services.marathon.tables import apps_table
 from runbook.services.marathon.validity import require_free_id
 from runbook.site import Site
@@ -88,13 +89,13 @@ class OwnApp(DeployedApp):
 
 
 def dependency_runs(marathon: Marathon, name: str) -> CheckOutcome:
-    """Check that an app, or each app of a group, has all its instances and no deployment. Raises ServiceError."""
+    """Check that an app, or each app of a group, is rolled out. Raises ServiceError."""
     app = marathon.find(name)
-    apps = [app] if app else [member for member in marathon.apps() if member["id"].startswith(f"{name}/")]
+    apps = [app] if app else [member for member in marathon.apps_with_tasks() if member["id"].startswith(f"{name}/")]
     if not apps:
         hint = "roll out the chapter of that app first, add it to the parameters, or remove the dependency"
         return CheckOutcome(False, f"Marathon has no app or group {name}", hint=hint, final=True)
-    if waiting := [member for member in apps if member["deployments"] or not is_complete(member)]:
+    if waiting := [member for member in apps if not is_rolled_out(member)]:
         return CheckOutcome(False, _counts(waiting), hint=f"find out why {name} does not run, and run it again")
     return CheckOutcome(True, _counts(apps))
 
@@ -109,6 +110,7 @@ class AppRollout:
         self._site, self._mode, self._approval, self._listing = site, mode, approval, listing
         room = Room(lambda: slaves_of(site)) if mode is Mode.PLAN else None
         self._steps = [OwnApp(site, app_of(site, key), room=room, listing=listing) for key in keys]
+        self._writers = DataWriters.of_rollout(site, listing)
         self._errors: dict[str, RunbookError] = {}
         self._stopped: set[str] = set()  # the apps that failed or were refused, and those that depend on them
 
@@ -146,6 +148,7 @@ class AppRollout:
     def _run(self, step: OwnApp) -> ApplyResult:
         if self._mode is Mode.APPLY and self._needs_work(step):
             return step.run(self._mode, self._approval)
+        step = replace(step, writers=self._writers)
         # An apply that has nothing to change or to wait for records what `verify` would.
         return api.run(step, self._listing, Mode.PLAN if self._mode is Mode.PLAN else Mode.VERIFY, self._approval)
 
@@ -156,7 +159,7 @@ class AppRollout:
             current, differences = self._listing.compare(step.app)
         except ServiceError:
             return True  # the step waits for an election, or records the error
-        return current is None or bool(differences or current["deployments"]) or not is_rolled_out(current)
+        return current is None or bool(differences) or not is_rolled_out(current)
 
     def _check_instances(self) -> None:
         """Check the apps that exist: a missing one is drift already. Only a repeated attempt makes a request."""
@@ -177,8 +180,7 @@ class AppRollout:
         return [listed[step.name] for step in self._steps if step.name in listed]
 
     def _instances_run(self, apps: Sequence[App]) -> CheckOutcome:
-        # Outdated tasks are drift, except in an app without instances: there only Marathon's next scaling ends them.
-        if short := [app for app in apps if not (is_complete(app) if app["instances"] else is_rolled_out(app))]:
+        if short := [app for app in apps if not (is_rolled_out(app) or _is_only_drift(app))]:
             hint = "run in mode apply: it waits for the instances, and explains what keeps them from running"
             return CheckOutcome(False, _counts(short), blank_missing(apps_table(short)), hint)
         instances = sum(app["instances"] for app in apps)
@@ -197,12 +199,10 @@ def undeclared(site: Site, apps: Iterable[str]) -> list[str]:
     return sorted(set(apps) - {app_id(name) for name in (*site.apps, site.mysql.app)})
 
 
-def _counts(apps: Sequence[App]) -> str:
-    def count(app: App) -> str:
-        healthy = f", {app.get('tasksHealthy', 0)} healthy" if app.get("healthChecks") else ""
-        deploying = ", deploying" if app["deployments"] else ""
-        outdated = f", {len(tasks)} of earlier versions" if (tasks := outdated_tasks(app)) else ""
-        running = f"{app.get('tasksRunning', 0)} of {app['instances']} running"
-        return f"{app['id']} ({running}{healthy}{outdated}{deploying})"
+def _is_only_drift(app: App) -> bool:
+    """Return whether an app lacks nothing but the restart of outdated tasks, which its step has reported."""
+    return app_state(app) == "outdated" and app["instances"] > 0 and is_complete(app)
 
-    return first([count(app) for app in apps], NAMED)
+
+def _counts(apps: Sequence[App]) -> str:
+    return first([f"{app['id']} ({task_counts(app)})" for app in apps], NAMED)

@@ -18,6 +18,7 @@ from runbook.services.common.typed_table import TIME, Schema, typed_table
 from runbook.services.marathon.apps import LIVE, image_of
 from runbook.services.marathon.apps import is_instance as is_instance
 from runbook.services.marathon.client import Marathon
+from runbook.services.mesos.host_names import host_names
 from runbook.site import Site
 
 Task = Mapping[str, Any]
@@ -97,7 +98,8 @@ def tasks_of(site: Site, name: str) -> pd.DataFrame:
 
 def with_host_names(tasks: pd.DataFrame, site: Site) -> pd.DataFrame:
     """Replace the addresses of hosts in a table of tasks with the names that the parameters give them."""
-    return tasks.assign(host=tasks["host"].replace(site.names))
+    names = host_names(site)
+    return tasks.assign(host=tasks["host"].replace({host: names.get(host, host) for host in set(tasks["host"])}))
 
 
 def named_tasks(tasks: Iterable[Task], site: Site) -> pd.DataFrame:

@@ -1,0 +1,63 @@
+"""The images of a site as steps, which do not give an app with data another program unasked.
+
+A deployed app names a tag. If another image gets that tag, the app's next task runs it on the data, without a
+deployment that could be refused.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from dataclasses import replace
+from functools import partial
+
+from runbook.errors import ServiceError, StepFailed
+from runbook.remote.step import Change
+from runbook.services.common.host_data import host_data
+from runbook.services.marathon.app_data import RESTART_STATEFUL
+from runbook.services.marathon.apps import App, image_of
+from runbook.services.marathon.client import Marathon
+from runbook.services.versions import images
+from runbook.site import Site
+from runbook.steps.images import Image, familiar
+
+
+def image_step(site: Site, key: str) -> Image:
+    """Return the step for the declared image `key`. Raises ParameterError if there is none.
+
+    Replacing the image of an app with data needs the gate `restart-stateful-app`. For MySQL it is refused under a tag
+    such as `mysql:8`, which may move to another minor version.
+    """
+    return replace(images.image_step(site, key), guard=partial(guard_replacement, site))
+
+
+def guard_replacement(site: Site, change: Change, tags: Collection[str]) -> Change:
+    """Return a change that gives `tags` to other images; with a gate if apps with data run them, or if that is unknown.
+
+    Raises StepFailed if MySQL's tag is among them, and does not name its version.
+    """
+    mysql = images.image_step(site, site.mysql.image) if site.mysql.image in site.images else None
+    if mysql and mysql.irreplaceable and familiar(mysql.tag) in tags:
+        hint = "save MySQL's image in an archive of its own, under a tag that begins with its version"
+        raise StepFailed(f"the archive also replaces the image {mysql.tag}: {mysql.irreplaceable}", hint)
+    if not site.having("marathon"):
+        return change
+    replacement = f"another image gets the tag {', '.join(sorted(tags))}"
+    try:
+        with Marathon.of(site) as marathon:
+            definitions = [*marathon.apps(), *marathon.pods()]
+    except ServiceError:
+        return change.with_gate(
+            RESTART_STATEFUL, f"{replacement}; Marathon could not list the apps with data that run it"
+        )
+    users = [app for app in definitions if host_data(app) and not _images(app).isdisjoint(tags)]
+    if not users:
+        return change
+    effects = sorted(f"the next task of {app['id']} runs it on {', '.join(host_data(app))}" for app in users)
+    return change.with_gate(RESTART_STATEFUL, "; ".join([replacement, *effects]))
+
+
+def _images(definition: App) -> set[str]:
+    """Return the tags that an app or a pod runs."""
+    of_pod = [(container.get("image") or {}).get("id", "") for container in definition.get("containers") or ()]
+    names = map(familiar, [image_of(definition), *of_pod])
+    return {name if ":" in name.rpartition("/")[2] else f"{name}:latest" for name in names}

@@ -1,0 +1,191 @@
+"""Which other apps and pods can write to the data of an app whose tasks are about to start.
+
+Two definitions share data if they have overlapping writable volumes, and their constraints do not keep them on
+different slaves. Where their tasks run at the moment proves nothing: Marathon may place the next one elsewhere.
+
+Sources: Marathon's documentation, 'Constraints' and 'Pods'.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import cached_property
+
+from runbook.errors import ServiceError, StepFailed
+from runbook.services.common.host_data import DataVolume, Storage, data_volumes
+from runbook.services.marathon.app_data import AppTransition, SharedVolume
+from runbook.services.marathon.apps import DEFINITION, App, app_id, app_of
+from runbook.services.marathon.listing import AppListing
+from runbook.services.mesos.host_names import host_names
+from runbook.site import Site
+
+_Constraint = tuple[str, str, str]
+"""Field, operator and value."""
+_PLAIN_NAMES = re.compile(r"(?:[\w|-]|\\?\.)+")
+
+
+@dataclass(frozen=True)
+class _Writer:
+    """An app or pod with one of its volumes, or None for unknown ones.
+
+    `runs`: it is not suspended or only planned.
+    """
+
+    name: str
+    volume: DataVolume | None
+    constraints: Sequence[_Constraint]
+    runs: bool = False
+
+
+class DataWriters:
+    """Everything that can write to volumes in a site: the apps and pods of Marathon, MySQL, and the `planned` apps.
+
+    Marathon is asked once, when the first app with data starts; through `listing`, if that is given.
+    """
+
+    def __init__(self, site: Site, planned: Iterable[App] = (), listing: AppListing | None = None) -> None:
+        self._site, self._planned, self._listing = site, planned, listing
+        self._mysql = app_id(site.mysql.app)
+
+    @classmethod
+    def of_rollout(cls, site: Site, listing: AppListing | None = None) -> DataWriters:
+        """Return the writers with all apps of the parameters as planned ones."""
+        return cls(site, (app_of(site, key) for key in site.apps), listing)
+
+    def beside(self, transition: AppTransition) -> AppTransition:
+        """Return a transition with the other writers of its data, in `shared`.
+
+        Raises StepFailed if it adds a second writer to MySQL's directory, or if Marathon does not list the others.
+        """
+        if transition.desired is None or not transition.starts:
+            return transition
+        name, constraints = transition.current["id"], _constraints(transition.desired)
+        volumes = [volume for volume in data_volumes(transition.desired) if not volume.is_per_task]
+        shared = set()
+        for volume in volumes:
+            for other in self._writers:
+                if other.name != name and self._meets(volume, constraints, other):
+                    if transition.adds_writer(volume):
+                        self._refuse_mysql(name, volume, other)
+                    shared.add(SharedVolume(other.name, str(other.volume or "unknown volumes"), volume))
+        return replace(transition, shared=tuple(sorted(shared)))
+
+    def _meets(self, volume: DataVolume, constraints: Sequence[_Constraint], other: _Writer) -> bool:
+        if other.volume and not (_contains(volume, other.volume) or _contains(other.volume, volume)):
+            return False
+        if not volume.is_per_host or volume.driver:  # it may be the same data on every host
+            return True
+        return _can_all_hold([*constraints, *other.constraints], self._names)
+
+    def _refuse_mysql(self, name: str, volume: DataVolume, other: _Writer) -> None:
+        """A directory above that of MySQL only needs the gate: agents for monitoring mount such ones."""
+        if other.volume is None:
+            return
+        if other.name == self._mysql and _contains(other.volume, volume):
+            raise StepFailed(
+                f"{name} would write to {volume}, where MySQL ({other.name}) has its data",
+                "give the app another directory, mount it read-only, or tie the app to another host",
+            )
+        if name == self._mysql and other.runs and _contains(volume, other.volume):
+            raise StepFailed(
+                f"{other.name} writes to {other.volume}, where MySQL ({name}) has its data",
+                f"suspend {other.name}, or give it another directory",
+            )
+
+    @cached_property
+    def _names(self) -> Mapping[str, str]:
+        return host_names(self._site)
+
+    @cached_property
+    def _writers(self) -> list[_Writer]:
+        try:
+            with AppListing.of(self._site) as fresh:
+                writers = list(_listed(self._listing or fresh))
+        except ServiceError as error:
+            raise StepFailed(
+                f"could not list the other apps that may use its data: {error.message}", error.hint or "run it again"
+            ) from error
+        for app in self._planned:
+            writers += [_Writer(app["id"], volume, _constraints(app)) for volume in data_volumes(app)]
+        return [*writers, *self._declared_mysql()]
+
+    def _declared_mysql(self) -> Iterator[_Writer]:
+        """Yield MySQL as the parameters have it: its data stays while its app is deleted."""
+        mysql, slaves = self._site.mysql, self._site.having("mesos_slave")
+        if mysql.image in self._site.images and slaves:
+            host = next((host for host in slaves if host.name == mysql.host), slaves[0])
+            for volume in data_volumes({"container": {"volumes": [{"hostPath": mysql.volume}]}}):
+                yield _Writer(self._mysql, volume, _on(host.address))
+
+
+def _listed(listing: AppListing) -> Iterator[_Writer]:
+    for app in map(listing.with_task_definitions, listing.apps()):
+        for volume in data_volumes(app):
+            yield _Writer(app["id"], volume, _constraints(app), runs=bool(app["instances"]))
+        for task in app["tasks"]:
+            definition = task.get(DEFINITION, app)
+            used: Sequence[DataVolume | None] = data_volumes(definition) if definition else [None]
+            of_attributes = [rule for rule in _constraints(definition or {}) if rule[0] != "hostname"]
+            yield from (_Writer(app["id"], volume, _on(task["host"]) + of_attributes, runs=True) for volume in used)
+    for pod in listing.pods():
+        runs = bool((pod.get("scaling") or {}).get("instances", 1))
+        yield from (_Writer(f"pod {pod['id']}", volume, _constraints(pod), runs) for volume in data_volumes(pod))
+
+
+def _contains(outer: DataVolume, inner: DataVolume) -> bool:
+    if outer.storage is Storage.PATH and inner.storage is Storage.PATH:
+        return f"{inner.name}/".startswith(f"{outer.name.rstrip('/')}/")
+    kinds = {outer.storage, inner.storage}  # an external volume is a volume of Docker with a driver
+    return outer.name == inner.name and (len(kinds) == 1 or kinds == {Storage.NAMED, Storage.EXTERNAL})
+
+
+# constraints
+
+
+def _on(host: str) -> list[_Constraint]:
+    return [("hostname", "CLUSTER", host)]
+
+
+def _constraints(definition: App) -> list[_Constraint]:
+    """Return those constraints of an app or a pod that have a value."""
+    placement = (definition.get("scheduling") or {}).get("placement") or {}
+    of_pod = [[rule["fieldName"], rule["operator"], rule.get("value")] for rule in placement.get("constraints") or ()]
+    rules = [rule for rule in definition.get("constraints") or of_pod if len(rule) == 3 and rule[2]]
+    return [(field.replace("@hostname", "hostname"), operator, str(value)) for field, operator, value in rules]
+
+
+def _can_all_hold(constraints: Sequence[_Constraint], names: Mapping[str, str]) -> bool:
+    """Return False only if one constraint lists the values that it allows, and the others exclude each of them."""
+    for constraint in constraints:
+        rules = [rule for rule in constraints if rule[0] == constraint[0]]
+        values = _listed_values(constraint)
+        if values and not any(all(_allows(rule, value, names) for rule in rules) for value in values):
+            return False
+    return True
+
+
+def _listed_values(constraint: _Constraint) -> list[str]:
+    """Return all values that a constraint allows; none if it does not list them."""
+    _, operator, value = constraint
+    if operator in ("CLUSTER", "IS"):
+        return [value]
+    is_wildcard = re.search(r"(?<!\\)\.(?![\w-])", value)  # `node.`, unlike the dots inside a name
+    if operator == "LIKE" and _PLAIN_NAMES.fullmatch(value) and not is_wildcard:
+        return value.replace("\\", "").split("|")
+    return []
+
+
+def _allows(constraint: _Constraint, candidate: str, names: Mapping[str, str]) -> bool:
+    field, operator, pattern = constraint
+    if values := _listed_values(constraint):
+        if candidate in values or field != "hostname":
+            return candidate in values
+        return names.get(candidate, candidate) in {names.get(value, value) for value in values}
+    if operator not in ("LIKE", "UNLIKE"):
+        return True
+    try:
+        return bool(re.fullmatch(pattern, candidate)) == (operator == "LIKE")
+    except re.error:  # only Java can read it
+        return True
