@@ -184,11 +184,13 @@ def test_files_and_containers_that_expose_a_password_are_found(
     outputs = []
 
     def run(self: Hosts, script: str, deadline: float) -> dict[str, Output]:
-        script = script.replace(parameters.mesos.slave.work_dir, str(tmp_path / "mesos"))
         outputs.append(answer(tmp_path, shell, script, {"PATH": f"{tmp_path}/bin:{os.environ['PATH']}"}, docker=docker))
         return {host.name: outputs[-1] for host in self}
 
-    monkeypatch.setattr(Hosts, "run", run)
+    monkeypatch.setattr(
+        "runbook.services.mesos.flags.DaemonDirectories.run",
+        lambda _, hosts, script, deadline: run(hosts, script(str(tmp_path / "mesos")), deadline),
+    )
     assert len(exposed_passwords(Hosts.of(parameters))) == 0  # before 6.1
     assert outputs == [Output("", "", 0)]
     files = Path(secrets_directory(parameters))

@@ -170,6 +170,17 @@ def test_no_other_app_may_write_to_the_data_directory(
     assert text.startswith("/other also has /opt/mysql" if found is Severity.PROBLEM else "nothing else uses")
 
 
+@pytest.mark.parametrize(
+    ("host", "severity"), [("node2", Severity.PROBLEM), ("node3", Severity.OK), (None, Severity.PROBLEM)]
+)
+def test_other_app_may_name_its_host_in_another_way(
+    host: str | None, severity: Severity, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("runbook.services.mysql.prerequisites.host_names", lambda _: {"db.test": host} if host else {})
+    other = other_app({"hostPath": "/opt/mysql", "mode": "RW"}, ["hostname", "CLUSTER", "db.test"])
+    assert judge(before(apps=[other]), DIRECTORY)[0] is severity
+
+
 def test_two_instances_on_one_directory_are_a_problem() -> None:
     found = judge(before(site=with_mysql(instances=2)), DIRECTORY)
     assert found[:2] == (Severity.PROBLEM, "2 instances on /opt/mysql")

@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
+from functools import partial
 
 from runbook.errors import ConnectionCut, LoginRefused, NotFound, RunbookError, ServiceError, StatementRefused
 from runbook.findings import Finding, Findings
@@ -25,6 +26,8 @@ from runbook.services.marathon.apps import app_id
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.diagnose import explain as explain_app
 from runbook.services.marathon.diagnose import slaves_of
+from runbook.services.mesos.flags import SLAVE, directories
+from runbook.services.mesos.host_names import host_names
 from runbook.services.mysql.checks import Placement, configured_at
 from runbook.services.mysql.client import Account
 from runbook.services.mysql.host import DataHost, MySqlContainer
@@ -70,7 +73,7 @@ def _unhealthy(hosts: Hosts) -> list[Finding]:
         causes = explain_app(app, queue, slaves_of(site))
     except ServiceError as error:
         return [of_error("", error)]
-    names = site.names
+    names = host_names(site)
     named = [replace(cause, subject=names.get(cause.subject, cause.subject)) for cause in causes]
     return [*named, *ended_containers(hosts)]
 
@@ -159,7 +162,7 @@ exit 0
 """
 
 
-def exposed_passwords_question(site: Site) -> str:
+def exposed_passwords_question(site: Site, work_dir: str = "") -> str:
     """Return the sh text that lists the files and containers that expose a current password on the data host.
 
     It searches the slave's task records (`meta` in its work directory), the runbook's backups, and `docker inspect`.
@@ -169,7 +172,7 @@ def exposed_passwords_question(site: Site) -> str:
     return _EXPOSED.format(
         files=" ".join(files),
         patterns=" ".join(f"-f {file}" for file in files),
-        work_dir=quote(site.mesos.slave.work_dir),
+        work_dir=quote(work_dir or site.mesos.slave.work_dir),
         backup=state_path("backup"),
     )
 
@@ -177,7 +180,8 @@ def exposed_passwords_question(site: Site) -> str:
 def exposed_passwords(hosts: Hosts) -> Findings:
     """Return where a current password is readable on the data host, outside its own file. Raises HostUnreachable."""
     name = data_host(hosts.site).name
-    output = hosts.only(name).run(exposed_passwords_question(hosts.site), deadline=120.0)[name]
+    question = partial(exposed_passwords_question, hosts.site)
+    output = directories(hosts.site, SLAVE, "work_dir").run(hosts.only(name), question, 120.0)[name]
     if output.error is not None:
         raise output.error
     places = [(f"file {path}", "remove the file") for path in values(output.stdout, "file")]

@@ -5,7 +5,7 @@ A directory counts as initialised if it contains `mysql`, the test of docker-ent
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
 from runbook.remote.hosts import Hosts
@@ -13,8 +13,8 @@ from runbook.remote.probes import values
 from runbook.remote.shell import quote
 from runbook.services.common.host_data import Storage, data_volumes
 from runbook.services.marathon.apps import App, app_id, tied_to
+from runbook.services.mesos.host_names import host_names
 from runbook.services.mysql.host import DataHost
-from runbook.site import Site
 
 _PROBE = """\
 for d in {directories}; do
@@ -57,7 +57,8 @@ class DataPlaces:
             for name, output in outputs.items()
             for directory in values(output.stdout, "initialised")
         }
-        places -= {place for app in apps if app["id"] != own for place in _owned_by(app, site)}
+        names = host_names(site)
+        places -= {place for app in apps if app["id"] != own for place in _owned_by(app, names)}
         return cls(tuple(sorted(places)), tuple(name for name, output in outputs.items() if not output.ok))
 
     def other_than(self, place: DataPlace) -> list[DataPlace]:
@@ -70,6 +71,6 @@ def directories_of(app: App) -> list[str]:
     return [volume.name for volume in data_volumes(app) if volume.storage is Storage.PATH]
 
 
-def _owned_by(app: App, site: Site) -> Iterator[DataPlace]:
-    if host := site.names.get(tied_to(app)):
+def _owned_by(app: App, names: Mapping[str, str]) -> Iterator[DataPlace]:
+    if tied_to(app) and (host := names.get(tied_to(app))):
         yield from (DataPlace(host, directory) for directory in directories_of(app))

@@ -26,6 +26,7 @@ from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.diagnose import fit_table, slaves_of
 from runbook.services.mesos.flags import runs_docker
 from runbook.services.mesos.forecast import slave_states
+from runbook.services.mesos.host_names import host_names
 from runbook.services.mesos.tables import SCALARS
 from runbook.services.mysql import data_version
 from runbook.services.mysql.host import DataHost, MySqlContainer, overlap
@@ -185,12 +186,13 @@ class Prerequisites:
         if mysql.instances > 1:
             return Severity.PROBLEM, f"{mysql.instances} instances on {mysql.volume}", "set mysql.instances: 1"
         address = data_host(self.site).address
+        names = host_names(self.site)
         others = [
             app["id"]
             for app in self.apps or ()
             if app["id"] != own
-            and tied_to(app) in ("", address)
             and any(overlap(path, mysql.volume) for path in directories_of(app))
+            and (not tied_to(app) or names.get(tied_to(app)) in (None, self._host_name))  # unknown is not elsewhere
         ]
         if others:
             return (
@@ -286,11 +288,11 @@ class Prerequisites:
 
     def _silent_hosts(self) -> list[str]:
         """Return the hosts that gave no answer and may have data: the slaves, and those on which the app last ran."""
-        former = hosts_of(self._deployed) if self._deployed else []
+        former = set(map(host_names(self.site).get, hosts_of(self._deployed) if self._deployed else []))
         return [
             host.name
             for host in self.site.hosts
-            if host.name in self.places.silent and ("mesos_slave" in host.roles or host.address in former)
+            if host.name in self.places.silent and ("mesos_slave" in host.roles or host.name in former)
         ]
 
     def _database(self) -> _Result:
