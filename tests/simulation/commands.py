@@ -43,6 +43,7 @@ MODELLED = {
     "ZooKeeper": "connection_string identities server_lines start every_member_serves one_leader",
     "MesosMasters": "install quorum identities settings start one_leader every_master",
     "MesosSlaves": "install start registered leftovers",
+    "MarathonChapter": "own_apps",
     "MySql": "prepare nothing_is_in_the_way deploy",
     "DrainSlaves": "drain",
     "ReturnSlaves": "bring_up",

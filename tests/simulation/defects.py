@@ -24,7 +24,7 @@ from runbook.services.mesos.workload import MesosWorkload
 from runbook.services.versions import order
 from runbook.services.zookeeper.checks import Ensemble
 
-from . import approvers, bastion, search
+from . import approvers, bastion, own_apps, search
 from .simulation import Patching, simulated
 
 
@@ -119,6 +119,8 @@ DEFECTS = {
     "a stale draining.json wins over Marathon": Defect(_stale_sizes, "drain", "tasks"),
     "a stopped slave is taken to run no task": Defect(_closed_port, "drain", "record"),
     "an approval is kept by gate and host": Defect(_approval_by_host, "3", "tasks"),
+    "an app is judged without the others on its directory": Defect(own_apps.judged_alone, "4", "data"),
+    "tasks of an earlier version count as rolled out": Defect(own_apps.any_task_counts, "4", "record"),
     "a worse gate replaces one that needs two persons": Defect(approvers.only_the_worst_gate, "6", "approvers"),
     "a silent member counts as stopped": Defect(_silent_member, "1", "quorum"),
     "a silent master counts as stopped": Defect(_silent_master, "2", "quorum", rare=True),

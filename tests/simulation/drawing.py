@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from typing import Any
 
+from . import own_apps
 from .model import MASTER, SLAVE, ZOOKEEPER
 from .moves import Command, Edit, Incident, Move, Setup
 from .parameters import Parameters, nodes
@@ -14,11 +15,12 @@ from .simulation import Simulation
 Choose = Callable[[Sequence[Any]], Any]
 """Returns one of the alternatives: `random.Random.choice`, or a draw of Hypothesis."""
 
-SUBJECTS = (*"1111112222223366", "123", "23", "drain", "drain", "members", "backup", "backup", "routes")
+SUBJECTS = (*"11111122222233466", "123", "23", "drain", "drain", "members", "backup", "backup", "routes")
 """What scenarios are about. The cheap ones are drawn more often."""
 
 _WITH_APPS = Parameters(marathons="1", mysql="1")
 _SITES = {
+    "4": [own_apps.SITE],
     "1": [Parameters(), Parameters(), Parameters(zookeepers="12345")],
     "2": [Parameters(), Parameters(), Parameters(masters="12345")],
     "3": [Parameters(marathons="1"), _WITH_APPS],
@@ -30,6 +32,7 @@ _SITES = {
     "backup": [Parameters(marathons="1")] * 3 + [_WITH_APPS],
 }
 _EDITS = {
+    "4": own_apps.EDITS,
     "1": [Edit("sync_limit", 6), Edit("sync_limit", 6), Edit("sync_limit", 7), Edit("zookeepers", "12345")],
     "2": [Edit("cluster", "b"), Edit("cluster", "c"), *[Edit("masters", "12345")] * 2, Edit("masters", "123")],
     "3": [Edit("timeout", "6mins"), Edit("cpus", 3)],
@@ -42,6 +45,7 @@ _BOUNDS = {
     "1": ["1", "1", "2.2.1", "2.2.2", "1.2"],
     "2": ["2", "2.2.3", "2.2.5", "2.2.6"],
     "3": ["3", "3.2"],
+    "4": ["4"],
     "6": ["6", "6.1", "6.2", "6.3"],
     "23": ["2", "3", "2.1", "2.2.6", "3.1", "3.2"],
     "123": ["1", "2", "3", "1.2", "2.2.6"],
@@ -50,6 +54,7 @@ _GATES = {
     "2": ["change-quorum"],
     "23": ["upgrade"],
     "3": ["reset-slave-metadata"],
+    "4": ["change-app", "move-app-data"],
     "6": ["restart-stateful-app", "move-app-data"],
     "drain": ["drain-slave", "drain-slave interrupt-tasks"],
     "members": ["change-members", "change-members change-quorum"],
@@ -190,9 +195,10 @@ def incident(choose: Choose, simulation: Simulation) -> Incident:
     kinds += ["spoil"] * 2 if subject == "3" else []
     kinds += [] if subject == "1" else ["failover"]
     kinds += ["scale", "scale", "scale", "batch", "replace"] if simulation.setup.web else []
+    kinds += ["cancel"] * 12 if subject == "4" else []
     kinds += ["copy"] * 6 if subject == "6" else []
     kind, daemon = choose(kinds), choose(_DAEMONS.get(subject, [SLAVE, MASTER, ZOOKEEPER]))
-    if kind in ("repair", "failover", "scale"):
+    if kind in ("repair", "failover", "scale", "cancel"):
         return Incident(kind, number=choose([1, 2, 4, 6]) if kind == "scale" else 0)
     holders = {ZOOKEEPER: parameters.zookeepers, MASTER: parameters.masters, SLAVE: parameters.slaves}
     host = choose(nodes(holders[daemon]))

@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from itertools import permutations
 from typing import Any
 
 from .model import FIRST_MESOS, MASTER, SLAVE, ZOOKEEPER, Cluster, Process, Task
@@ -31,10 +32,11 @@ def require(holds: object, invariant: str, text: str) -> None:
 
 
 def check_data(cluster: Cluster) -> None:
-    """No two tasks write to one directory."""
-    places = [(task.host, task.path) for task in cluster.tasks.values() if task.path]
-    for host, path in places:
-        require(places.count((host, path)) == 1, "data", f"two servers write to {path} on {host}")
+    """No two tasks write to one directory, unless they are of two apps that an approved gate named together."""
+    for outer, inner in permutations([task for task in cluster.tasks.values() if task.path], 2):
+        if outer.host == inner.host and f"{inner.path}/".startswith(f"{outer.path}/"):
+            named = any({outer.app, inner.app} <= set(question.split()) for question in cluster.approved_moves)
+            require(named and outer.app != inner.app, "data", f"two servers write to {inner.path} on {inner.host}")
 
 
 @dataclass
@@ -191,6 +193,8 @@ class Judge:
                 given = self.consent is None or entry["name"] in self.consent or self.consent >= rows or self.answered
                 require(given, "approval", f"no one approved {sorted(rows)}")
                 self._approved.append((entry["name"], f"{entry['question']} {entry['table']}"))
+                if entry["name"] == "move-app-data":
+                    self.cluster.approved_moves.append(entry["question"])
                 self.answered = False
             case "check" if entry["holds"]:
                 require(self._is_true(entry["name"]), "record", f"'{entry['name']}' is recorded to hold, but is false")

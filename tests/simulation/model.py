@@ -30,6 +30,8 @@ SESSION = 10.0
 """Seconds until ZooKeeper removes the znodes of a process that has ended."""
 RESTART = 20.0
 """RestartSec of the unit of a slave."""
+NEVER_STARTS = "crash"
+"""The command of an app whose new tasks fail. Its deployment never ends, and the old tasks keep running."""
 TASK_CPUS = 0.5
 STATE, FRAMEWORK = "/marathon", "00000000-0000-0000-0000-000000000000-0000"
 """The root of Marathon's znodes, and its id in Mesos."""
@@ -121,6 +123,10 @@ class App:
         return next((volume["hostPath"] for volume in volumes if volume["mode"] == "RW"), "")
 
     @property
+    def starts(self) -> bool:
+        return self.definition.get("cmd") != NEVER_STARTS
+
+    @property
     def pinned(self) -> str:
         """The only address at which it may run; empty if there is no such constraint."""
         return next((rule[2] for rule in self.definition.get("constraints", ()) if rule[1] == "CLUSTER"), "")
@@ -164,6 +170,7 @@ class Cluster:
         self.hosts = {name: Host(name, address_of(name)) for name in names}
         self.at = {host.address: host for host in self.hosts.values()}
         self.packs = packs
+        self.approved_moves: list[str] = []  # the questions of the gate move-app-data that were approved
         self.zookeeper_leader: str | None = None
         self.candidates: dict[int, tuple[str, float | None]] = {}
         """The znodes of the masters by pid, oldest first: the host, and when they expire."""
@@ -437,7 +444,7 @@ class Cluster:
             app.configured = version
         app.definition, app.version, app.deployment = app.definition | definition, version, f"d{self._number()}"
         for position, task in enumerate(task for task in self.tasks_of(name) if not task.killed):
-            task.killed = position >= app.instances or task.version < app.configured
+            task.killed = position >= app.instances or (app.starts and task.version < app.configured)
         self.settle()
         return app
 
@@ -476,6 +483,8 @@ class Cluster:
             if self.listed.get(task.host):
                 del self.tasks[task.id]
         for name, app in self.apps.items() if self.stored is None else ():
+            if not app.starts:
+                continue
             for _ in range(app.instances - len(self.tasks_of(name))):
                 if hosts := [host for host in self.with_room() if app.pinned in ("", host.address)]:
                     self.launch(hosts[0] if self.packs else min(hosts, key=lambda host: self.cpus(host)[1]), name)

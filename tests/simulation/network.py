@@ -229,7 +229,9 @@ class Http:
             case ["leader"] | ["info"]:
                 return 200, {"version": "1.1.1", "leader": _MARATHON, "frameworkId": FRAMEWORK, "elected": True}
             case ["apps"]:
-                return 200, {"apps": [self._app(app) for app in cluster.apps.values()]}
+                return 200, {
+                    "apps": [self._app(app) | {"tasks": self._tasks(key)} for key, app in cluster.apps.items()]
+                }
             case ["groups"]:
                 return 200, {"id": "/", "groups": [], "dependencies": []}
             case ["tasks"]:
@@ -258,6 +260,8 @@ class Http:
                 definition = body
             case "PUT", ["apps", name]:
                 definition = body | {"id": f"/{name}"}
+            case "POST", ["apps", name, "restart"] if not cluster.apps[f"/{name}"].starts:
+                definition = {"id": f"/{name}"}
             case "POST", ["tasks", "delete"] if query.get("scale") == "true":
                 victims = [cluster.tasks[key] for key in body["ids"] if key in cluster.tasks]
                 definition = {"id": victims[0].app, "instances": cluster.apps[victims[0].app].instances - len(victims)}

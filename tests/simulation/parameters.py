@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, fields
 
-from .model import FIRST_MESOS, MASTER, RESOURCES, SLAVE, ZOO_CFG, ZOOKEEPER, Cluster, address_of
+from .model import FIRST_MESOS, MASTER, RESOURCES, SLAVE, TASK_CPUS, ZOO_CFG, ZOOKEEPER, Cluster, address_of
 
 NODES = tuple(f"node{number}" for number in range(1, 7))
 MYSQL = "/mysql"
@@ -45,6 +46,8 @@ class Parameters:
     volume: str = "/srv/mysql"
     mem: int = 1024
     mesos: str = FIRST_MESOS
+    store: str = ""
+    release: str = "v1"
     bastion: bool = False
     two_persons: str = ""
 
@@ -57,6 +60,20 @@ class Parameters:
     @property
     def quorum(self) -> int:
         return len(self.masters) // 2 + 1
+
+    @property
+    def apps(self) -> dict[str, dict[str, object]]:
+        """The own apps by key."""
+        name, _, directory = self.store.partition(":")
+        container = {"type": "MESOS", "volumes": [{"containerPath": "data", "hostPath": directory, "mode": "RW"}]}
+
+        def on(host: str) -> dict[str, object]:
+            return {"instances": 1, "cpus": TASK_CPUS, "constraints": [["hostname", "CLUSTER", address_of(host)]]}
+
+        return {
+            name: {"cmd": "store", "container": container, **on("node1")},
+            "shop": {"cmd": self.release, **on("node2")},
+        }
 
     def text(self) -> str:
         """Return the parameter file."""
@@ -81,6 +98,8 @@ class Parameters:
             lines.append(f"ssh: {{gateway: {{address: {address_of('node9')}}}}}")
         if self.two_persons:
             lines += [f"approvers: {{{self.two_persons}: 2}}", "allowed_signers: signers"]
+        if self.store:
+            lines.append(f"apps: {json.dumps(self.apps)}")
         if self.mysql:
             lines += [
                 f"mysql: {{app: {MYSQL}, host: node{self.mysql}, volume: {self.volume}, mem: {self.mem}, cpus: 0.5, "
@@ -122,6 +141,12 @@ class Parameters:
             for name, process in cluster.running(daemon).items() if chapter in chapters else ():
                 if process.mesos != self.mesos:
                     yield f"{daemon} on {name} runs {process.mesos}"
+        for key, declared in self.apps.items() if "4" in chapters else ():
+            app, tasks = cluster.apps.get(f"/{key}"), cluster.tasks_of(f"/{key}")
+            if app is None or any(app.definition.get(name) != value for name, value in declared.items()):
+                yield f"/{key} has another definition"
+            elif not tasks or any(task.version < app.configured for task in tasks):
+                yield f"/{key} does not run its definition"
         if "6" in chapters:
             places = [(task.host, task.path) for task in cluster.tasks_of(MYSQL)]
             if places != [(f"node{self.mysql}", self.volume)]:

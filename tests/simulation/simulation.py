@@ -24,7 +24,7 @@ from . import approvers, backups, bastion, commands, seams, shortcuts
 from .commands import Record, Run
 from .contents import TREE, Shelf
 from .invariants import check_data, require
-from .model import MASTER, SLAVE, TASK_CPUS, ZOOKEEPER, Cluster, Refused
+from .model import MASTER, NEVER_STARTS, SLAVE, TASK_CPUS, ZOOKEEPER, Cluster, Refused
 from .moves import Command, Edit, Incident, Move, Setup
 from .parameters import MYSQL, NODES, Parameters, nodes
 
@@ -74,7 +74,8 @@ def _file(parameters: Parameters) -> Path:
 @functools.cache
 def _rolled_out(parameters: Parameters) -> bytes:
     """Return the cluster after the first rollout. A second one must change nothing, and ask no gate."""
-    simulation = Simulation(Setup("1236" if parameters.mysql else "123", parameters, bare=True), Counter())
+    chapters = "123" + "4" * bool(parameters.store) + "6" * bool(parameters.mysql)
+    simulation = Simulation(Setup(chapters, parameters, bare=True), Counter())
     for command in (Command(), Command(approval="")):
         succeeded = simulation.run(command)
         require(succeeded, "convergence", f"the rollout on bare hosts fails: {simulation.runs[-1].error}")
@@ -276,6 +277,9 @@ class Simulation:
             for name in cluster.running(MASTER).keys() - set(nodes(parameters.masters)):
                 cluster.stop(cluster.hosts[name], MASTER)
             parameters = replace(parameters, zookeepers=self.setup.parameters.zookeepers)
+            if parameters.release == NEVER_STARTS:
+                parameters = replace(parameters, release="v3")
+            Incident("cancel").happen(cluster)
             if database := cluster.apps.get(MYSQL):
                 parameters = replace(parameters, mysql=database.pinned[-1], volume=database.path)
             self.parameters = parameters
