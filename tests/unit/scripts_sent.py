@@ -40,6 +40,7 @@ from runbook.operations.backup import scratch_zookeeper, znodes
 from runbook.operations.backup.software import archives as software_archives
 from runbook.operations.backup.software import inventory as software_inventory
 from runbook.operations.backup.software import packages as software_packages
+from runbook.operations.backup.start_files import start_files
 from runbook.operations.cluster_check import hosts as check_hosts
 from runbook.operations.cluster_check import zookeeper as check_zookeeper
 from runbook.operations.collect import gathering
@@ -78,6 +79,7 @@ from runbook.services.docker import steps as docker_steps
 from runbook.services.docker import tables as docker_tables
 from runbook.services.docker import workload as docker_workload
 from runbook.services.docker.saved_images import undeclared_images
+from runbook.services.guarding.step import JudgedStep
 from runbook.services.marathon import restore_guard, stalls, temporary
 from runbook.services.marathon import steps as marathon_steps
 from runbook.services.marathon.chapter import MarathonChapter
@@ -255,6 +257,7 @@ def steps_of(site: Site) -> Iterator[Step]:
         yield Command("a command of its own", "[ -e /run/x ]", "touch /run/x\n")
         yield Container("other", "x:1", environment={"A": Secret("secret")}, volumes={"/opt/x": "/x"}, command=("a b",))
         yield Package("x")
+        yield JudgedStep(Service("y"), Service("z"))
         yield Rpm("x", "1-1", Path("x.rpm"), "0" * 64)
         yield Service("x", restart_if_newer=("/etc/x",))
         yield CommandService("x", ("/opt/x", "up"), ("/opt/x", "down"), "/run/x.pid", "x.jar", directory="/opt/a b")
@@ -272,6 +275,7 @@ def _container(*actions: str) -> Change:
 
 CHANGES: Mapping[type[Step], tuple[Change, ...]] = {
     steps.File: WRITES,
+    JudgedStep: (Change("", actions=("restart",)),),
     steps.EditedFile: WRITES,
     steps.Absent: (Change("remove"),),
     steps.Directory: (Change("create"),),
@@ -412,6 +416,7 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
         "board.readers.docker_containers": ask(readers.docker_containers),
         "operations.adopt.mistakes.left_behind": ask(lambda hosts: list(adopt_mistakes.left_behind(site, hosts))),
         "operations.adopt.survey._daemons": lambda: adopt_survey.daemon_steps(site)["marathon"].probe(),
+        "operations.backup.start_files.start_files": ask(lambda hosts: start_files(hosts, host)),
         "operations.adopt.survey._with_names": lambda: lookup_script("zk1"),
         "operations.adopt.survey.machines": ask(adopt_survey.machines),
         "operations.adopt.survey.survey": lambda: f"(\n{adopt_survey.HOST}\n)\n{adopt_survey.CONTAINERS}",
