@@ -38,8 +38,10 @@ def survey(site: Site, host: HostParameters, changes: Mapping[str, str]) -> Host
 
     states = {MASTER: _master(site, host), SLAVE: _slave(site, host), "marathon": _marathon(site, host)}
     states["docker"] = ACTIVE if "docker" in host.roles else ""
-    daemons = {name: DaemonSurvey.read(STEPS[name], changed(state)) for name, state in states.items()}
+    daemons = {name: DaemonSurvey.read(STEPS[name], changed(f"launch=read\n{state}")) for name, state in states.items()}
     containers = "".join(f"container={json.dumps(container)}\n" for container in _containers(site, host))
+    config = encoded(f"version: 0.1\nstorage: {{filesystem: {{rootdirectory: {STORAGE}}}}}\n")
+    containers += f"registry_config={site.registry.container} {config} /etc/docker/registry/config.yml\n"
     return HostSurvey(host.address, changed(_host(site, host)), daemons, changed(containers))
 
 
@@ -50,9 +52,10 @@ def _host(site: Site, host: HostParameters) -> str:
         "address=127.0.0.1",
         f"address={ip_of(host)}",
         "address=172.17.0.1",
+        "bridge=172.17.0.1",
         f"package=mesos {site.mesos.version}",
         f"package=marathon {site.marathon.version}",
-        f"package={site.docker.package} 1.11.1-1.el7.centos",
+        f"docker_rpm={site.docker.package} 1.11.1-1.el7.centos",
         f"zk={site.mesos_zk}",
         f"rpm={'a' * 64} marathon {site.marathon.version} /var/lib/runbook/artifacts/{'a' * 64}/marathon.rpm",
         f"rules={encoded(rules(site))} {site.syslog.config}",
@@ -132,7 +135,13 @@ def _containers(site: Site, host: HostParameters) -> list[dict[str, Any]]:
 
 def _container(name: str, image: str, port: int, inside: int) -> dict[str, Any]:
     bindings = {f"{inside}/tcp": [{"HostIp": "", "HostPort": str(port)}]}
-    return {"Name": f"/{name}", "Config": {"Image": image}, "HostConfig": {"PortBindings": bindings}}
+    return {
+        "Id": name,
+        "Image": "sha256:0",
+        "Name": f"/{name}",
+        "Config": {"Image": image},
+        "HostConfig": {"PortBindings": bindings, "RestartPolicy": {"Name": "always"}},
+    }
 
 
 def apps(site: Site) -> list[App]:

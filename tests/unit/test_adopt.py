@@ -338,7 +338,7 @@ def command(fleet: Fleet, *options: str) -> Result:
 
 def test_host_without_a_cluster_is_refused(fleet: Fleet) -> None:
     for program in ("systemctl", "docker", "rpm"):
-        write_program(fleet["node1"].home / "bin", program, "exit 1")
+        write_program(fleet["node1"].home / "bin", program, "exit 0" if program == "systemctl" else "exit 1")
     output = fleet.directory / "adopted.yml"
     result = command(fleet, "--output", str(output))
     assert (result.exit_code, output.exists()) == (1, False)

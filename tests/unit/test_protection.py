@@ -247,7 +247,7 @@ def test_a_master_must_be_protected_after_its_next_start(state: str, protected: 
 # adopt
 
 PROTECTED = {
-    "zk=zk://": "zk=zk://mesos:hidden-1@",
+    " ZK zk://": " ZK zk://mesos:hidden-1@",
     "given=zk zk://": "given=zk zk://marathon:hidden-2@",
     "given=quorum 1\n": "given=quorum 1\ngiven=?authenticate_http_readwrite \n",
     "given=master ": "given=http_credentials secret:00\ngiven=ssl_keystore_path /k\ngiven=master ",

@@ -4,6 +4,7 @@ survey       what is read on a host: one probe for the host, and one for each sy
 discovery    all hosts of a cluster, beginning with any of them
 parameters   the values of the parameters, from what the hosts reported
 draft        the parameters while they are being read
+reconciling  where the hosts differ from the lists of members, masters, slaves and instances
 ensemble     the section `zookeeper`
 mesos        the section `mesos`
 apps         Marathon's apps, the app of MySQL, and the secrets in their environment

@@ -5,25 +5,28 @@ The steps are planned in mode `verify`, which changes nothing.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
+from functools import cache
 
 from runbook.errors import RunbookError
 from runbook.findings import Finding
 from runbook.remote.hosts import Hosts, Steps
 from runbook.remote.modes import DIFFERING, Mode, Status
 from runbook.remote.results import ApplyResult
+from runbook.remote.step import Step
 from runbook.services.common.addresses import CONNECTION_ROLES, connection_file
+from runbook.services.common.fitting import Fit, fitting
 from runbook.services.docker import steps as docker
 from runbook.services.marathon import steps as marathon
 from runbook.services.mesos import slaves
 from runbook.services.mesos import steps as mesos
-from runbook.services.mesos.flags import MASTER
+from runbook.services.mesos.flags import MASTER, flag_source
 from runbook.services.registry import steps as registry
 from runbook.services.registry import trust
 from runbook.services.registry_web import steps as registry_web
 from runbook.services.syslog import steps as syslog
 from runbook.services.zookeeper import steps as zookeeper
-from runbook.site import Role, Site
+from runbook.site import HostParameters, Role, Site
 
 _BAD = (*DIFFERING, Status.FAILED)
 
@@ -59,6 +62,14 @@ def _calls(site: Site, hosts: Hosts) -> Iterator[tuple[str, Callable[[], ApplyRe
     def on(role: Role, steps: Steps) -> Callable[[], ApplyResult]:
         return lambda: hosts.having(role).apply(steps)
 
+    @cache
+    def fit(role: Role) -> Fit:
+        source = marathon.flag_source(site) if role == "marathon" else flag_source(MASTER, site)
+        return fitting(source, hosts.having(role))
+
+    def fitted(role: Role, steps: Callable[[HostParameters], Sequence[Step]]) -> Callable[[], ApplyResult]:
+        return on(role, lambda host: fit(role)(host, steps(host)))
+
     connected = [host.name for host in site.hosts if CONNECTION_ROLES.intersection(host.roles)]
     logging = [host.name for host in site.hosts if syslog.ROLES.intersection(host.roles)]
     yield "1.1", lambda: hosts.only(*connected).apply(connection_file(site))
@@ -66,12 +77,12 @@ def _calls(site: Site, hosts: Hosts) -> Iterator[tuple[str, Callable[[], ApplyRe
     yield "2.2.2", on("zookeeper", lambda host: zookeeper.settings(site, host))
     yield "1.2", on("zookeeper", [zookeeper.service(site)])
     yield "2.1", on("mesos_master", mesos.install(site))
-    yield "2.2.3", on("mesos_master", [mesos.quorum(site)])
-    yield "2.2.4", on("mesos_master", lambda host: mesos.identity(site, host))
-    yield "2.2.5", on("mesos_master", mesos.master_settings(site))
+    yield "2.2.3", fitted("mesos_master", lambda host: [mesos.quorum(site)])
+    yield "2.2.4", fitted("mesos_master", lambda host: mesos.identity(site, host))
+    yield "2.2.5", fitted("mesos_master", lambda host: mesos.master_settings(site))
     if site.having("mesos_master"):
         daemon = (*mesos.drift(site, MASTER), mesos.flag_directory(MASTER), mesos.master_service(site))
-        yield "2.2.6", on("mesos_master", lambda host: (*daemon, *mesos.without_slave(host)))
+        yield "2.2.6", fitted("mesos_master", lambda host: (*daemon, *mesos.without_slave(host)))
     yield "2.2.7", lambda: hosts.only(*logging).apply(syslog.steps(site))
     yield "3.1", on("mesos_slave", mesos.install(site))
     yield "3.2", lambda: slaves.roll_out(site, hosts.having("mesos_slave"))
@@ -79,7 +90,7 @@ def _calls(site: Site, hosts: Hosts) -> Iterator[tuple[str, Callable[[], ApplyRe
         yield "4.1", on("marathon", [marathon.install(site)])
         yield (
             "4.2",
-            on(
+            fitted(
                 "marathon",
                 lambda host: (*marathon.settings(site, host), *marathon.drift(site), marathon.service(site, host)),
             ),

@@ -1,31 +1,38 @@
 """Find all hosts of a cluster, beginning with any of them.
 
-zoo.cfg and /etc/mesos/zk name the members of the ensemble. The znodes of the elections name the masters and the
-instances of Marathon, and the state of the leading master names the slaves.
+zoo.cfg and the daemons' flags name the members of the ensemble. The znodes of the elections name the masters and the
+instances of Marathon, and the state of the leading master names the slaves. A name is resolved on the host where it was
+read, and two addresses are one host if the same machine answers at both.
 """
 
 from __future__ import annotations
 
 import json
 import re
+from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
+from itertools import takewhile
 from pathlib import Path
+
+from pydantic import TypeAdapter, ValidationError
 
 from runbook.errors import RunbookError, SecretError
 from runbook.operations.adopt.protection import protected
-from runbook.operations.adopt.survey import HostSurvey, survey, zookeeper_url
+from runbook.operations.adopt.survey import HostSurvey, machines, survey, with_url, without_port, zookeeper_url
 from runbook.remote.hosts import Hosts
+from runbook.services.common.machines import is_numeric, is_relative, normal, owners
 from runbook.services.common.protection import Protection
 from runbook.services.common.zookeeper_session import session_of
 from runbook.services.marathon.checks import members_of
 from runbook.services.mesos.client import MesosMaster
 from runbook.services.mesos.election import address_of, read_election
-from runbook.services.zookeeper.config import ServerLine
 from runbook.site import ROLES, Role, Site
 from runbook.site.ssh_config import SshConfig, portable, read_config
+from runbook.site.values import Address
 
+_ADDRESS: TypeAdapter[str] = TypeAdapter(Address)
 ALL = tuple(role for role in ROLES if role != "registry_web")
 DEFAULT_PATH = "/marathon"
 """The path of Marathon's state if its flag `zk` is not set."""
@@ -104,9 +111,11 @@ class Access:
 def unique_names(names: Iterable[str]) -> list[str]:
     """Return names for parameter files: in lower case, with hyphens in place of other characters, none twice."""
     unique: list[str] = []
+    counts = Counter[str]()
     for name in names:
         plain = re.sub(r"[^a-z0-9]+", "-", name.lower()).strip("-")[:50] or "host"
-        same = sum(other == plain or other.startswith(f"{plain}-again-") for other in unique)
+        same = counts[plain]
+        counts[plain] += 1
         unique.append(f"{plain}-again-{same}" if same else plain)
     return unique
 
@@ -120,19 +129,102 @@ class Discovery:
     announced: dict[str, set[Role]] = field(default_factory=dict)
     problems: dict[str, None] = field(default_factory=dict)
     """The errors of services that could not be asked for their hosts."""
+    asked: set[Role] = field(default_factory=set)
+    """The roles for which the cluster's own list was read."""
+    unplaced: dict[tuple[Role, str], None] = field(default_factory=dict)
+    """The entries of those lists that identify no host, such as a loopback address."""
+    names: dict[str, dict[str, None]] = field(default_factory=dict)
+    """The names that the cluster uses for an address."""
+    logins: dict[str, HostSurvey | None] = field(default_factory=dict)
+    """The host that answered at each address that was tried."""
 
     def host(self, address: str) -> HostSurvey | None:
         """Return the survey of the host with this address or name."""
-        return next((host for host in self.surveys if host.has(address)), None)
+        return self._index.get(normal(address))
+
+    @cached_property
+    def _index(self) -> dict[str, HostSurvey]:
+        hosts = {host.login: host for host in self.surveys}
+        reached = hosts | {address: host for address, host in self.logins.items() if host}
+        claims = [(name, host.login) for host in self.surveys for name in (*host.machine.spellings, *host.advertised)]
+        index = reached | {name: hosts[login] for name, login in owners(claims).items() if not is_relative(name)}
+        for address, names in self.names.items():
+            if address in index:
+                index.update({name: index[address] for name in names if name not in index})
+        return index
+
+    def add(self, surveys: Iterable[HostSurvey]) -> None:
+        """Note surveys. A machine that is known already only gains an address."""
+        known = {host.machine.identity: host for host in self.surveys}
+        for host in surveys:
+            self.logins[host.login] = known.setdefault(host.machine.identity, host)
+            for name in host.names:
+                if len(addresses := host.meanings(name)) == 1:
+                    self.name(addresses[0], name)
+        self.surveys = list(known.values())
+        self._changed()
+
+    def name(self, address: str, name: str) -> None:
+        """Note a name that the cluster uses for an address."""
+        if name != address and not is_relative(name):
+            self.names.setdefault(address, {})[normal(name)] = None
 
     def announce(self, addresses: Iterable[str], role: Role) -> None:
-        """Note that the hosts at these addresses have a role."""
+        """Note that the hosts at these addresses, and no others, have a role."""
+        addresses = list(addresses)
+        for roles in self.announced.values():
+            roles.discard(role)
         for address in addresses:
             self.announced.setdefault(address, set()).add(role)
+        self.announced = {address: roles for address, roles in self.announced.items() if roles}
+        self.asked.add(role)
+        self._changed()
+
+    def _changed(self) -> None:
+        for cached in ("_index", "_listed"):
+            vars(self).pop(cached, None)
+
+    @cached_property
+    def _listed(self) -> dict[str, set[Role]]:
+        listed: dict[str, set[Role]] = {host.login: set() for host in self.surveys}
+        for address, roles in self.announced.items():
+            if host := self.host(address):
+                listed[host.login] |= roles
+        return listed
+
+    def listed_roles(self, host: HostSurvey) -> set[Role]:
+        """Return the roles that the cluster lists for a host, under any of its addresses."""
+        return self._listed[host.login]
+
+    def is_member(self, address: str) -> bool:
+        """Return whether the host at an address is listed as a member of ZooKeeper."""
+        host = self.host(address)
+        return "zookeeper" in (self.listed_roles(host) if host else self.announced.get(address, ()))
 
     def unsurveyed(self) -> list[str]:
-        """Return the announced addresses that have not been surveyed yet."""
-        return [address for address in self.announced if not self.host(address) and address not in self.unreachable]
+        """Return the addresses that the cluster or its daemons name, and that have not been surveyed yet."""
+        masters = (address for host in self.surveys for name in host.fixed_masters for address in host.meanings(name))
+        named = dict.fromkeys((*self.announced, *masters))
+        return [address for address in named if not self.host(address) and address not in self.unreachable]
+
+    def candidates(self, host: HostSurvey) -> list[str]:
+        """Return the addresses that a host could have in the parameters; the first would change least on it."""
+        machine = host.machine
+        bound = [ip for ip in host.advertised if ip in machine.addresses]
+        listed = [ip for ip in machine.addresses if ip in self.announced]
+        listed.sort(key=lambda ip: "mesos_slave" not in self.announced[ip])
+        ip = next(iter(bound or listed), None)
+        spellings = (*host.advertised, *self.names.get(ip, ()), ip) if ip else ()
+        return [name for name in dict.fromkeys(spellings) if machine.interface(name) == ip and _is_address(name)]
+
+    def address(self, host: HostSurvey) -> str:
+        """Return the address of a host for the parameters: the best candidate at which SSH reached this machine."""
+        candidates = self.candidates(host)
+        if reached := [name for name in candidates if name == host.login or self.logins.get(name) is host]:
+            return reached[0]
+        if host.machine.is_meant_by(host.login) and not is_relative(host.login):
+            return host.login
+        return next(filter(is_numeric, candidates), host.login)  # daemons cannot listen on a router's address
 
 
 def discover(addresses: Sequence[str], access: Access) -> Discovery:
@@ -140,64 +232,156 @@ def discover(addresses: Sequence[str], access: Access) -> Discovery:
 
     Raises nothing for a host that fails, and SecretError if a secret of a protected cluster is missing.
     """
-    discovery, waiting = Discovery(), list(dict.fromkeys(addresses))
+    discovery, waiting = Discovery(), list(dict.fromkeys(map(str.lower, addresses)))
+    access.site(waiting)  # refuses what the operator mistyped; an invalid address in the cluster is only a finding
     while waiting:
-        with Hosts.of(access.site(waiting)) as hosts:
-            for address, result in survey(hosts).items():
-                if isinstance(result, str):
-                    discovery.unreachable[address] = result
-                elif discovery.host(address) is None:
-                    discovery.surveys.append(result)
+        _visit(discovery, access, waiting)
         discovery.announce(members(discovery.surveys), "zookeeper")
         if not (waiting := discovery.unsurveyed()):
+            _try_candidates(discovery, access)
             _ask_services(discovery, access)
             waiting = discovery.unsurveyed()
+    _try_candidates(discovery, access)
+    silent = discovery.unreachable.items()
+    discovery.unreachable = {address: reason for address, reason in silent if not discovery.host(address)}
     return discovery
 
 
+def _visit(discovery: Discovery, access: Access, addresses: Sequence[str]) -> None:
+    """Survey hosts. Those that fail are tried by their names, which may be all that known_hosts has."""
+    results = _surveys(access, addresses)
+    failed = {address: result for address, result in results.items() if isinstance(result, str)}
+    discovery.unreachable |= failed
+    discovery.logins |= dict.fromkeys(failed)
+    discovery.add(result for result in results.values() if isinstance(result, HostSurvey))
+    missing = (address for address in failed if not discovery.host(address))
+    meant = {name: address for address in missing for name in discovery.names.get(address, ())}
+    answers = (result for result in _surveys(access, list(meant)).values() if isinstance(result, HostSurvey))
+    # On this machine, the name may be that of another host.
+    discovery.add(host for host in answers if meant[host.login] in host.machine.addresses)
+
+
+def _surveys(access: Access, addresses: Sequence[str]) -> dict[str, HostSurvey | str]:
+    results: dict[str, HostSurvey | str] = dict.fromkeys(addresses, "neither an IPv4 address nor a host name")
+    if valid := list(filter(_is_address, addresses)):
+        with Hosts.of(access.site(valid)) as hosts:
+            results |= survey(hosts)
+    return results
+
+
+def _try_candidates(discovery: Discovery, access: Access) -> None:
+    """Find out which of the addresses that are better than a host's login lead from here to the same machine."""
+    untried: dict[str, HostSurvey] = {}
+    for host in discovery.surveys:
+        for address in takewhile(host.login.__ne__, discovery.candidates(host)):
+            if is_numeric(address) and access.of_host(host.login):
+                discovery.logins[address] = host  # SSH goes by the alias, whatever the address
+            elif address not in discovery.logins:
+                untried[address] = host
+    if untried:
+        with Hosts.of(access.site(list(untried))) as hosts:
+            identities = {address: machine.identity for address, machine in machines(hosts).items()}
+        for address, host in untried.items():
+            discovery.logins[address] = host if identities.get(address) == host.machine.identity else None
+
+
 def members(surveys: Iterable[HostSurvey]) -> Iterator[str]:
-    """Yield the addresses of the ZooKeeper members, in the order of /etc/mesos/zk, then as zoo.cfg lists them."""
+    """Yield the addresses of the ZooKeeper members, in the order of the daemons' URL, then as zoo.cfg lists them.
+
+    The running members decide who is one. The URL, which may name a proxy or a former member, counts without them.
+    """
     surveys = tuple(surveys)
-    for host in surveys:
-        if host.ensemble:
-            yield from (member.rpartition(":")[0] or member for member in host.ensemble[0])
-    for host in surveys:
-        for line in host.member.config.servers.values():
-            if server := ServerLine.parse(line):
-                yield server.addresses[0][0]
+    used = dict.fromkeys(
+        address
+        for host in with_url(surveys)
+        for member in (host.ensemble[0] if host.ensemble else ())
+        for address in host.meanings(without_port(member))
+    )
+    running = [host for host in surveys if host.member.pid]
+    listed = dict.fromkeys(
+        address
+        for host in running or surveys
+        for server in host.servers.values()
+        for address in host.meanings(server.addresses[0][0])
+    )
+    if running and len(listed) > 1:
+        used = {address: None for address in used if address in listed}
+    yield from used | listed or (host.login for host in running)
 
 
 def _ask_services(discovery: Discovery, access: Access) -> None:
     """Ask ZooKeeper and the leading master for the masters, slaves and Marathon instances, and note their roles."""
-    ensemble = next((host.ensemble for host in discovery.surveys if host.ensemble), None)
-    if ensemble is None:
+    discovery.problems.clear()
+    discovery.unplaced.clear()
+    urls = Counter(host.ensemble for host in with_url(discovery.surveys) if host.ensemble)
+    if not urls:
+        discovery.problems["masters and slaves could not be listed: no daemon on the hosts has a URL of ZooKeeper"] = (
+            None
+        )
         return
-    addresses, path = ensemble
-    names, port = zip(*(address.rsplit(":", 1) for address in addresses), strict=True)
+    addresses, path = urls.most_common(1)[0][0]
+    listed = {address: discovery.host(address) for address in members(discovery.surveys)}
+    names = dict.fromkeys(discovery.address(host) if host else address for address, host in listed.items())
+    port = addresses[0].rpartition(":")[2]
     sections: Mapping[str, object] = {
-        "zookeeper": {"allow_even": True, "client_port": int(port[0])},
+        "zookeeper": {"allow_even": True, "client_port": int(port) if port.isdecimal() else port},
         "marathon": {"zk_path": marathon_path(discovery.surveys)},
     }
     try:
-        site = protected(access.site(names, **sections), discovery.surveys, access.ca)
-        with session_of(site) as zookeeper:
-            election = read_election(zookeeper, path)
-        discovery.announce((_host(master.address) for master in election.masters), "mesos_master")
-        discovery.announce((_host(instance.address) for instance in members_of(site)), "marathon")
-        if election.leader:
-            protection = Protection.of_mesos(site)
-            with MesosMaster(protection.url(election.leader.address), protection=protection) as leader:
-                slaves = leader.state()["slaves"]
-            discovery.announce((_host(address_of(slave["pid"])) for slave in slaves), "mesos_slave")
+        site = protected(access.site(list(filter(_is_address, names)), **sections), discovery.surveys, access.ca)
+        for role, entries in _lists(site, path):
+            discovery.announce(_placed(discovery, role, _resolved(discovery, access, entries)), role)
     except SecretError:
         raise
     except RunbookError as error:
         discovery.problems[error.message] = None
 
 
+def _lists(site: Site, path: str) -> Iterator[tuple[Role, list[tuple[str, str]]]]:
+    """Yield the address and the name of each daemon, by role. Raises RunbookError at the first list that is unknown."""
+    with session_of(site) as zookeeper:
+        election = read_election(zookeeper, path)
+    yield "mesos_master", [(without_port(master.address), without_port(master.name)) for master in election.masters]
+    instances = [without_port(instance.address) for instance in members_of(site)]
+    yield "marathon", [(name, name) for name in instances]
+    if election.leader is None:
+        raise RunbookError(f"the slaves could not be listed: no master is elected at {path}")
+    if is_relative(without_port(election.leader.address)) and not is_relative(site.hosts[0].address):
+        raise RunbookError(f"the slaves could not be listed: the leading master listens on {election.leader.address}")
+    protection = Protection.of_mesos(site)
+    with MesosMaster(protection.url(election.leader.address), protection=protection) as leader:
+        slaves = leader.state()["slaves"]
+    yield "mesos_slave", [(without_port(address_of(slave["pid"])), slave["hostname"]) for slave in slaves]
+
+
+def _placed(discovery: Discovery, role: Role, entries: Iterable[tuple[str, str]]) -> Iterator[str]:
+    """Yield an address that identifies the host of each entry, and note the entries that have none."""
+    bridges = {address for host in discovery.surveys for address in host.machine.bridges}
+    for address, name in entries:
+        usable = [normal(text) for text in (address, name) if not is_relative(text) and text not in bridges]
+        if usable:
+            discovery.name(usable[0], name)
+            yield usable[0]
+        else:
+            discovery.unplaced[role, address] = None
+
+
+def _resolved(discovery: Discovery, access: Access, entries: Sequence[tuple[str, str]]) -> list[tuple[str, str]]:
+    """Return the entries with each name of an unknown host replaced by its address on a host of the cluster."""
+    unknown = [address for address, _ in entries if not is_numeric(address) and not discovery.host(address)]
+    if not unknown:
+        return list(entries)
+    with Hosts.of(access.site([discovery.surveys[0].login])) as hosts:
+        answers = machines(hosts, unknown).values()
+    ips = {name: ip for machine in answers for name in unknown for ip in machine.resolve(name)[:1]}
+    return [(ips.get(address, address), name) for address, name in entries]
+
+
 def marathon_path(surveys: Iterable[HostSurvey]) -> str:
     """Return the path of Marathon's state in ZooKeeper, from the first host that sets it."""
-    urls = (zookeeper_url(host.daemon("marathon").flag("zk") or "") for host in surveys)
+    daemons = [host.daemon("marathon") for host in surveys]
+    running = [daemon for daemon in daemons if daemon.running]
+    urls = (zookeeper_url(daemon.flag("zk") or "") for daemon in running or daemons)
     return next((url[1] for url in urls if url), DEFAULT_PATH)
 
 
@@ -205,5 +389,8 @@ def _absolute(path: Path | None) -> str | None:
     return str(path.expanduser().absolute()) if path else None
 
 
-def _host(address: str) -> str:
-    return address.rpartition(":")[0]
+def _is_address(text: str) -> bool:
+    try:
+        return _ADDRESS.validate_python(text) == text
+    except ValidationError:
+        return False

@@ -12,8 +12,7 @@ from pydantic import BaseModel
 from runbook.findings import Finding
 from runbook.operations.adopt import containers
 from runbook.operations.adopt.discovery import Discovery, members, unique_names
-from runbook.operations.adopt.survey import HostSurvey
-from runbook.services.mesos.flags import MASTER, SLAVE
+from runbook.operations.adopt.survey import UNITS, HostSurvey
 from runbook.site import ROLES, Role
 from runbook.site.schema import SiteParameters
 
@@ -79,17 +78,15 @@ class Draft:
 
 
 def cluster_hosts(discovery: Discovery) -> list[ClusterHost]:
-    """Return the hosts with a role: first the members of ZooKeeper in the order of /etc/mesos/zk, then the others.
+    """Return the hosts with a role: first the members of ZooKeeper in the order of their URL, then the others.
 
     A host that did not answer has the roles that others report for it.
     """
-    order = list(dict.fromkeys((*members(discovery.surveys), *discovery.announced)))
     placed: dict[str, HostSurvey | None] = {}
-    for address in order:
+    for address in (*members(discovery.surveys), *discovery.announced):
         survey = discovery.host(address)
-        if survey is None or survey not in placed.values():
-            placed[address] = survey
-    placed |= {survey.login: survey for survey in discovery.surveys if survey not in placed.values()}
+        placed[discovery.address(survey) if survey else address] = survey
+    placed |= {discovery.address(survey): survey for survey in discovery.surveys}
     names = unique_names(survey.hostname.partition(".")[0] if survey else address for address, survey in placed.items())
     hosts = (
         ClusterHost(name, address, tuple(_roles(discovery, address, survey)), survey)
@@ -103,16 +100,16 @@ def _roles(discovery: Discovery, address: str, survey: HostSurvey | None) -> Ite
         announced = discovery.announced.get(address, set())
         yield from (role for role in ROLES if role in announced or (role == "docker" and "mesos_slave" in announced))
         return
+    listed = discovery.listed_roles(survey)
+    # A ZooKeeper that runs alone beside the ensemble is no member: with the role, a rollout would make it one.
+    is_member = survey.runs("zookeeper") and len(survey.servers) > 1
     runs: dict[Role, bool] = {
-        "zookeeper": bool(survey.member.pid) or any(map(survey.has, members(discovery.surveys))),
-        "mesos_master": survey.daemon(MASTER).running,
-        "mesos_slave": survey.daemon(SLAVE).running,
-        "marathon": survey.daemon("marathon").running,
-        "docker": survey.daemon("docker").running,
+        **{role: survey.runs(role) for role in UNITS},
+        "zookeeper": is_member,
         "registry": containers.registry(survey) is not None,
         "registry_web": containers.web_ui(survey) is not None,
     }
-    yield from (role for role in ROLES if runs[role])
+    yield from (role for role in ROLES if runs[role] or role in listed)
 
 
 def needs_allow_even(members: int) -> bool:

@@ -21,7 +21,7 @@ def zookeeper(draft: Draft) -> Section:
     asked = draft.having("zookeeper")
     configs = {host: survey.member.config for host, survey in asked.items()}
     lines = {key: line for config in configs.values() for key, line in config.servers.items()}
-    servers = {int(key.partition(".")[2]): server for key, line in lines.items() if (server := ServerLine.parse(line))}
+    servers = {number: server for survey in asked.values() for number, server in survey.servers.items()}
     voters = _members(draft, servers)
     ports = [server.addresses[0][1:] for server in servers.values()]
     quorum_port, election_port = ports[0] if ports else (None, None)
@@ -71,7 +71,7 @@ def _members(draft: Draft, servers: Mapping[int, ServerLine]) -> int:
     """Set `myid` and `observer` of the hosts. Return the number of voting members."""
     voters, ensemble = 0, [host for host in draft.hosts if "zookeeper" in host.roles]
     for position, host in enumerate(ensemble, start=1):
-        number = next((number for number, server in servers.items() if _is_at(server, host)), None)
+        number = _listed_id(host, draft.having("zookeeper").values())
         if number is None and host.survey:  # a single member has no lines `server.N`
             number = int(host.survey.facts.get("myid") or position)
         server = servers.get(number or 0)
@@ -84,9 +84,14 @@ def _members(draft: Draft, servers: Mapping[int, ServerLine]) -> int:
     return voters
 
 
-def _is_at(server: ServerLine, host: ClusterHost) -> bool:
-    addresses = [address for address, _, _ in server.addresses]
-    return host.address in addresses or (host.survey is not None and any(map(host.survey.has, addresses)))
+def _listed_id(host: ClusterHost, members: Iterable[HostSurvey]) -> int | None:
+    """Return the id that zoo.cfg has for a host. Each line means what it means on the member that has it."""
+    own = {host.address, host.survey.login, *host.survey.machine.spellings} if host.survey else {host.address}
+    for member in members:
+        for number, server in member.servers.items():
+            if any(own.intersection(member.meanings(address)) for address, _, _ in server.addresses):
+                return number
+    return None
 
 
 def _paths(survey: HostSurvey) -> dict[str, str]:
@@ -95,7 +100,7 @@ def _paths(survey: HostSurvey) -> dict[str, str]:
     homes = values(survey.output, "home")
     log_dir = re.search(r"-Dzookeeper\.log\.dir=(\S+)", member.command)
     paths = {
-        "home": next((home for home in homes if home in member.command), "".join(homes[:1])),
+        "home": next((home for home in homes if f"{home}/" in member.command), "".join(homes[:1])),
         "conf_dir": posixpath.dirname(output.get("conf", "")),
         "data_dir": member.config.values.get("dataDir", ""),
         "log_dir": log_dir[1] if log_dir else "",

@@ -22,7 +22,8 @@ def mesos(draft: Draft) -> Section:
     """Return the section for masters and slaves. Resources that differ between slaves are set per host."""
     masters, slaves = draft.having("mesos_master"), draft.having("mesos_slave")
     versions = {host: survey.packages.get("mesos") for host, survey in (masters | slaves).items()}
-    paths = {host: survey.ensemble[1] for host, survey in draft.having().items() if survey.ensemble}
+    users = (masters | slaves | draft.having("marathon")) or draft.having()
+    paths = {host: survey.ensemble[1] for host, survey in users.items() if survey.ensemble}
     version = draft.common("mesos.version", versions)
     packaging = draft.common("mesos.packaging", {host: survey.packaging for host, survey in (masters | slaves).items()})
     implied = (

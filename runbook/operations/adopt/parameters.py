@@ -19,12 +19,14 @@ from runbook.operations.adopt.draft import Draft, Location, Section, cluster_hos
 from runbook.operations.adopt.ensemble import zookeeper
 from runbook.operations.adopt.mesos import mesos
 from runbook.operations.adopt.protection import recognised
+from runbook.operations.adopt.reconciling import mismatches
 from runbook.operations.adopt.survey import HostSurvey
 from runbook.secrets import located_references
 from runbook.services.common.versions import version_numbers
-from runbook.services.marathon.apps import App
+from runbook.services.marathon.apps import App, hosts_of
 from runbook.services.marathon.steps import PORT
 from runbook.services.mesos.flags import runs_docker
+from runbook.services.versions.docker_package import installed_docker
 from runbook.site import ROLES
 from runbook.site.ports import PortRanges
 from runbook.site.schema import SiteParameters
@@ -33,6 +35,7 @@ from runbook.site.schema import SiteParameters
 def parameters(discovery: Discovery, access: Access, name: str, running: Sequence[App]) -> Draft:
     """Return the parameters of the cluster `name`. `running`: the apps as Marathon returned them."""
     draft = Draft(cluster_hosts(discovery))
+    draft.findings += mismatches(discovery, draft.hosts)
     hosts = [{"name": host.name, "address": host.address, "roles": list(host.roles)} for host in draft.hosts]
     draft.data = {"name": name, "ssh": access.parameters, "hosts": hosts}
     draft.data["zookeeper"] = zookeeper(draft)
@@ -43,7 +46,7 @@ def parameters(discovery: Discovery, access: Access, name: str, running: Sequenc
         draft.data[section] |= {name: value if isinstance(value, int) else str(value) for name, value in values.items()}
     draft.data["docker"] = _docker(draft)
     images = _containers(draft)
-    adopted = apps.adopted(running, {host.address: host.name for host in draft.hosts if "mesos_slave" in host.roles})
+    adopted = apps.adopted(running, _slaves(discovery, draft, running))
     draft.data |= {"mysql": adopted.mysql, "apps": adopted.apps}
     draft.findings += adopted.findings
     draft.data["images"] = _images(draft, images | adopted.images)
@@ -62,6 +65,15 @@ def parameters(discovery: Discovery, access: Access, name: str, running: Sequenc
         draft.data["mysql"] = draft.data.get("mysql", {}) | passwords
     _note_secrets(draft)
     return draft
+
+
+def _slaves(discovery: Discovery, draft: Draft, running: Sequence[App]) -> dict[str, str]:
+    """Return the names of the slaves by their addresses, and by the spellings that the apps use."""
+    slaves = {host.address: host.name for host in draft.hosts if "mesos_slave" in host.roles}
+    for spelling in {spelling for app in running for spelling in hosts_of(app)}:
+        if (host := discovery.host(spelling)) and (name := slaves.get(discovery.address(host))):
+            slaves[spelling] = name
+    return slaves
 
 
 def _note_secrets(draft: Draft) -> None:
@@ -131,8 +143,7 @@ def _artifact(draft: Draft, hosts: Mapping[str, HostSurvey], version: str) -> Se
 def _docker(draft: Draft) -> Section:
     """Return the section `docker`, with the installed version: a later one would restart Docker."""
     installed = {
-        host: next((pair for pair in survey.packages.items() if pair[0].startswith("docker")), (None, None))
-        for host, survey in draft.having("docker").items()
+        host: installed_docker(survey.output) or (None, None) for host, survey in draft.having("docker").items()
     }
     return {
         "package": draft.common("docker.package", {host: package for host, (package, _) in installed.items()}),
@@ -155,6 +166,8 @@ def _docker_for_slaves(draft: Draft) -> None:
 def _containers(draft: Draft) -> dict[str, str]:
     """Add the registry and its web UI. Return the tags of their images."""
     images = {}
+    for host, survey in draft.having("registry").items():
+        draft.findings += containers.findings(host, survey)
     for role, read in (("registry", containers.registry), ("registry_web", containers.web_ui)):
         for survey in draft.having().values():
             if role not in draft.data and (parameters := read(survey)):

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from runbook.errors import SecretError
-from runbook.operations.adopt.survey import DaemonSurvey, HostSurvey
+from runbook.operations.adopt.survey import DaemonSurvey, HostSurvey, with_url
 from runbook.secrets import SecretReference
 from runbook.services.common.protection import without_digest
 from runbook.services.marathon import steps as marathon
@@ -37,7 +37,7 @@ def recognised(surveys: Sequence[HostSurvey], ca: Path | None) -> dict[str, dict
     switches = (_setting(daemon, name) for daemon in daemons for name in mesos.PROTECTING)
     sections: dict[str, dict[str, Any]] = {
         "mesos": {
-            "zk_digest": _has_digest(survey.facts.get("zk") for survey in surveys) and _reference("MESOS_ZK_DIGEST"),
+            "zk_digest": _has_digest(survey.url for survey in with_url(surveys)) and _reference("MESOS_ZK_DIGEST"),
             "credentials": any(value in ("", "true") for value in switches) and _reference("MESOS_CREDENTIALS"),
             "https": https,
             "ca": https and ca,

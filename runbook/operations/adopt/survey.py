@@ -7,39 +7,52 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Any
 
+from runbook.concurrency import run_concurrently
+from runbook.errors import StepFailed
 from runbook.remote.hosts import Hosts
 from runbook.remote.probes import COMMAND_OF, HOST_PROCESSES, INSPECT_EACH, values
 from runbook.remote.shell import Facts, decoded, facts
 from runbook.remote.step import state_path
 from runbook.services.common.daemon import ConfiguredDaemon, PackagedDaemon
 from runbook.services.common.flags import Flags
+from runbook.services.common.machines import Machine, is_numeric, machine_probe, normal
 from runbook.services.docker import steps as docker
 from runbook.services.marathon import steps as marathon
 from runbook.services.mesos import steps as mesos
 from runbook.services.mesos.flags import MASTER, SLAVE
+from runbook.services.registry.location import CONFIGS
 from runbook.services.registry.steps import FILES
-from runbook.services.zookeeper.config import PROCESS, SETTING
+from runbook.services.versions.docker_package import docker_probe
+from runbook.services.zookeeper.config import PROCESS, SETTING, ServerLine
 from runbook.services.zookeeper.process import OWN_UNIT, UNIT
 from runbook.services.zookeeper.steps import RunningMember
-from runbook.site import Site
+from runbook.site import HostParameters, Role, Site
 from runbook.steps.images import ASK_DOCKER
 
-PACKAGES = ("mesos", "marathon", "docker-engine", "docker-ce", "docker", "docker-io")
-"""The packages whose versions are read. For Docker, the first installed package is used."""
+PACKAGES = ("mesos", "marathon")
+"""The packages whose versions are read, besides that of Docker."""
+UNITS: Mapping[Role, str] = {
+    "mesos_master": MASTER,
+    "mesos_slave": SLAVE,
+    "marathon": marathon.PROGRAM,
+    "docker": docker.UNIT,
+}
+"""The key of each role's daemon in `HostSurvey.daemons`."""
+_LEADER_FLAGS = {MASTER: "zk", SLAVE: "master", marathon.PROGRAM: "master"}
 
 # The probe of the host itself.
 HOST = (
     COMMAND_OF
     + HOST_PROCESSES
     + SETTING
+    + machine_probe()
+    + docker_probe()
     + f"""
-echo "hostname=$(uname -n)"
-ip -o -4 addr 2>/dev/null | awk '{{ sub("/.*", "", $4); print "address=" $4 }}'
 for p in {" ".join(PACKAGES)}; do
   v=$(rpm -q --qf '%{{VERSION}}-%{{RELEASE}}' "$p" 2>/dev/null) && echo "package=$p $v"
 done
@@ -62,6 +75,11 @@ if [ -n "$pid" ]; then
   echo "pid=$pid"; echo "command=$(command_of "$pid")"
   getent passwd "$(awk '$1 == "Uid:" {{ print $3 }}' "/proc/$pid/status")" | sed 's/:.*//; s/^/zookeeper_user=/'
   cfg=$(command_of "$pid" | sed 's/.* //')
+  case $cfg in (/*) ;; (*) cfg=/proc/$pid/cwd/$cfg;; esac
+  command_of "$pid" | tr ' :' '\\n\\n' | sed -rn 's,(/bin/[.][.])?(/lib)?/[^/]*(jar|[*])$,,p' |
+    sort -u | while read -r d; do
+    [ ! -x "$d/bin/zkServer.sh" ] || echo "home=$d"
+  done
 fi
 if [ -r "$cfg" ]; then
   conf=$(cd -P "${{cfg%/*}}" && pwd)  # zkServer.sh names it through a link in its home
@@ -84,6 +102,7 @@ CONTAINERS = (
     + f"""
 ids=$(timeout 30 docker ps --no-trunc --format '{{{{.ID}}}} {{{{.Names}}}}' | sed '/ mesos-/d; s/ .*//')
 inspect_each 'container={{{{json .}}}}' $ids
+{CONFIGS}
 cut -d : -f 1 {FILES}/htpasswd 2>/dev/null | head -n 1 | sed 's/^/registry_user=/'
 :
 """
@@ -103,23 +122,26 @@ class DaemonSurvey:
         """Parse a daemon's state, as printed by `step.probe()`."""
         flags = Flags.read(step.flags, state) if isinstance(step, ConfiguredDaemon) else None
         drop_ins = tuple(path.rpartition("/")[2] for _, path in step.foreign_drop_ins(state))
-        return cls(facts(state).get("ActiveState") in ("active", "activating", "reloading"), flags, drop_ins)
+        is_active = facts(state).get("ActiveState") in ("active", "activating", "reloading")
+        return cls(is_active or bool(flags and flags.launch.process), flags, drop_ins)
 
     def flag(self, name: str) -> str | None:
-        """Return the value of a flag in the daemon's files, its process, or its variables; None if it is not set."""
-        if self.flags is None:
-            return None
-        if name in self.flags.configured:
-            return self.flags.configured[name].value
-        word = (self.flags.running or {}).get(name)
-        if word is not None:
-            return word.partition("=")[2]
-        return self.variable(f"{self.flags.source.prefix}{name.upper()}")
+        """Return the effective value of a flag, or None. Raises StepFailed if that of a running daemon is unknown."""
+        try:
+            return self.flags.value(name) if self.flags else None
+        except StepFailed:
+            if self.running:
+                raise
+            return None  # most hosts have the files of daemons that they never run
 
     def variable(self, name: str) -> str | None:
-        """Return the value of a variable in the daemon's files; None if it is not set."""
-        variables = self.flags.variables if self.flags else ()
-        return next((variable.value for variable in reversed(variables) if variable.name == name), None)
+        """Return the value of a variable of the process or, if none runs, of its next start; None if it is not set."""
+        if self.flags is None:
+            return None
+        if process := self.flags.launch.process:
+            return process.environment.get(name)
+        variable = self.flags.upcoming_variables.get(name)
+        return variable.value if variable else None
 
     @property
     def foreign(self) -> tuple[str, ...]:
@@ -160,10 +182,62 @@ class HostSurvey:
         """Return a daemon by the name of its unit."""
         return self.daemons.get(name, DaemonSurvey())
 
+    @cached_property
+    def machine(self) -> Machine:
+        """The host's identity and addresses, and what the `names` mean on it."""
+        return Machine.read(self.output)
+
     def has(self, address: str) -> bool:
-        """Return whether an address or name is this host's."""
-        names = {self.login, self.hostname.lower(), self.hostname.lower().partition(".")[0]}
-        return address.lower() in names or address in values(self.output, "address")
+        """Return whether an address or name that was read on this host means the host itself."""
+        return self.machine.is_meant_by(address) or self.login in (self.machine.resolve(address) or (address,))
+
+    def meanings(self, address: str) -> tuple[str, ...]:
+        """Return what an address or name that was read on this host stands for, in a form that holds elsewhere."""
+        if self.has(address):
+            return (self.machine.interface(address) or self.login,)
+        return self.machine.resolve(address) or (normal(address),)
+
+    def runs(self, role: Role) -> bool:
+        """Return whether the daemon of a role runs. The roles that are containers have none."""
+        return bool(self.member.pid) if role == "zookeeper" else self.daemon(UNITS.get(role, "")).running
+
+    @cached_property
+    def servers(self) -> Mapping[int, ServerLine]:
+        """The members in the host's zoo.cfg, by id."""
+        lines = self.member.config.servers.items()
+        return {int(key.partition(".")[2]): server for key, line in lines if (server := ServerLine.parse(line))}
+
+    @cached_property
+    def leader_flags(self) -> tuple[str, ...]:
+        """Where each running daemon looks for the leading master, the master first: a URL or `host:port`."""
+        flags = (self.daemon(unit).flag(name) for unit, name in _LEADER_FLAGS.items() if self.daemon(unit).running)
+        return tuple(filter(None, flags))
+
+    @property
+    def clients_of(self) -> list[str]:
+        """The hosts in the ZooKeeper URLs of the running daemons."""
+        urls = filter(None, map(zookeeper_url, self.leader_flags))
+        return list(dict.fromkeys(without_port(member) for members, _ in urls for member in members))
+
+    @property
+    def fixed_masters(self) -> list[str]:
+        """The masters that daemons name directly, and not through ZooKeeper."""
+        return [without_port(flag) for flag in self.leader_flags if re.fullmatch(r"[\w.-]+:\d+", flag)]
+
+    @property
+    def advertised(self) -> list[str]:
+        """What the running daemons call this host. The slave is first: it cannot change its name and keep its tasks."""
+        daemons = (self.daemon(unit) for unit in (SLAVE, MASTER, marathon.PROGRAM))
+        flags = (daemon.flag(name) for daemon in daemons if daemon.running for name in ("hostname", "ip"))
+        return [normal(flag) for flag in flags if flag]
+
+    @property
+    def names(self) -> list[str]:
+        """The names of hosts in this host's settings."""
+        addresses = [self.login, *self.advertised, *self.clients_of, *self.fixed_masters]
+        addresses += (server.addresses[0][0] for server in self.servers.values())
+        addresses += map(without_port, self.ensemble[0] if self.ensemble else ())
+        return [address for address in addresses if not is_numeric(address)]
 
     @cached_property
     def packages(self) -> Mapping[str, str]:
@@ -189,10 +263,29 @@ class HostSurvey:
         """The running containers, except Mesos tasks, as `docker inspect` shows them."""
         return tuple(map(json.loads, values(self.docker_output, "container")))
 
+    @cached_property
+    def url(self) -> str:
+        """Where the daemons look for the leading master. Their next start and /etc/mesos/zk count only if none runs."""
+        if any(self.daemon(unit).running for unit in _LEADER_FLAGS):
+            return next(filter(zookeeper_url, self.leader_flags), "")
+        upcoming = (self.daemon(unit).flag(name) or "" for unit, name in _LEADER_FLAGS.items())
+        return next(filter(zookeeper_url, upcoming), self.facts.get("zk", ""))
+
     @property
     def ensemble(self) -> tuple[tuple[str, ...], str] | None:
-        """The members (`host:port`) and the path in /etc/mesos/zk; None if there is no such URL."""
-        return zookeeper_url(self.facts.get("zk", ""))
+        """The members (`host:port`) and the path in `url`; None if there is no such URL."""
+        return zookeeper_url(self.url)
+
+
+def without_port(address: str) -> str:
+    """Return the host of `host:port`."""
+    return address.rpartition(":")[0] or address
+
+
+def with_url(surveys: Iterable[HostSurvey]) -> list[HostSurvey]:
+    """Return the hosts whose URL of ZooKeeper counts. A URL that no daemon uses may be stale, so it comes last."""
+    hosts = [host for host in surveys if host.ensemble]
+    return [host for host in hosts if host.leader_flags] or hosts
 
 
 def _pair(line: str) -> tuple[str, str]:
@@ -210,19 +303,37 @@ def zookeeper_url(text: str) -> tuple[tuple[str, ...], str] | None:
 
 def survey(hosts: Hosts) -> dict[str, HostSurvey | str]:
     """Return the survey of each host by its address, or the reason why there is none. `hosts.site` is preliminary."""
-    surveys: dict[str, HostSurvey | str] = {}
     reports = hosts.run(HOST)
     daemons = _daemons(hosts, {host: HostSurvey(host, output.stdout) for host, output in reports.items() if output.ok})
     containers = hosts.run(CONTAINERS)
-    for host in hosts:
+
+    def completed(host: HostParameters) -> HostSurvey | str:
         output = reports[host.name]
-        if output.ok:
-            surveys[host.address] = HostSurvey(
-                host.address, output.stdout, daemons[host.name], containers[host.name].stdout
-            )
-        else:
-            surveys[host.address] = str(output.error or output.failure())
-    return surveys
+        if not output.ok:
+            return str(output.error or output.failure())
+        if error := containers[host.name].error:
+            return str(error)
+        for unit, daemon in daemons[host.name].items():
+            if daemon.flags and (problem := daemon.flags.launch.problem):
+                return f"could not determine the settings of {unit}: {problem}"
+        report = HostSurvey(host.address, output.stdout, daemons[host.name], containers[host.name].stdout)
+        return _with_names(report, replace(hosts, members=(host,)))
+
+    return dict(zip((host.address for host in hosts), run_concurrently(completed, hosts), strict=True))
+
+
+def _with_names(report: HostSurvey, host: Hosts) -> HostSurvey | str:
+    """Return a survey with the names in its settings resolved on its host, or the reason why that failed."""
+    if not report.names:
+        return report
+    (output,) = host.run(machine_probe(report.names)).values()
+    return replace(report, output=f"{report.output}\n{output.stdout}") if output.ok else output.failure()
+
+
+def machines(hosts: Hosts, names: Iterable[str] = ()) -> dict[str, Machine]:
+    """Return the machine that answers at each address, with `names` resolved on it. Silent ones are left out."""
+    outputs = hosts.run(machine_probe(names))
+    return {host.address: Machine.read(outputs[host.name].stdout) for host in hosts if outputs[host.name].ok}
 
 
 def _daemons(hosts: Hosts, reports: Mapping[str, HostSurvey]) -> dict[str, dict[str, DaemonSurvey]]:

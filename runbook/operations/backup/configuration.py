@@ -19,6 +19,7 @@ from runbook.errors import ApplyFailed, BackupError, HostUnreachable
 from runbook.operations.backup.archives import ARCHIVE_ERRORS, checked, members
 from runbook.operations.backup.identity import HostIdentity
 from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
+from runbook.operations.backup.start_files import start_files
 from runbook.remote.diff import before_after, compare_values, unified_diff
 from runbook.remote.gate_request import GateRequest
 from runbook.remote.results import BAD, ApplyResult
@@ -56,7 +57,7 @@ tar -cf - --hard-dereference {excluded} -T /dev/null "$@"
 
 
 def known_paths(site: Site) -> tuple[str, ...]:
-    """Return the files and directories that are saved. A restore writes nowhere else."""
+    """Return the files and directories that are always saved. A restore writes nowhere else."""
     return (
         *(f"{directory}/{name}" for directory in ("/etc", "/etc/default") for name in (*_MESOS, "marathon")),
         *(f"/etc/systemd/system/{unit}.service{suffix}" for unit in _UNITS for suffix in ("", ".d")),
@@ -66,9 +67,14 @@ def known_paths(site: Site) -> tuple[str, ...]:
     )
 
 
-def archive_script(site: Site) -> str:
-    """Return the sh text that prints the archive. It follows one link: Hadoop's distribution makes conf_dir one."""
-    paths = (f"{path}/." if path == site.zookeeper.conf_dir else path for path in known_paths(site))
+def archive_script(site: Site, more: Iterable[str] = ()) -> str:
+    """Return the sh text that prints the archive of the known paths, and of `more`.
+
+    It follows one link: Hadoop's distribution makes conf_dir one.
+    """
+    known = known_paths(site)
+    paths = [f"{path}/." if path == site.zookeeper.conf_dir else path for path in known]
+    paths += (path for path in more if not _is_below(PurePosixPath(path), known))
     excluded = " ".join(f"--exclude={quote(path.lstrip('/'))}" for path in _START_BLOCKS)
     return _ARCHIVE.format(excluded=excluded, paths=" ".join(quote(path.lstrip("/")) for path in paths))
 
@@ -111,12 +117,19 @@ class ConfigurationPart(RestorablePart):
         return self._save(writer, list(self.hosts.only(*plan.steps)))
 
     def _save(self, writer: BackupWriter, hosts: Sequence[HostParameters]) -> dict[str, Any]:
+        unknown: list[str] = []
+
         def save_host(host: HostParameters) -> None:
-            writer.add(_entry(host), checked(self._archive(host), f"the configuration of {host.name}"))
+            files = start_files(self.hosts, host)
+            writer.add(_entry(host), checked(self._archive(host, files.paths), f"the configuration of {host.name}"))
+            unknown.extend(f"{daemon} on {host.name}" for daemon in files.unknown)
 
         lacks = _failures(save_host, hosts)
         names = [host.name for host in hosts if _item(host.name) not in lacks]
-        summary = {"text": _described(len(names), lacks), "hosts": names, "holds": sorted(map(_item, names))}
+        text = _described(len(names), lacks)
+        if unknown:
+            text += f"; could not determine the start files of {first(sorted(unknown), 5)}"
+        summary = {"text": text, "hosts": names, "holds": sorted(map(_item, names))}
         return {**summary, "lacks": lacks} if lacks else summary
 
     def needs(self, backup: Backup) -> list[str]:
@@ -166,7 +179,7 @@ class ConfigurationPart(RestorablePart):
             present = current.get(path)
             if wanted == present or str(path) in _START_BLOCKS:
                 continue
-            if not any(path.is_relative_to(root) for root in known):
+            if not _is_below(path, known):
                 objection: str | None = "not a path of this site's configuration"
             elif wanted.kind not in ("file", "directory"):
                 objection = f"it was a {wanted.kind}"
@@ -181,7 +194,8 @@ class ConfigurationPart(RestorablePart):
             elif wanted != present:
                 steps.append(_step(path, wanted, present))
                 differences.append(_difference(host, path, wanted, present))
-        if kept := [str(path) for path in sorted(current.keys() - saved) if current[path].kind != "directory"]:
+        added = (path for path in sorted(current.keys() - saved) if _is_below(path, known))
+        if kept := [str(path) for path in added if current[path].kind != "directory"]:
             notes.append(f"files that are not in the backup are kept: {first(kept, 20)}")
         return ConfigurationPlan(tuple(differences), (), tuple(notes), {host.name: steps})
 
@@ -197,11 +211,15 @@ class ConfigurationPart(RestorablePart):
             raise BackupError(_lacking(backup, lacking[0]), "use another backup")
         return [host for host in self._selected() if host not in lacking]
 
-    def _archive(self, host: HostParameters) -> Iterator[bytes]:
-        return read_stream(self.hosts.session(host.name), archive_script(self.site), "read the configuration")
+    def _archive(self, host: HostParameters, more: Iterable[str]) -> Iterator[bytes]:
+        return read_stream(self.hosts.session(host.name), archive_script(self.site, more), "read the configuration")
 
     def _current(self, host: HostParameters) -> Files:
-        return _files(self._archive(host), f"the configuration of {host.name}")
+        return _files(self._archive(host, start_files(self.hosts, host).paths), f"the configuration of {host.name}")
+
+
+def _is_below(path: PurePosixPath, roots: Iterable[str]) -> bool:
+    return any(path.is_relative_to(root) for root in roots)
 
 
 def _entry(host: HostParameters) -> str:

@@ -1,0 +1,72 @@
+"""Where the hosts that `adopt` read differ from what the cluster itself lists."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from runbook.findings import Finding, Severity
+from runbook.operations.adopt.discovery import Discovery
+from runbook.operations.adopt.draft import ClusterHost
+from runbook.operations.adopt.survey import UNITS, HostSurvey
+from runbook.services.mesos.flags import MASTER
+from runbook.site import Role
+
+_LISTS: dict[Role, str] = {
+    "zookeeper": "the members of ZooKeeper",
+    "mesos_master": "the masters in ZooKeeper",
+    "mesos_slave": "the slaves of the leading master",
+    "marathon": "the instances of Marathon in ZooKeeper",
+}
+_DIFFERS = "the host differs from the cluster's list"
+
+
+def mismatches(discovery: Discovery, hosts: Sequence[ClusterHost]) -> Iterator[Finding]:
+    """Yield each difference between the `hosts` and the lists of members, masters, slaves and instances."""
+    masters = sum("mesos_master" in host.roles for host in hosts)
+    for host in hosts:
+        if host.survey:
+            yield from _roles(discovery, host, host.survey)
+            yield from _address(host, host.survey)
+            yield from _quorum(host, host.survey, masters)
+            yield from _urls(discovery, host, host.survey)
+    for role, address in discovery.unplaced:
+        evidence = f"{_LISTS[role]} include {address}, which does not identify a host"
+        hint = "give that daemon the address of its host, or name the host on the command line of `adopt`"
+        yield Finding("", "a host may be missing", evidence, hint)
+
+
+def _roles(discovery: Discovery, host: ClusterHost, survey: HostSurvey) -> Iterator[Finding]:
+    listed = discovery.listed_roles(survey)
+    for role, title in _LISTS.items():
+        if role in listed and not survey.runs(role):
+            evidence = f"it is among {title}, but no such daemon was found running on it"
+            yield Finding(host.name, _DIFFERS, evidence, f"start the daemon, or remove the host's role {role}")
+        elif role in discovery.asked and role not in listed and survey.runs(role):
+            evidence = f"it runs {UNITS.get(role, role)}, but is not among {title}"
+            hint = f"see the daemon's log; give the host the role {role} only if the daemon belongs to this cluster"
+            yield Finding(host.name, _DIFFERS, evidence, hint)
+
+
+def _address(host: ClusterHost, survey: HostSurvey) -> Iterator[Finding]:
+    own = survey.machine.interface(host.address)
+    for unit, daemon in survey.daemons.items():
+        if own and daemon.running and (ip := daemon.flag("ip")) in survey.machine.addresses and ip != own:
+            evidence = f"{unit} listens on {ip}, but the host's address is {host.address}"
+            hint = f"make SSH to {ip} work (route, known_hosts), and use that address: a rollout would move the daemon"
+            yield Finding(host.name, "a daemon uses another interface", evidence, hint)
+
+
+def _quorum(host: ClusterHost, survey: HostSurvey, masters: int) -> Iterator[Finding]:
+    quorum, majority = survey.daemon(MASTER).flag("quorum"), masters // 2 + 1
+    if survey.runs("mesos_master") and quorum not in (None, str(majority)):
+        evidence = f"its quorum is {quorum}, and the majority of the masters found is {majority} of {masters}"
+        hint = "if a master is stopped, add its host and role before a rollout, which would change the quorum"
+        yield Finding(host.name, "the quorum does not fit the masters", evidence, hint)
+
+
+def _urls(discovery: Discovery, host: ClusterHost, survey: HostSurvey) -> Iterator[Finding]:
+    for name in survey.clients_of:
+        if not any(map(discovery.is_member, survey.meanings(name))):
+            evidence = f"its URL of ZooKeeper has {name}, which is not among {_LISTS['zookeeper']}"
+            hint = "check whether that is a proxy or a former member: a rollout writes the members into the URL"
+            yield Finding(host.name, _DIFFERS, evidence, hint, Severity.WARNING)

@@ -1,0 +1,44 @@
+"""The units, wrappers and files of variables from which the daemons of a host start, whichever tool wrote them."""
+
+from __future__ import annotations
+
+import posixpath
+from dataclasses import dataclass
+
+from runbook.errors import HostUnreachable
+from runbook.remote.hosts import Hosts
+from runbook.services.docker import restart as docker
+from runbook.services.marathon import steps as marathon
+from runbook.services.mesos.flags import MASTER, SLAVE, flag_source
+from runbook.services.zookeeper import restart as zookeeper
+from runbook.site import HostParameters
+
+_END = "end-of-launch"
+
+
+@dataclass(frozen=True)
+class StartFiles:
+    """`unknown`: the daemons that could not be read."""
+
+    paths: tuple[str, ...] = ()
+    unknown: tuple[str, ...] = ()
+
+
+def start_files(hosts: Hosts, host: HostParameters) -> StartFiles:
+    """Read the start files of the daemons of a host's roles. Raises HostUnreachable."""
+    of_roles = {
+        "zookeeper": zookeeper.QUERY,
+        "mesos_master": flag_source(MASTER, hosts.site).query,
+        "mesos_slave": flag_source(SLAVE, hosts.site).query,
+        "marathon": marathon.flag_source(hosts.site).query,
+        "docker": docker.QUERY,
+    }
+    queries = [query for role, query in of_roles.items() if role in host.roles]
+    output = hosts.only(host.name).run("".join(f"{query.probe}echo {_END}\n" for query in queries))[host.name]
+    if isinstance(output.error, HostUnreachable):
+        raise output.error
+    states = iter(output.stdout.split(f"{_END}\n"))
+    launches = [query.read(next(states, "")) for query in queries]
+    paths = {posixpath.normpath(path) for launch in launches for path in launch.files}
+    unknown = (launch.name for launch in launches if launch.problem)
+    return StartFiles(tuple(sorted(paths)), tuple(unknown))

@@ -1,0 +1,157 @@
+"""`adopt` finds each machine once, however the cluster spells it, and says where the cluster's lists differ."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field, replace
+from typing import Any
+
+import pytest
+from adopted_hosts import STEPS
+from local_host import encoded
+
+from runbook.errors import ServiceError
+from runbook.operations.adopt import discovery
+from runbook.operations.adopt.draft import Draft
+from runbook.operations.adopt.parameters import parameters
+from runbook.operations.adopt.survey import DaemonSurvey, HostSurvey
+from runbook.remote.hosts import Hosts
+from runbook.site import Site
+
+IPS = ["192.0.2.1", "192.0.2.2", "192.0.2.3"]
+ALIASES = ["zk1", "zk2", "zk3"]
+SECOND = ["203.0.113.1", "203.0.113.2", "203.0.113.3"]
+ROLES = ["zookeeper", "mesos_master", "mesos_slave"]
+
+
+def daemon(unit: str, **flags: str) -> DaemonSurvey:
+    """Return a daemon that no file of the package configures."""
+    words = [f"/usr/sbin/{unit}", *(f"--{name}={value}" for name, value in flags.items())]
+    return DaemonSurvey.read(STEPS[unit], "launch=read\n" + "".join(f"runs={word}\n" for word in words))
+
+
+def clone(number: int, members: list[str], url: str = "", itself: str = "") -> HostSurvey:
+    """Return one of three machines with the same keys and id. `itself`: its own line in zoo.cfg."""
+    ip, url = IPS[number], url or f"zk://{','.join(members)}/shop"
+    servers = [itself if itself and other == number else name for other, name in enumerate(members)]
+    config = "".join(f"server.{11 + other}={name}:2888:3888\n" for other, name in enumerate(servers))
+    lines = [f"hostname=node{number + 1}", "machine=0", "bridge=172.17.0.1", "zk=zk://localhost:2181/mesos"]
+    lines += [f"address={own}" for own in ("127.0.0.1", ip, SECOND[number], "172.17.0.1")]
+    lines += [f"resolves={name} {address}" for name, address in zip(ALIASES, IPS, strict=True)]
+    lines += ["resolves=self 127.0.1.1", "pid=7", f"cfg={encoded(config)}"]
+    daemons = {
+        "mesos-master": daemon("mesos-master", zk=url, quorum="2", ip=ip),
+        "mesos-slave": daemon("mesos-slave", master=url, ip=ip, hostname=ALIASES[number], work_dir="/data/slave"),
+    }
+    return HostSurvey(ip, "\n".join(lines), daemons)
+
+
+@dataclass
+class Network:
+    """`reachable`: the machine that SSH reaches at each address. `slaves`: None if the master is silent."""
+
+    reachable: dict[str, HostSurvey] = field(default_factory=dict)
+    masters: list[str] = field(default_factory=IPS.copy)
+    slaves: list[str] | None = field(default_factory=IPS.copy)
+
+    def lay_out(self, members: list[str], at: list[str] = IPS, **options: str) -> None:
+        self.reachable |= {address: clone(number, members, **options) for number, address in enumerate(at)}
+
+    def survey(self, hosts: Hosts) -> dict[str, HostSurvey | str]:
+        surveys = {address: replace(host, login=address) for address, host in self.reachable.items()}
+        return {host.address: surveys.get(host.address, "no route") for host in hosts}
+
+    def machines(self, hosts: Hosts, names: Iterable[str] = ()) -> dict[str, Any]:
+        return {host.address: self.reachable[host.address].machine for host in hosts if host.address in self.reachable}
+
+    def lists(self, site: Site, path: str) -> Iterator[tuple[str, list[tuple[str, str]]]]:
+        assert path == "/shop"
+        yield "mesos_master", [(ip, ip) for ip in self.masters]
+        if self.slaves is None:
+            raise ServiceError("the master is silent")
+        yield "mesos_slave", [(ip, ip) for ip in self.slaves]
+
+
+@pytest.fixture
+def network(monkeypatch: pytest.MonkeyPatch) -> Network:
+    network = Network()
+    monkeypatch.setattr(discovery, "survey", network.survey)
+    monkeypatch.setattr(discovery, "machines", network.machines)
+    monkeypatch.setattr(discovery, "_lists", network.lists)
+    return network
+
+
+def adopted(*addresses: str, apps: Iterable[dict[str, Any]] = ()) -> Draft:
+    found = discovery.discover(addresses, discovery.Access())
+    assert (found.unreachable, found.problems) == ({}, {})
+    return parameters(found, discovery.Access(), "test", list(apps))
+
+
+def problems(draft: Draft) -> list[tuple[str, str]]:
+    return [(finding.subject, finding.evidence) for finding in draft.findings if "other ports" not in finding.cause]
+
+
+@pytest.mark.parametrize("members", [IPS, ALIASES, SECOND])
+@pytest.mark.parametrize("itself", ["", "0.0.0.0", "localhost", "self"])
+@pytest.mark.parametrize("url", ["", "zk://localhost/shop", "zk://172.17.0.1/shop"])
+def test_each_machine_is_listed_once(network: Network, members: list[str], itself: str, url: str) -> None:
+    network.lay_out(members, url=url, itself=itself)
+    draft = adopted(IPS[1])
+    hosts = sorted((host["address"], host["myid"], host["roles"]) for host in draft.data["hosts"])
+    assert hosts == [(ip, 11 + number, ROLES) for number, ip in enumerate(IPS)]
+    assert (draft.data["mesos"]["zk_path"], draft.data["mesos"]["slave"]["work_dir"]) == ("/shop", "/data/slave")
+    assert problems(draft) == []
+
+
+def test_two_interfaces_are_one_host_at_the_address_of_its_slave(network: Network) -> None:
+    network.lay_out(SECOND)
+    network.lay_out(SECOND, at=SECOND)
+    assert [host.address for host in adopted(SECOND[1], IPS[1]).hosts] == IPS
+
+
+def test_a_name_is_used_only_if_it_leads_to_the_same_machine_from_here(network: Network) -> None:
+    network.lay_out(ALIASES)
+    network.reachable |= {"zk1": clone(0, ALIASES), "zk3": HostSurvey("zk3", "hostname=node3\naddress=192.0.2.99")}
+    assert [host.address for host in adopted(IPS[1]).hosts] == ["zk1", *IPS[1:]]
+
+
+def test_hosts_that_ssh_knows_only_by_name_are_matched_to_tasks(network: Network) -> None:
+    network.lay_out(ALIASES, at=ALIASES)
+    mysql = {"id": "/mysql", "cpus": 1, "mem": 64, "instances": 1, "container": {"docker": {"image": "mysql:5"}}}
+    draft = adopted("zk2", apps=[mysql | {"tasks": [{"host": IPS[2]}]}])
+    assert [host.address for host in draft.hosts] == ALIASES
+    assert draft.data["mysql"]["host"] == "node3"
+
+
+def test_a_silent_host_with_two_spellings_is_listed_once(network: Network) -> None:
+    network.lay_out(ALIASES, at=IPS[:2])
+    found = discovery.discover(IPS[:1], discovery.Access())
+    hosts = parameters(found, discovery.Access(), "test", []).data["hosts"]
+    assert [(host["address"], host["myid"]) for host in hosts] == list(zip(IPS, (11, 12, 13), strict=True))
+    assert found.unreachable == {IPS[2]: "no route"}
+
+
+def test_differences_from_the_lists_are_named(network: Network) -> None:
+    network.lay_out(IPS)
+    network.reachable[IPS[1]] = replace(clone(1, IPS), daemons={})
+    network.masters, network.slaves = IPS[::2], [*IPS[:2], "127.0.1.1"]
+    assert problems(adopted(IPS[0]))[:3] == [
+        ("node2", "it is among the slaves of the leading master, but no such daemon was found running on it"),
+        ("node3", "it runs mesos-slave, but is not among the slaves of the leading master"),
+        ("", "the slaves of the leading master include 127.0.1.1, which does not identify a host"),
+    ]
+
+
+def test_a_quorum_that_suggests_more_masters_is_named(network: Network) -> None:
+    network.lay_out(IPS[:1])
+    network.masters = network.slaves = IPS[:1]
+    assert problems(adopted(IPS[0])) == [("node1", "its quorum is 2, and the majority of the masters found is 1 of 1")]
+
+
+@pytest.mark.parametrize(("url", "problem"), [("", "is silent"), ("192.0.2.1:5050", "has a URL of ZooKeeper")])
+def test_lists_that_could_not_be_asked_are_named(network: Network, url: str, problem: str) -> None:
+    network.lay_out(IPS, url=url)
+    network.slaves = None
+    found = discovery.discover(IPS[:1], discovery.Access())
+    assert [text.endswith(problem) for text in found.problems] == [True]
+    assert "mesos_slave" not in found.asked

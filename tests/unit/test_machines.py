@@ -1,0 +1,74 @@
+"""A machine is what it reports: the daemons' address, the hosts of tasks, and one machine that is listed twice."""
+
+from __future__ import annotations
+
+import socket
+
+import pytest
+from fleet import Fleet
+
+from runbook.errors import EndpointUnreachable
+from runbook.operations.adopt import Access
+from runbook.remote.hosts import Output
+from runbook.services.common import addresses
+from runbook.services.mesos.host_names import host_names
+from runbook.services.overview.checks import evaluate
+from runbook.services.overview.host_report import HostReport
+
+INNER, OTHER, OUTER = "192.0.2.1", "192.0.2.2", "203.0.113.1"
+
+
+def answer(monkeypatch: pytest.MonkeyPatch, reports: dict[str, str]) -> None:
+    monkeypatch.setattr(addresses, "_resolved_on", lambda host, login, name: reports.get(login.address))
+    monkeypatch.setattr(socket, "gethostbyname", lambda name: OUTER)
+
+
+def test_the_probe_reads_interfaces_and_names(fleet: Fleet) -> None:
+    interfaces = f"'1: lo inet 127.0.0.1/8' '2: eth0 inet {INNER}/24' '3: docker0 inet 172.17.0.1/16'"
+    fleet["node1"].program("ip", f"printf '%s\\n' {interfaces}")
+    fleet["node1"].program("getent", f"echo '{INNER} STREAM A.example'; echo '{INNER} DGRAM'")
+    machine = addresses.machine_of(fleet.site().hosts[0], "zk1")
+    assert machine is not None
+    assert (machine.addresses, machine.bridges) == ((INNER,), ("172.17.0.1",))
+    assert {"zk1", "a.example", INNER} <= machine.spellings
+
+
+@pytest.mark.parametrize(
+    "report", [f"address={OTHER}\nresolves=a {INNER}", "resolves=a 127.0.1.1", f"resolves=a {OUTER}"]
+)
+def test_the_address_of_the_daemons_is_on_an_interface(monkeypatch: pytest.MonkeyPatch, report: str) -> None:
+    answer(monkeypatch, {"a": f"{report}\naddress={INNER}"})
+    assert addresses.ips_of(Access().site(["a"]).hosts) == {"a": INNER}
+
+
+def test_no_interface_is_guessed(monkeypatch: pytest.MonkeyPatch) -> None:
+    answer(monkeypatch, {"a": f"address={INNER}\naddress={OTHER}\nresolves=a 127.0.1.1"})
+    with pytest.raises(EndpointUnreachable, match="resolves to none of its interfaces"):
+        addresses.ip_of(Access().site(["a"]).hosts[0])
+
+
+def test_tasks_are_matched_however_they_are_spelled(monkeypatch: pytest.MonkeyPatch) -> None:
+    answer(monkeypatch, {"b": f"hostname=b.example\naddress={OTHER}", "c": "hostname=stopped.example"})
+    slaves = [("Public.example", INNER), ("second", OTHER), ("b.other", OUTER), ("twin", INNER), ("twin", OTHER)]
+    state = {"slaves": [{"hostname": name, "pid": f"slave(1)@{ip}:5051"} for name, ip in slaves]}
+    names = host_names(Access().site([INNER, "b", "c"]), state)
+    expected = {"PUBLIC.example.": "192-0-2-1", "second": "b", OTHER: "b", "stopped": "c"}
+    assert {spelling: names[spelling] for spelling in expected} == expected
+    assert [spelling for spelling in ("b.other", "twin", "") if spelling in names] == []
+
+
+@pytest.mark.parametrize(
+    ("second", "severity", "cause"),
+    [
+        (f"address={INNER}\nresolves=b {INNER}", "problem", "same as 192-0-2-1"),
+        (f"address={OTHER}\nresolves=b {OTHER}", "ok", "b"),  # a clone
+        (f"address={OTHER}\nresolves=b {OUTER}", "problem", OTHER),
+        (f"address={OTHER}", "problem", "not resolved"),
+    ],
+)
+def test_check_compares_machines_and_their_names(second: str, severity: str, cause: str) -> None:
+    site = Access().site([INNER, "b"])
+    shared = "uid=0\nfirst=0\nlast=0\nmachine=0\nhostname=template\naddress=172.17.0.1\nbridge=172.17.0.1\n"
+    texts = zip(site.hosts, (f"address={INNER}", second), strict=True)
+    findings = evaluate(site, [HostReport(host, Output(shared + text, "", 0), {}) for host, text in texts])["address"]
+    assert [(finding.severity, finding.cause) for finding in findings] == [("ok", INNER), (severity, cause)]
