@@ -300,10 +300,11 @@ def no_slaves() -> Any:
 LOCKED = AppLocked("App is locked (locked by d1)", "wait", deployments=("d1",))
 
 
-def test_a_lock_is_explained_by_its_deployment() -> None:
+def test_a_lock_is_explained_by_its_deployment(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("runbook.services.marathon.rollback.rollback_transitions", lambda *_: [])
     explained = explain_lock(Locking(), LOCKED, no_slaves)
     assert f"d1 since {VERSION}, step 1/2: ScaleApplication of /hello, StartPod of /pod" in explained.message
-    assert "curl -X DELETE http://127.0.0.1:1/v2/deployments/d1" in explained.message
+    assert "or roll the deployment back in `runbook board`" in explained.message
     assert "tasks wait to be launched" in explained.message
     assert "no master leads" in explained.message
     assert "d2" not in explained.message

@@ -28,6 +28,8 @@ from scripts_sent import (
     strings_of_sh,
 )
 
+from runbook.services.common import launch
+
 PARSERS = {**SHELLS, "busybox": ["busybox", "ash"]}
 """dash, bash in POSIX mode, the bash 4.2 in RUNBOOK_OLD_BASH, if it is set, and the ash of busybox."""
 
@@ -137,6 +139,9 @@ def _shape(text: str) -> str:
 def test_shellcheck_finds_no_errors(scripts: Mapping[str, str], tmp_path: Path) -> None:
     assert shutil.which("shellcheck"), "install shellcheck"
     files = {}
+    # Many scripts contain this long text, and the time of shellcheck grows faster than the length.
+    scripts = {name: text.replace(launch._PROBE, "\n") for name, text in scripts.items()}
+    scripts["the launch of a daemon"] = launch.LaunchQuery("x").probe
     for name, text in {_shape(text): (name, text) for name, text in scripts.items()}.values():
         files[str(tmp_path / f"{len(files)}.sh")] = name
         Path(list(files)[-1]).write_text(text)

@@ -165,7 +165,7 @@ class Shell:
         if match := re.fullmatch(r"(?:`|\$\()\s*(?:cat\s|<)\s*(\S+?)\s*[`)]", part):
             path = self._value(match[1])
             return "" if path in self.absent else self.files.get(path, UNKNOWN).rstrip("\n")
-        if match := re.fullmatch(r"\$\{?(\w+)(?::-(.*))?\}|\$(\w+)", part):
+        if match := re.fullmatch(r"\$\{?(\w+)(?::-(.*))?\}|[$](\w+)", part):
             name = match[1] or match[3]
             known = self.variables | {str(number): word for number, word in enumerate(self._arguments, start=1)}
             unset = "" if self.complete and name not in ("0", "HOSTNAME", "HOME", "USER", "PWD", "PATH") else UNKNOWN

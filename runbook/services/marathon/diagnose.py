@@ -27,6 +27,7 @@ from runbook.services.marathon.fit import FIT as FIT
 from runbook.services.marathon.fit import fit_table as fit_table
 from runbook.services.marathon.fit import host_ports as host_ports
 from runbook.services.marathon.fit import slaves_of as slaves_of
+from runbook.services.marathon.rollback import rollback_hint
 from runbook.services.marathon.tables import Task, seconds, task_state
 from runbook.services.mesos.diagnose import KNOWN as KNOWN_OF_MESOS
 from runbook.wording import plural
@@ -204,9 +205,7 @@ def explain_app(
         return Findings(app_id(name), (Finding("", "Marathon does not answer", error.message, error.hint or ""),))
     if app is None:
         return Findings(app_id(name), ())
-    of_deployments = [
-        finding for deployment in deployments for finding in _explain_actions(app, deployment, marathon.url)
-    ]
+    of_deployments = [finding for deployment in deployments for finding in _explain_actions(app, deployment, marathon)]
     try:
         findings = [*explain(app, queue, slaves() if slaves else None, since=since), *of_deployments]
     except ServiceError as error:
@@ -359,12 +358,12 @@ def explain_lock(marathon: Marathon, locked: AppLocked, slaves: Callable[[], pd.
     return AppLocked(message, locked.hint, answer=locked.answer, deployments=locked.deployments)
 
 
-def _explain_deployment(deployment: Mapping[str, Any], url: str) -> Finding:
+def _explain_deployment(deployment: Mapping[str, Any], marathon: Marathon) -> Finding:
     actions = ", ".join(
         f"{action['action']} of {action.get('app') or action.get('pod') or '?'}"
         for action in deployment["currentActions"]
     )
     step = f"step {deployment['currentStep']}/{deployment['totalSteps']}"
     evidence = f"{deployment['id']} since {deployment['version']}, {step}: {actions or 'no action at the moment'}"
-    hint = f"wait until it ends, or roll it back: curl -X DELETE {url}/v2/deployments/{deployment['id']}"
+    hint = f"wait until it ends, or {rollback_hint(marathon, deployment)}"
     return Finding("", "a deployment is running", evidence, hint)
