@@ -360,7 +360,7 @@ class Flags:
             flags |= self._of_words(start.arguments, start.place)
         for name, running in self._of_process.items():  # an unchanged wrapper computes the same values again
             found = flags.get(name)
-            if (found is None or UNKNOWN in found.word) and launch.keeps(running.word, found and found.word):
+            if (found is None or UNKNOWN in found.word) and launch.keeps(running.word, found.word if found else None):
                 flags[name] = replace(found or ConfiguredFlag(name, "", start.place), word=running.word)
         return self._resolved(flags)
 

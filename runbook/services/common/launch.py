@@ -207,8 +207,8 @@ class Launch:
         pairs += _options(process.arguments) if options else ()
         upcoming = [*start.environment.items(), *_options(start.arguments)]
         for name, value in pairs:
-            candidates = [other for key, other in upcoming if key == name] or [None]
-            if not any(self.keeps(value, other) for other in candidates):
+            candidates: list[str | None] = [other for key, other in upcoming if key == name]
+            if not any(self.keeps(value, other) for other in candidates or [None]):
                 lost.append(f"{name}={shown(value)}" if value else name)
         return lost
 

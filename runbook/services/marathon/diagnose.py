@@ -205,7 +205,9 @@ def explain_app(
         return Findings(app_id(name), (Finding("", "Marathon does not answer", error.message, error.hint or ""),))
     if app is None:
         return Findings(app_id(name), ())
-    of_deployments = [finding for deployment in deployments for finding in _explain_actions(app, deployment, marathon)]
+    of_deployments = [
+        finding for deployment in deployments for finding in _explain_actions(app, deployment, marathon.url)
+    ]
     try:
         findings = [*explain(app, queue, slaves() if slaves else None, since=since), *of_deployments]
     except ServiceError as error:
@@ -349,7 +351,7 @@ def explain_lock(marathon: Marathon, locked: AppLocked, slaves: Callable[[], pd.
     with suppress(ServiceError):
         for deployment in marathon.deployments():
             if deployment["id"] in locked.deployments:
-                findings.append(_explain_deployment(deployment, marathon.url))
+                findings.append(_explain_deployment(deployment, marathon))
                 for name in deployment["affectedApps"]:
                     findings += explain_app(marathon, name, slaves, since=deployment["version"])
     if not findings:

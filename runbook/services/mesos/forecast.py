@@ -355,8 +355,8 @@ def _registration(
     if refusal is not None and refusal[0].id == slave_id:
         return refusal[0], "its refusal to start"
     places = {flag.source.rpartition(" in ")[2] for flag in flags.upcoming.values() if flag.name in _REGISTERED}
-    changes = (current["touched_at"], *(flags.launch.changed.get(place, 0.0) for place in places))
+    changes = (float(current["touched_at"]), *(flags.launch.changed.get(place, 0.0) for place in places))
     files = {name: flag.value for name, flag in flags.upcoming.items()}
-    if max(map(float, changes)) < float(current["registered_at"]):
+    if max(changes) < float(current["registered_at"]):
         return replace(SlaveInfo.desired(files, machine), id=slave_id), "its files, older than its registration"
     return None, ""
