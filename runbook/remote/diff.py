@@ -55,7 +55,8 @@ def masked_diff(diff: str, masking: Callable[[str], str] = mask_message) -> str:
     masked = lines_of(masking("".join(line.removeprefix(sign) for sign, line in zip(signs, lines, strict=True))))
     if len(masked) != len(lines):  # a secret of several lines, such as a private key
         return masking(diff)
-    return "".join(sign + rest for sign, rest in zip(signs, masked, strict=True))
+    signed = "".join(sign + rest for sign, rest in zip(signs, masked, strict=True))
+    return mask_message(signed)  # it has a rule for lines with a sign
 
 
 def described(content: bytes | None) -> str:

@@ -42,6 +42,8 @@ class Serving:
     presence: Presence
     evidence: str
     hint: str | None = None
+    listens: bool = False
+    """Whether the port of an unknown member is open on its host."""
 
 
 def script(address: str, port: int) -> str:
@@ -74,6 +76,8 @@ def judge(host: str, port: int, output: Output) -> Serving:
     if values(output.stdout, "hung"):
         return Serving(Presence.ABSENT, f"ZooKeeper on {host} hangs")
     listening = listeners(output.stdout)
-    if answer or listening is None or any(listener.port == port for listener in listening):
+    if answer or any(listener.port == port for listener in listening or ()):
+        return Serving(Presence.UNKNOWN, f"{host} listens at port {port}, but reports no mode", listens=True)
+    if listening is None:
         return Serving(Presence.UNKNOWN, f"{host} may listen at port {port}, but reports no mode")
     return Serving(Presence.ABSENT, f"nothing listens at port {port} of {host}")

@@ -291,6 +291,7 @@ def _may_serve(site: Site, errors: _Errors) -> list[serving.Serving]:
     answers = serving.ask(site, asked) if asked else {}
     if present := [answer for answer in answers.values() if answer.presence is Presence.PRESENT]:
         return present
+    refused -= {name for name, answer in answers.items() if answer.listens}
     voters = [host.name for host in members if not host.observer]
     unknown = [answers[name] for name in voters if name not in refused and answers[name].presence is Presence.UNKNOWN]
     return unknown if len(unknown) > len(voters) // 2 else []

@@ -237,9 +237,15 @@ _MESSAGE_RULES: _Rules = (
             (?P<value>{_SHELL_WORD})""",
     ),
     # "name": "x", unless that is a reference
-    (_NAMES, rf"""(?!(?<=\{{)"secret") "(?=[\w.-]*?(?:{_WORD}))[\w.-]++":[ \t]* (?P<value>{_QUOTED})"""),
+    (_NAMES, rf"""['"] (?!(?<=\{{.)secret['"]) (?=[\w.-]*?(?:{_WORD}))[\w.-]++['"]:[ \t]* (?P<value>{_QUOTED})"""),
     # a line `name: x` of a diff, with one value
-    (_NAMES, rf"""(?m:^ [ \t]* (?=[\w.-]*?(?:{_WORD}))[\w.-]++:[ \t]+ (?P<value>{_QUOTED}|\S+) $)"""),
+    (_NAMES, rf"""(?m:^ [-+ \t]*+ (?=[\w.-]*?(?:{_WORD}))[\w.-]++:[ \t]+ (?P<value>{_QUOTED}|\S+) \r?$)"""),
+    # `+env NAME: a b`, `-name = a b`: a line with a sign is no prose. A reference and `(another secret)` are kept.
+    (
+        _NAMES,
+        rf"""(?m:^) [-+][-\ \t]*+ (?:\w++[ ])? [\w.-]*?(?:{_WORD}|passw(?:or)?d|passphrase|secret[_-]?key)
+            (?::[ \t]|[ \t]+=)[ \t]*+ (?! \{{ | (?:\([a-z ]+\)|['"]?\*\*\*['",]*)(?m:$) ) (?P<value>[^\r\n]+)""",
+    ),
 )
 _RULES: _Rules = (
     *_SYNTAX_RULES,

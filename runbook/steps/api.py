@@ -25,6 +25,7 @@ from runbook.errors import (
 )
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import NOT_ANSWERING, Precondition, require
+from runbook.remote.diff import masked_diff
 from runbook.remote.gate_request import GateRequest, diff_hashes
 from runbook.remote.gates import ROUNDS, Approval, unsteady
 from runbook.remote.modes import Mode, Status
@@ -89,7 +90,9 @@ class ApiStep(ABC, Generic[Client, State]):
         Only called in apply mode. If nothing differed, `change` and `applied` are None.
         """
         if change is not None and (left := self.plan(self.read(client))) is not None:
-            raise StepFailed(f"{self.label}: the service accepted the change but still shows:\n{left.diff}")
+            raise StepFailed(
+                f"{self.label}: the service accepted the change but still shows:\n{masked_diff(left.diff)}"
+            )
 
     def unfinished(self, state: State) -> Change | None:
         """Return what `apply` would wait for although nothing differs. Plan and verify report it in place of `ok`."""

@@ -114,6 +114,11 @@ def test_a_change_counts_only_if_the_service_shows_it(emitted: list[events.Event
     assert statuses(emitted)[0][1] == "failed"
 
 
+def test_the_error_about_a_remaining_difference_shows_no_secret() -> None:
+    with pytest.raises(StepFailed, match=r"serve --password \*\*\*"):
+        run(Value("serve --password medlar7"), Service(stuck=True), Mode.APPLY, Approval())
+
+
 def test_a_plan_foresees_changes_before_the_service_runs(emitted: list[events.Event]) -> None:
     (result,) = run(Value("new"), Service(silent=True), Mode.PLAN, Approval())
     assert (result.status.value, result.summary) == ("would change", "create, once service answers")

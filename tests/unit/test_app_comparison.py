@@ -122,6 +122,7 @@ REMOVABLE = (
     "ipAddress.",
     "env.",
     "labels.",
+    "upgradeStrategy.",
     "networks.labels",
     "acceptedResourceRoles",
 )
@@ -183,6 +184,20 @@ def test_an_update_returns_to_the_network_of_the_host():
     assert update_of(host, differences(host, in_15(bridge)))["networks"] == [{"mode": "host"}]
 
 
+def test_marathon_1_1_takes_the_ports_of_mappings_on_the_network_of_the_host_too():
+    """Source: `portsWithRoles` in PortsMatcher.scala of 1.1.1."""
+    one, other = (app_with("container.docker.portMappings", [{"hostPort": port}]) for port in (31001, 31002))
+    before = deployed(one)
+    assert differences(one, before) == []
+    assert list(map(str, differences(other, before))) == ["container.portMappings[0].hostPort: 31001 -> 31002"]
+    assert differences(other, deployed(other, before)) == []
+
+
+def test_marathon_1_1_requires_the_ports_of_a_bridge_without_mappings():
+    app = app_with("container.docker.network", "BRIDGE") | {"ports": [31001]}
+    assert list(map(str, differences(app | {"requirePorts": True}, deployed(app)))) == ["requirePorts: false -> true"]
+
+
 def test_security_groups_that_later_versions_lose_are_named():
     app = app_with("ipAddress.groups", ["web"])
     assert (dropped_fields(app, "1.4.13"), dropped_fields(app, "1.5.2")) == ((), ("ipAddress.groups",))
@@ -200,6 +215,7 @@ def test_security_groups_that_later_versions_lose_are_named():
         {"env": {"jwt.secret": "VALUE"}},
         {"env": {"secret.key.base": "VALUE"}},
         {"labels": {"token.of.the.shop": "VALUE"}},
+        {"labels": {"auth": "VALUE"}},
         {"uris": ["https://shop:VALUE@files/a"]},
         {"container": {"docker": {"image": "a", "parameters": [{"key": "env", "value": "A=VALUE"}]}}},
         {"container": {"docker": {"image": "a", "credential": {"principal": "me", "secret": "VALUE"}}}},
@@ -221,6 +237,8 @@ def test_neither_side_of_a_difference_shows_a_secret(fields):
         "zk://me:quince3@a/b",
         '{"token": "quince3"}',
         "password: quince3",
+        "password: quince3\r",
+        "{'password': 'quince3'}",
     ],
 )
 def test_any_result_is_masked_where_it_is_recorded(text, emitted):
@@ -230,8 +248,24 @@ def test_any_result_is_masked_where_it_is_recorded(text, emitted):
 
 @pytest.mark.parametrize(
     "text",
-    ["the secret mysql.root_password is not set", 'env.PASSWORD: {"secret": "env:A"}', "shop.tokens: 3 rows differ"],
+    [
+        "the secret mysql.root_password is not set",
+        'env.PASSWORD: {"secret": "env:A"}',
+        "shop.tokens: 3 rows differ",
+        "env HTTP_SECRET: (another secret)",
+    ],
 )
 def test_a_result_keeps_what_only_speaks_of_secrets(text):
     result = StepResult("node1", "own step", Status.CHANGED, text, f"+{text}\n")
     assert result.record() == result
+
+
+@pytest.mark.parametrize("after", ["", "+-----BEGIN PRIVATE KEY-----\n+quince4\n+-----END PRIVATE KEY-----\n"])
+@pytest.mark.parametrize(
+    "line",
+    ["api_key: quince4", "password: a quince4", "password = quince4", "env DB_PASSWORD: quince4", " - token: quince4"],
+)
+def test_both_sides_of_a_diff_are_masked_also_where_a_summary_quotes_it(line, after):
+    diff = f"-{line}\n+{line}\n{after}"
+    result = StepResult("node1", "own step", Status.FAILED, f"still shows:\n{diff}", diff).record()
+    assert "quince" not in str(result)

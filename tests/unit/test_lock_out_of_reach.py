@@ -81,6 +81,12 @@ def test_majority_that_cannot_be_asked_refuses(fleet: Fleet, closed: int, failur
     assert "lock_path: null" in str(raised.value.hint)
 
 
+def test_refusal_does_not_outweigh_a_listener_on_another_interface(fleet: Fleet, closed: int) -> None:
+    fleet["node1"].program("ss", f"echo State; echo 'LISTEN 0 50 127.0.0.99:{closed} *:*'")
+    with pytest.raises(LockUnavailable, match="is unknown: node1 listens at port"):
+        take(fleet, closed, "rejects", members=1)
+
+
 def test_lock_is_taken_after_an_election(fleet: Fleet, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(EnsembleLock, "_take", Mock(side_effect=[KazooTimeoutError, None]))
     with service(replying(FOLLOWER)) as port:

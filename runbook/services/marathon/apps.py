@@ -214,12 +214,13 @@ class AppDifference:
 
 def _masked(field: str, value: Any) -> Any:
     """Return the value of a field as the record of a whole app would have it. A key with dots is judged as a whole."""
-    top, _, rest = field.partition(".")
-    if top in ("env", "secrets"):
-        return masked_app({top: {rest: value}})[top][rest]
     if isinstance(value, Secret):
         return value
-    (masked,) = masked_app({"fields": {field: value}})["fields"].values()
+    top, _, name = field.partition(".")
+    if top not in ("env", "secrets"):
+        top, name = "fields", field.split("labels.", 1)[-1]
+    app: App = masked_app({top: {name: value}})
+    (masked,) = app[top].values()
     return masked
 
 
@@ -253,7 +254,7 @@ def differences(desired: App, current: App) -> list[AppDifference]:
     """
     new = _normalized(_resolved(desired, secrets.names_of_secrets(desired)), current)
     old = _normalized(current, current)
-    if new["networks"] == ["host"] and "container" in old:
+    if new["networks"] == ["host"] and "container" in old and not port_mappings_of(new):
         old["container"]["portMappings"] = []  # they go with the network
     found = [
         difference

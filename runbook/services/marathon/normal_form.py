@@ -37,6 +37,7 @@ _PORT: Json = {"port": 0, "protocol": "tcp", "labels": {}}
 _PORT_MAPPING: Json = {"containerPort": 0, "protocol": "tcp", "labels": {}}
 _FETCH: Json = {"executable": False, "cache": False}
 _DOCKER: Json = {"privileged": False, "forcePullImage": False, "parameters": []}
+_UPGRADE: Json = {"minimumHealthCapacity": 1, "maximumOverCapacity": 1}
 HOST, BRIDGE, CONTAINER = "host", "container/bridge", "container"
 _MODES = {"HOST": HOST, "BRIDGE": BRIDGE, "USER": CONTAINER, "NONE": "none"}
 _MOVED = ("ipAddress", "ports", "portDefinitions", "uris")
@@ -61,13 +62,15 @@ def normal_form(app: Json, stored: Json) -> Json:
         "readinessChecks": [_readiness_check(check) for check in app.get("readinessChecks") or ()],
         "fetch": _fetch(app),
     }
+    if "upgradeStrategy" in form:  # an update replaces both values
+        form["upgradeStrategy"] = _UPGRADE | _without(form["upgradeStrategy"])
     if _translates(stored):
         form |= {f"networks[{number}].labels": network["labels"] for number, network in enumerate(networks)}
     else:
         form["ipAddress"] = _ip_address(app)
     if mode == HOST or (mode == BRIDGE and not _translates(stored) and _given_mappings(app) is None):
         form["portDefinitions"] = _ports(app)
-    if mode != HOST:
+    else:
         form["requirePorts"] = None  # no effect; false from 1.5 on
     return _without(form)
 
@@ -134,10 +137,15 @@ def _given_mappings(app: Json) -> list[Json] | None:
     return mappings
 
 
+def _keeps_mappings_on_host(stored: Json) -> bool:
+    """Whether it has mappings on the host's network. 1.1 takes their ports (PortsMatcher.scala); 1.3 drops them."""
+    return not _translates(stored) and _older_network(stored)["mode"] == HOST and bool(_given_mappings(stored))
+
+
 def _port_mappings(app: Json, mode: str, stored: Json) -> list[Json]:
     """Return the port mappings, with those that Marathon adds from 1.5 on."""
-    if mode == HOST:
-        return []  # no effect; some versions omit them
+    if mode == HOST and not _keeps_mappings_on_host(stored):
+        return []
     mappings = _given_mappings(app)
     if _translates(stored):
         if ports := _discovery_ports(app):
