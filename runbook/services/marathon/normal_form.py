@@ -95,7 +95,7 @@ def _translates(stored: Json) -> bool:
 def _networks(app: Json, stored: Json) -> list[Json]:
     """Return the networks, each with mode, name and labels. There is at least one."""
     given = app.get("networks") or [_older_network(app)]
-    networks = [{"mode": CONTAINER, "name": None, "labels": {}} | _without(network) for network in given]
+    networks: list[Json] = [{"mode": CONTAINER, "name": None, "labels": {}} | _without(network) for network in given]
     for network, other in zip(networks, stored.get("networks") or (), strict=False):
         if network["mode"] == CONTAINER and not network["name"]:
             network["name"] = other.get("name")  # from Marathon's --default_network_name, which no answer has
@@ -122,7 +122,7 @@ def _ip_address(app: Json) -> Json | None:
     """Return `ipAddress` with its defaults. Its `networkName` is compared as a part of the networks."""
     if app.get("ipAddress") is None:
         return None
-    address = {"groups": [], "labels": {}} | _without(app["ipAddress"], "networkName")
+    address: Json = {"groups": [], "labels": {}} | _without(app["ipAddress"], "networkName")
     return address | {"discovery": {"ports": _discovery_ports(app)}}
 
 
