@@ -19,7 +19,7 @@ SCHEMA = (
     "CREATE TABLE places (id INT PRIMARY KEY, name TEXT, longitude FLOAT, points FLOAT, picture BLOB)",
     r"INSERT INTO places VALUES (1, 'a),\n(b', 116.407395, 1234567, x'00ff27'), (2, '冰🦆', -0.1, 16777215, NULL)",
     "CREATE TABLE orders (id INT PRIMARY KEY, place INT, text TEXT, FOREIGN KEY (place) REFERENCES places (id))",
-    "INSERT INTO orders SELECT seq, 1, SHA2(seq, 512) FROM seq_1_to_10000",
+    "INSERT INTO orders VALUES " + ", ".join(f"({number}, 1, SHA2({number}, 512))" for number in range(1, 10001)),
     "CREATE TABLE visits (day INT, KEY (day)) ENGINE=MyISAM",
     "INSERT INTO visits VALUES (1), (2)",
     "CREATE TABLE notes AS SELECT 'a note' AS text",
