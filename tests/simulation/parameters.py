@@ -31,7 +31,8 @@ class Parameters:
 
     A change of `sync_limit`, `cluster` or `timeout` restarts the members, masters or slaves; one of `cpus` resets the
     slaves. `mysql` is the number of the host with the database; empty if there is none. `two_persons` is a gate
-    that needs two approvers.
+    that needs two approvers. With `store` (`NAME:DIRECTORY`) there are two own apps: that one on node1, and /shop on
+    node2, whose command is `release`.
     """
 
     zookeepers: str = "123"

@@ -165,10 +165,10 @@ def test_a_rollback_to_data_is_offered_only_behind_its_gate(cluster: Cluster) ->
 
 def test_the_directory_of_mysql_is_refused_also_without_its_app(cluster: Cluster) -> None:
     site = extended(cluster[0], MYSQL)
-    for path in ("/opt/db/", "/opt/db/shop"):
+    for path in ("/opt/db/", "/opt/db/shop", "/opt"):
         with pytest.raises(StepFailed, match="where MySQL"):
             planned(DeployedApp(site, app("/new", path)))
-    assert planned(DeployedApp(site, app("/new", "/opt"))).gate == MOVE_DATA
+    assert planned(DeployedApp(site, app("/new", mode="RO"))).gate is None
     with Marathon.of(site) as marathon:
         assert "where MySQL" in AppPlanner(site, marathon, "").plan(SavedApp(app("/new"), (), True, ()), None).obstacle
 

@@ -80,15 +80,14 @@ class DataWriters:
         return _can_all_hold([*constraints, *other.constraints], self._names)
 
     def _refuse_mysql(self, name: str, volume: DataVolume, other: _Writer) -> None:
-        """A directory above that of MySQL only needs the gate: agents for monitoring mount such ones."""
         if other.volume is None:
             return
-        if other.name == self._mysql and _contains(other.volume, volume):
+        if other.name == self._mysql:
             raise StepFailed(
-                f"{name} would write to {volume}, where MySQL ({other.name}) has its data",
+                f"{name} would write to {volume}, where MySQL ({other.name}) has its data in {other.volume}",
                 "give the app another directory, mount it read-only, or tie the app to another host",
             )
-        if name == self._mysql and other.runs and _contains(volume, other.volume):
+        if name == self._mysql and other.runs:
             raise StepFailed(
                 f"{other.name} writes to {other.volume}, where MySQL ({name}) has its data",
                 f"suspend {other.name}, or give it another directory",

@@ -26,6 +26,7 @@ from runbook.remote.probes import values
 from runbook.remote.shell import quote
 from runbook.services.marathon.apps import App, app_id, docker_of, volumes_of
 from runbook.services.marathon.client import Marathon
+from runbook.services.marathon.completeness import is_rolled_out, task_counts
 from runbook.services.marathon.tables import STARTED, tasks_of
 from runbook.services.mysql.client import MySqlCatalog, MySqlServer, MySqlSession
 from runbook.services.mysql.host import DataHost
@@ -99,6 +100,11 @@ def runs(hosts: Hosts) -> CheckOutcome:
     outcome = placed(hosts.site, place, host)
     if not outcome.holds:
         return outcome
+    with Marathon.of(hosts.site) as marathon:
+        app = marathon.app(hosts.site.mysql.app)
+    if not is_rolled_out(app):
+        text = f"{app['id']} is not rolled out: {task_counts(app)}"
+        return CheckOutcome(False, text, outcome.table, "deploy it (section 6.2), or run the diagnosis")
     container = host.of_task(place.task)
     output = hosts.only(place.host).run(options_question(container.id))[place.host]
     if output.error is not None:

@@ -33,7 +33,8 @@ class DeployedMySql(DeployedApp):
 
     def plan(self, state: tuple[App | None, list[AppDifference]]) -> Change | None:
         current, _ = state
-        return self._creation() if current is None else super().plan(state)
+        change = super().plan(state)
+        return self._creation(change) if change and current is None else change
 
     def transition(self, current: App) -> AppTransition:
         """Without a volume, the data is in the container: the first volume leaves it behind."""
@@ -44,18 +45,18 @@ class DeployedMySql(DeployedApp):
         met = Precondition(claim, lambda: Prerequisites.ask(self.hosts).outcome(), PATIENCE)
         return met, *super().preconditions(client, change)
 
-    def _creation(self) -> Change:
+    def _creation(self, change: Change) -> Change:
         target = DataPlace(data_host(self.site).name, self.site.mysql.volume)
         with Marathon.of(self.site) as marathon:
             places = DataPlaces.ask(self.hosts, DataHost.ask(self.hosts), marathon.apps())
         others = places.other_than(target)
         if target not in places.initialised or not others:  # the prerequisites refuse an empty target beside data
-            return self.foreseen()
+            return change
         names = ", ".join(map(str, others))
         rows = [(place.host, place.directory, f"{target.directory} on {target.host}") for place in others]
+        consequence = f"create {self.name} on the data at {target}; newer data may be at {names}"
         return replace(
-            self.foreseen(),
-            gate=MOVE_DATA,
-            consequence=f"create {self.name} on the data at {target}; newer data may be at {names}",
+            change.escalated(MOVE_DATA),
+            consequence=". ".join(filter(None, [consequence, change.consequence])),
             evidence=pd.DataFrame(rows, columns=["host", "data", "afterwards"]),
         )

@@ -34,7 +34,7 @@ from runbook.remote.shell import facts, quote
 from runbook.remote.step import Change, Step, state_path
 from runbook.services.marathon.apps import App, docker_of
 from runbook.services.marathon.client import Marathon
-from runbook.services.versions.images import image_step
+from runbook.services.marathon.images import image_step
 from runbook.site import HostParameters, Site
 from runbook.steps import Directory, File
 from runbook.steps.labels import ContainerDirectory
