@@ -114,6 +114,7 @@ from runbook.services.registry.container import ContainerReport, inspect_script
 from runbook.services.registry.directory import StorageDirectory
 from runbook.services.registry.location import STORAGE, RegistrySettings
 from runbook.services.registry.manifests import Descriptor, Manifest
+from runbook.services.registry.replacement import compare_script
 from runbook.services.registry.trust import Trust
 from runbook.services.registry_web import diagnose as web_diagnose
 from runbook.services.registry_web import steps as web_steps
@@ -564,6 +565,7 @@ def _streamed_data(site: Site) -> Mapping[str, str]:
         "session of MySQL": console_script(server, "0", whole_requests=True),
         "scratch MySQL": mysql_scratch.serve_script(site, Secret("secret")),
         "state of the scratch MySQL": mysql_scratch.STATE + server.free_script("/var/lib/mysql"),
+        "copy of the registry": "back() { exit 1; }\n" + compare_script("/old", "/new"),
         "files of the registry": StorageDirectory(Hosts(site, ()), REGISTRY).list_script(),
         "hashes of blobs": StorageDirectory(Hosts(site, ()), REGISTRY).hash_script([f"sha256:{'a' * 64}"]),
         "repair of a blob": with_input(StorageDirectory(Hosts(site, ()), REGISTRY).write_script(f"sha256:{'a' * 64}")),

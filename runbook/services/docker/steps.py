@@ -29,8 +29,8 @@ from runbook.services.docker.restart import DockerRestart
 from runbook.services.docker.saved_images import undeclared_images
 from runbook.services.docker.workload import READ_AWAITED, REMEMBER, RUNNING, Awaited, Workload
 from runbook.services.marathon.apps import image_of
+from runbook.services.marathon.images import image_step
 from runbook.services.versions.docker_package import docker_probe, installed_docker
-from runbook.services.versions.images import image_step
 from runbook.services.versions.inventory import STORAGE_DRIVER, UNREADABLE, newest, newest_probe
 from runbook.services.versions.review import met_by_docker, unknown_newest
 from runbook.services.versions.routes import Hop, lost_storage, refuse, require_hop

@@ -280,7 +280,7 @@ echo "status=$status"
 if [ $status -ne 0 ]; then
 {damaged}fi
 digests=$(printf '%s\\n' "$out" | sed -n 's/^blob eligible for deletion: sha256:\\([0-9a-f]*\\)$/\\1/p' | sort -u)
-[ -n {directory} ] && cd {directory}/docker/registry/v2 2>/dev/null && [ -n "$digests" ] && {{
+[ -d {directory} ] && cd {directory}/docker/registry/v2 2>/dev/null && [ -n "$digests" ] && {{
   for hex in $digests; do
     bytes=$(stat -c %s "blobs/sha256/${{hex%"${{hex#??}}"}}/$hex/data" 2>/dev/null) && echo "size=sha256:$hex $bytes"
   done

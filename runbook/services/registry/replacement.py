@@ -68,6 +68,14 @@ docker inspect --type container -f '{{range .Mounts}}{{println .Source}}{{end}}'
 """
 
 
+def compare_script(directory: str, copy: str) -> str:
+    """Return the sh text that undoes a replacement if images were pushed between its plan and the stop."""
+    return (
+        f'{_UNCOPIED}[ "$(uncopied {quote(directory)} {quote(copy)})" = 0 ] ||\n'
+        "  { echo images were pushed since the copy: copy them again >&2; back; }\n"
+    )
+
+
 @dataclass(frozen=True)
 class RegistryContainer(ServiceContainer):
     """The registry's container. `note` is added to the label, to distinguish several steps for the container.
@@ -193,13 +201,8 @@ class RegistryContainer(ServiceContainer):
                 f"set registry.data_dir to {directory}; or copy them: cp -a {quote(directory)}/. {quote(target)}; "
                 f"or, to leave them behind: docker rm -f {name}",
             )
-        # Images may be pushed until the container stops.
-        again = (
-            f'{_UNCOPIED}[ "$(uncopied {quote(directory)} {quote(target)})" = 0 ] ||\n'
-            "  { echo images were pushed since the copy: copy them again >&2; back; }\n"
-        )
         return replace(
             change,
-            content=again.encode() + (change.content or b""),
+            content=compare_script(directory, target).encode() + (change.content or b""),
             consequence=f"{change.consequence}; {target} already has all images of {directory}",
         )

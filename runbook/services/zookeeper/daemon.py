@@ -73,7 +73,10 @@ done
 # The variables come from a process of the member's user, so only that user's shell gets them, and no command line does.
 # zkServer.sh is given zoo.cfg if it would read another one.
 _INHERIT = r"""
-inheriting() { printf %s "$inherited" | as_user "$user" sh -c 'eval "$(cat)"; exec "$@" </dev/null' sh "$@"; }
+inheriting() {
+  _heir=$1; shift
+  printf %s "$inherited" | as_user "$_heir" sh -c 'eval "$(cat)"; exec "$@" </dev/null' sh "$@"
+}
 config=$conf/zoo.cfg
 [ -d "$home/conf" ] && [ "$(readlink -f "$home/conf/zoo.cfg")" != "$(readlink -f "$config")" ] || config=
 """
@@ -181,7 +184,7 @@ class ManagedMember(MemberService):
     def _command(self, action: str) -> str:
         unit, by_unit = ("$unit", _START_UNIT) if action == "start" else ("$running", 'systemctl stop "$running"')
         if action == "start":
-            by_script = f"inheriting env LC_ALL={quote(self.locale)} {shlex.join(self.start)}"
+            by_script = f'inheriting "$user" env LC_ALL={quote(self.locale)} {shlex.join(self.start)}'
         else:
             by_script = f'ZOOPIDFILE="$pids" {shlex.join(self.stop)}'
         return f'if [ -n "{unit}" ]; then\n  {by_unit}\nelse {by_script} ${{config:+"$config"}}\nfi'
