@@ -10,7 +10,7 @@ from runbook.concurrency import run_concurrently
 from runbook.errors import RunbookError, ServiceError
 from runbook.findings import Severity
 from runbook.secrets import mask
-from runbook.services.marathon.apps import app_id
+from runbook.services.marathon.apps import app_id, app_of
 from runbook.services.marathon.client import InstanceView, Marathon
 from runbook.services.marathon.completeness import app_state
 from runbook.services.mesos.checks import masters_of
@@ -124,7 +124,7 @@ def _ask_marathon(site: Site) -> Iterator[PartStatus]:
 
 def _declared_instances(site: Site) -> dict[str, int]:
     """Return the least number of instances of the own apps and of MySQL, by key."""
-    declared = {key: site.apps[key].get("instances") or 0 for key in own_apps(site)}
+    declared = {key: app_of(site, key).get("instances") or 0 for key in own_apps(site)}
     if site.mysql.image in site.images:
         declared[site.mysql.app] = site.mysql.instances
     return declared

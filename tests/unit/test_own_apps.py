@@ -120,6 +120,14 @@ def in_rollout(monkeypatch: pytest.MonkeyPatch, notebook: str) -> None:
     monkeypatch.setenv(scope.VARIABLE, running.environment()[scope.VARIABLE])
 
 
+def test_the_temporary_container_is_kept_on_docker_by_the_names_of_slaves(monkeypatch: pytest.MonkeyPatch) -> None:
+    text = parameters(5).replace("hosts: [", "hosts: [{name: node2, address: 127.0.0.2, roles: [mesos_slave]}, ")
+    site = Site.parse(text.replace("slave: {", "slave: {containerizers: mesos, "), Path("site.yml"))
+    monkeypatch.setattr(temporary, "slaves_of", lambda site: slaves(100, 100))
+    monkeypatch.setattr(temporary, "host_names", lambda site: {"node1": "node1", "node2": "node2", **site.names})
+    assert temporary.clock(site, "x:1")["constraints"] == [["hostname", "LIKE", r"127\.0\.0\.1|node1"]]
+
+
 # which chapter
 
 

@@ -131,7 +131,9 @@ class AppStep(ApiStep[Marathon, State]):
         current = client.find(self.name)
         if current is None:
             return ()
-        transition = self._with_writers(self.transition(current))
+        transition = self.transition(current)
+        if change.observed or transition.gate is None:  # otherwise it is refused, whoever else writes
+            transition = self._with_writers(transition)
         if transition.gate is None or change.observed == fingerprint([transition]):
             return ()
         hint = "run it again; a step of your own must return its change through `guarded`"

@@ -22,6 +22,7 @@ from runbook.services.marathon.client import AppChange, Marathon
 from runbook.services.marathon.deployments import AbsentApp, follow
 from runbook.services.marathon.fit import slaves_of
 from runbook.services.marathon.room import DOES_NOT_FIT, Room
+from runbook.services.mesos.host_names import host_names
 from runbook.site import Site
 from runbook.site.app_chapters import GREETING
 from runbook.wording import plural
@@ -44,14 +45,23 @@ def greeter() -> App:
 
 
 def clock(site: Site, image: str) -> App:
-    """Return an app that prints the time in a container, like the document's, on the slaves that have Docker."""
+    """Return an app that prints the time in a container, like the document's, on the slaves that have Docker.
+
+    Raises ServiceError if some have none, and Mesos does not answer.
+    """
     slaves = site.having("mesos_slave")
-    addresses = [re.escape(host.address) for host in slaves if "docker" in host.roles]
+    with_docker = {host.name for host in slaves if "docker" in host.roles}
+    constraints = []
+    if len(with_docker) < len(slaves):
+        names = host_names(site)
+        hostnames = {host.address for host in slaves} | set(slaves_of(site)["host"])  # a slave may register by a name
+        allowed = sorted(hostname for hostname in hostnames if names.get(hostname) in with_docker)
+        constraints = [["hostname", "LIKE", "|".join(map(re.escape, allowed))]]
     return {
         "id": CONTAINER,
         "cmd": "while date -u +%T; do sleep 10; done",
         "container": {"type": "DOCKER", "docker": {"image": image}},
-        "constraints": [["hostname", "LIKE", "|".join(addresses)]] if len(addresses) < len(slaves) else [],
+        "constraints": constraints,
         **_SMALL,
     }
 

@@ -186,13 +186,13 @@ class Prerequisites:
         if mysql.instances > 1:
             return Severity.PROBLEM, f"{mysql.instances} instances on {mysql.volume}", "set mysql.instances: 1"
         address = data_host(self.site).address
-        names = host_names(self.site)
+        host_of = host_names(self.site)
         others = [
             app["id"]
             for app in self.apps or ()
             if app["id"] != own
             and any(overlap(path, mysql.volume) for path in directories_of(app))
-            and (not tied_to(app) or names.get(tied_to(app)) in (None, self._host_name))  # unknown is not elsewhere
+            and (not tied_to(app) or host_of.get(tied_to(app)) in (None, self._host_name))  # unknown is not elsewhere
         ]
         if others:
             return (
