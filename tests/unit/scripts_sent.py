@@ -133,7 +133,7 @@ from runbook.steps.containers import Container
 from runbook.steps.images import Image
 from runbook.steps.labels import ContainerDirectory
 from runbook.steps.saved import Dependencies
-from runbook.steps.units import ReportOnlyStep, SafePaths
+from runbook.steps.units import ReportOnlyStep, SafePaths, command_probe
 
 PACKAGE = Path(runbook.__file__).parent
 PRODUCTION = PACKAGE.parent / "parameters" / "production.yml"
@@ -566,6 +566,7 @@ def _streamed_data(site: Site) -> Mapping[str, str]:
         "scratch MySQL": mysql_scratch.serve_script(site, Secret("secret")),
         "state of the scratch MySQL": mysql_scratch.STATE + server.free_script("/var/lib/mysql"),
         "copy of the registry": "back() { exit 1; }\n" + compare_script("/old", "/new"),
+        "command of a unit": command_probe("docker"),
         "files of the registry": StorageDirectory(Hosts(site, ()), REGISTRY).list_script(),
         "hashes of blobs": StorageDirectory(Hosts(site, ()), REGISTRY).hash_script([f"sha256:{'a' * 64}"]),
         "repair of a blob": with_input(StorageDirectory(Hosts(site, ()), REGISTRY).write_script(f"sha256:{'a' * 64}")),
