@@ -25,6 +25,7 @@ _NAMES: Mapping[Role, str] = {
 # A unit that runs `docker run` has a process named docker too. Only a JVM or that name costs another process.
 PROGRAMS = r"""
 _main=${unit#*MainPID=}; _main=${_main%%[!0-9]*}; _below=
+# shellcheck disable=SC3013 # bash and dash have -ef
 if [ "/proc/$_main/exe" -ef /bin/bash ] || [ "/proc/$_main/exe" -ef /bin/sh ]; then
   read -r _below 2>/dev/null < "/proc/$_main/task/$_main/children" || :
 fi
@@ -34,7 +35,7 @@ for _process in $_main $_below; do
     (java) tr '\0' '\n' 2>/dev/null < "/proc/$_process/cmdline" |
       sed -rn 's,^([a-z.]*(QuorumPeer|marathon[.])Main|/[^:]*/(bin/marathon|marathon-assembly[^/:]*))$,program=&,p';;
     (docker|docker-current|docker-latest) ! grep -qszx daemon "/proc/$_process/cmdline" || echo program=dockerd;;
-    (*) echo "program=$_program";;
+    (mesos-*|dockerd*) echo "program=$_program";;
   esac
 done
 """

@@ -42,6 +42,7 @@ hidden() {
       listed { gsub(/,/, " "); for (i = 1; i <= NF; i++) print NR, $i }' "$f" |
     while read -r n pattern; do
       for word in "$1" "$2" "$1.$(uname -m)"; do
+        # shellcheck disable=SC2254 # an exclusion is a glob
         case $word in ($pattern) echo "$f line $n excludes $pattern: remove it there to install $2"; break;; esac
       done
     done

@@ -30,7 +30,7 @@ _UNITS = Query(
     f'shown=$(systemctl show -p Id,{_PROPERTIES} "$@") || return\n'
     r"""printf '%s\n' "$shown" | awk -v RS= '{
   id = line = ""
-  for (i = 1; i <= NF; i++) if ($i ~ /^Id=/) id = id substr($i, 4); else line = line " " $i
+  for (i = 1; i <= NF; i++) { if ($i ~ /^Id=/) id = id substr($i, 4); line = line " " $i }
   print line "  " id
 }'"""
 )

@@ -143,7 +143,7 @@ service:
   tree: {}
   programs:
     systemctl: |
-      [ "$*" = "show -p LoadState,ActiveState,SubState,UnitFileState,MainPID,ActiveEnterTimestampMonotonic,NeedDaemonReload no-such-unit" ] || exit 1
+      [ "$*" = "show -p Id,LoadState,ActiveState,SubState,UnitFileState,MainPID,ActiveEnterTimestampMonotonic,NeedDaemonReload no-such-unit" ] || exit 1
       echo "MainPID=1
       ActiveEnterTimestampMonotonic=12345
       LoadState=loaded
