@@ -224,6 +224,8 @@ def _executors(cluster: Cluster, host: Host) -> str:
 
 def answer(cluster: Cluster, host: Host, script: str) -> str:
     """Return the output of a read-only script."""
+    if daemons := script.count("echo end-of-launch"):
+        return "launch=read\nend-of-launch\n" * daemons  # the model has no files of units
     if "printf srvr" in script:
         if host.name in cluster.serving():
             return f"srvr=Mode: {'leader' if host.name == cluster.zookeeper_leader else 'follower'}\n"
@@ -232,6 +234,8 @@ def answer(cluster: Cluster, host: Host, script: str) -> str:
         _, end, rest = script.partition("end of the flags\n")
         more = answer(cluster, host, rest) if rest else "log=yes\n" * (LOG in host.data)
         return _flags(host, daemon[1]) + end + more
+    if script.startswith("PATH=") and "ahostsv4" in script:
+        return f"hostname={host.name}\naddress={host.address}\n"
     if "libmesos-" in script:
         return "".join(_versions(cluster, host))
     if "currentEpoch" in script:

@@ -261,6 +261,15 @@ def test_host_of_mysql_is_where_its_task_runs(
     assert [finding.cause for finding in result.findings if finding.cause in (UNTIED, UNKNOWN_HOST)] == doubts
 
 
+def test_the_only_mysql_is_recognised_under_any_id() -> None:
+    docker = {"image": "mysql:5", "parameters": [{"key": "volume", "value": "/srv/db:/var/lib/mysql"}]}
+    app = SHOP | {"id": "/shop/db", "container": {"docker": docker}, "env": {"MYSQL_ROOT_PASSWORD_FILE": "/run/root"}}
+    assert adopted([app], {}).mysql["app"] == "shop/db"
+    two = adopted([app, app | {"id": "/other"}], {})
+    assert two.mysql == {}
+    assert "6: a MySQL among the apps" in causes(two.findings)
+
+
 def test_mysql_as_in_the_document() -> None:
     docker = {"image": "mysql", "network": "BRIDGE", "portMappings": [{"containerPort": 3306, "hostPort": 0}]}
     environment = {"MYSQL_ROOT_PASSWORD": "password", "MYSQL_USER": "test", "MYSQL_DB": "BucketList"}
@@ -337,7 +346,7 @@ def command(fleet: Fleet, *options: str) -> Result:
 
 
 def test_host_without_a_cluster_is_refused(fleet: Fleet) -> None:
-    for program in ("systemctl", "docker", "rpm"):
+    for program in ("systemctl", "docker", "rpm", "grep"):  # grep would find the daemons of other tests in /proc
         write_program(fleet["node1"].home / "bin", program, "exit 0" if program == "systemctl" else "exit 1")
     output = fleet.directory / "adopted.yml"
     result = command(fleet, "--output", str(output))

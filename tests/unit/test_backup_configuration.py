@@ -19,7 +19,9 @@ from runbook.operations.backup.addresses import ENTRY
 from runbook.operations.backup.archives import checked
 from runbook.operations.backup.configuration import ConfigurationPart
 from runbook.operations.backup.selection import BackupSelection
+from runbook.operations.backup.start_files import StartFiles, start_files
 from runbook.remote.hosts import Hosts
+from runbook.services.common.launch import LaunchQuery
 from runbook.store import Backup, Recipients, Store
 
 ARCHIVE = "configuration/node1.tar"
@@ -44,6 +46,7 @@ def etc(tree: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
         (tree / name).chmod(0o644)
     known = [f"{tree}/mesos-master", f"{tree}/docker", f"{tree}/absent"]
     monkeypatch.setattr(configuration, "known_paths", lambda site: (*known, site.zookeeper.conf_dir))
+    monkeypatch.setattr(configuration, "start_files", lambda hosts, host: StartFiles())
     (tree / "conf").symlink_to("hdp")
     return tree
 
@@ -90,6 +93,28 @@ def test_contents_and_modes_come_back(part: ConfigurationPart, etc: Path, tmp_pa
     assert all(difference.waits for difference in plan.differences), "the steps have counted these changes"
     assert {name: (etc / name).read_text() for name in FILES} == FILES
     assert plan.notes == (f"node1: files that are not in the backup are kept: {etc}/mesos-master/later",)
+
+
+def test_start_files_are_saved_and_compared_but_not_written(
+    part: ConfigurationPart, fleet: Fleet, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    etc = tmp_path
+    monkeypatch.setattr(configuration, "start_files", start_files)
+    monkeypatch.setattr("runbook.services.docker.restart.QUERY", LaunchQuery("inherited"))
+    fleet["node1"].program("systemctl", f"echo MainPID=0; echo FragmentPath={etc}/unit")
+    (etc / "unit").write_text(f"[Service]\nExecStart={etc}/wrapper\n")
+    (etc / "wrapper").write_text(f"#!/bin/sh\n. {etc}/variables\nexec daemon\n")
+    (etc / "variables").write_text("HEAP=300m\n")
+    backup = saved(part, tmp_path / "store")
+    assert b"HEAP=300m" in backup.read(ARCHIVE)
+    (etc / "variables").write_text("HEAP=1g\n")
+    plan = part.plan(backup)
+    assert plan.steps == {}
+    assert plan.notes == (f"node1: {etc}/variables is left alone: not a path of this site's configuration",)
+
+    fleet["node1"].program("systemctl", "exit 1")
+    text = saved(part, tmp_path / "other").manifest.parts["configuration"]["text"]
+    assert text == "1 host; could not determine the start files of inherited on node1"
 
 
 def test_rebuilt_host_keeps_its_identity(part: ConfigurationPart, etc: Path, tmp_path: Path) -> None:

@@ -10,7 +10,7 @@ from typing import Any
 from runbook.errors import HostUnreachable, ParameterError, Problem, RunbookError
 from runbook.findings import Finding, Findings, Severity
 from runbook.operations.adopt import writing
-from runbook.operations.adopt.apps import MYSQL
+from runbook.operations.adopt.apps import mysql_id
 from runbook.operations.adopt.differences import differences
 from runbook.operations.adopt.discovery import Access, Discovery, discover
 from runbook.operations.adopt.draft import Draft, Section
@@ -128,8 +128,10 @@ def _apps(discovery: Discovery, access: Access) -> tuple[Sequence[App], list[str
     instances = {address: protection.url(f"{address}:{port or PORT}") for address, port in ports.items()}
     try:
         with Marathon(instances, protection=protection) as marathon:
+            apps = marathon.apps()
+            database = mysql_id(apps)
             # the list has no tasks, and MySQL's data is where its task runs
-            return [marathon.app(MYSQL) if app["id"] == f"/{MYSQL}" else app for app in marathon.apps()], []
+            return [marathon.app(app["id"]) if app["id"] == database else app for app in apps], []
     except RunbookError as error:
         return (), [error.message]
 

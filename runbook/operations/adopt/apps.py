@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from runbook.findings import Finding
+from runbook.findings import Finding, Severity
 from runbook.secrets import SHORTEST, Place, mask, mask_data, names_of_secrets
 from runbook.services.common.host_data import Storage, data_volumes, host_data
 from runbook.services.marathon.apps import STATE, App, docker_of, hosts_of, image_of, port_mappings_of, tied_to
@@ -22,7 +22,7 @@ from runbook.site.rules import is_secret
 from runbook.steps.images import familiar
 
 MYSQL = "mysql"
-"""The id of the app that the section `mysql` describes."""
+"""The default id of the app that the section `mysql` describes."""
 ASSIGNED = range(10_000, 20_001)
 """The service ports that Marathon assigns (local_port_min, local_port_max)."""
 
@@ -56,16 +56,20 @@ def adopted(running: Sequence[App], slaves: Mapping[str, str]) -> AdoptedApps:
     """
     result = AdoptedApps()
     variables: set[str] = set()
+    database = mysql_id(running)
     for app in running:
         name = app["id"].strip("/")
         if is_temporary(app):
             continue
-        if name == MYSQL and docker_of(app):
-            result.mysql = _mysql(app, slaves)
+        if app["id"] == database:
+            result.mysql = _mysql(app, slaves) | ({} if name == MYSQL else {"app": name})
             result.images[MYSQL] = familiar(image_of(app))
             result.findings += [*_mistakes_of_mysql(app), *_doubts_about_its_host(app, slaves)]
             continue
-        if name.partition("/")[0] == MYSQL:
+        if _is_mysql(app):
+            hint = "a backup dumps only the app in the section `mysql`: save this one with --data, or by other means"
+            result.findings.append(Finding("", "6: a MySQL among the apps", name, hint, Severity.WARNING))
+        if database is None and name.partition("/")[0] == MYSQL:
             result.mysql = {"app": f"runbook-{MYSQL}"}  # the default id of chapter 6 is taken
         _add(result, name, definition_of(app), variables)
     return result
@@ -189,6 +193,18 @@ def _readable(app: str, place: str, hint: str) -> Finding:
 
 
 # 6
+
+
+def mysql_id(running: Sequence[App]) -> str | None:
+    """Return the id of the app for the section `mysql`: the default one, or else the only MySQL with a volume."""
+    named = [app["id"] for app in running if app["id"].strip("/") == MYSQL and docker_of(app)]
+    ids: list[str] = named or [app["id"] for app in running if _is_mysql(app) and not is_temporary(app)]
+    return ids[0] if len(ids) == 1 else None
+
+
+def _is_mysql(app: App) -> bool:
+    has_root = any(name.startswith("MYSQL_ROOT_PASSWORD") for name in app.get("env") or ())
+    return bool(docker_of(app) and has_root and _volume(app))
 
 
 def _mysql(app: App, slaves: Mapping[str, str]) -> dict[str, Any]:

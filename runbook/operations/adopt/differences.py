@@ -46,12 +46,14 @@ def differences(site: Site, hosts: Hosts) -> Iterator[Finding]:
 
 def findings_of(section: str, result: ApplyResult) -> Iterator[Finding]:
     """Yield each difference and each failed step once, with the hosts that share it."""
-    hosts: dict[tuple[str, str, str], list[str]] = {}
+    hosts: dict[tuple[str, str, str, Status], list[str]] = {}
     for item in result.having(*_BAD):
-        hosts.setdefault((item.step, item.summary, item.diff.rstrip()), []).append(item.host)
-    for (step, summary, diff), names in hosts.items():
+        hosts.setdefault((item.step, item.summary, item.diff.rstrip(), item.status), []).append(item.host)
+    for (step, summary, diff, status), names in hosts.items():
         message, _, hint = summary.partition("\n  hint: ")  # the text of an error has its own hint
         evidence = "\n".join(filter(None, [message, diff]))
+        if status is Status.KEPT:
+            hint = hint or "no rollout changes this; `verify` reports it until it is removed or allowed"
         hint = hint or "let a rollout make this change, or correct the parameters"
         yield Finding(", ".join(names), f"{section}: {step}", evidence, hint)
 
@@ -85,7 +87,8 @@ def _calls(site: Site, hosts: Hosts) -> Iterator[tuple[str, Callable[[], ApplyRe
         yield "2.2.6", fitted("mesos_master", lambda host: (*daemon, *mesos.without_slave(host)))
     yield "2.2.7", lambda: hosts.only(*logging).apply(syslog.steps(site))
     yield "3.1", on("mesos_slave", mesos.install(site))
-    yield "3.2", lambda: slaves.roll_out(site, hosts.having("mesos_slave"))
+    if site.having("mesos_slave"):
+        yield "3.2", lambda: slaves.roll_out(site, hosts.having("mesos_slave"))
     if site.having("marathon"):
         yield "4.1", on("marathon", [marathon.install(site)])
         yield (

@@ -9,6 +9,7 @@ import posixpath
 import re
 from collections.abc import Iterable, Mapping
 
+from runbook.findings import Finding
 from runbook.operations.adopt.draft import ClusterHost, Draft, Section, needs_allow_even
 from runbook.operations.adopt.survey import HostSurvey
 from runbook.remote.probes import values
@@ -42,6 +43,9 @@ def zookeeper(draft: Draft) -> Section:
         return int(value) if value and value.isdecimal() else None
 
     paths = {host: _paths(survey) for host, survey in asked.items()}
+    if homeless := [host for host, own in paths.items() if not own["home"]]:
+        evidence, hint = "bin/zkServer.sh was not found", "set zookeeper.home before a rollout"
+        draft.findings.append(Finding(", ".join(homeless), "the home of ZooKeeper is not known", evidence, hint))
     directories = {
         name: draft.common(f"zookeeper.{name}", {host: own[name] for host, own in paths.items() if own[name]})
         for name in ("home", "conf_dir", "data_dir", "log_dir", "pid_dir")

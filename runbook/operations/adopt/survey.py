@@ -83,6 +83,7 @@ if [ -n "$pid" ]; then
 fi
 if [ -r "$cfg" ]; then
   conf=$(cd -P "${{cfg%/*}}" && pwd)  # zkServer.sh names it through a link in its home
+  [ ! -x "${{conf%/*}}/bin/zkServer.sh" ] || echo "home=${{conf%/*}}"
   [ "$conf" != "$(readlink -f /etc/zookeeper/conf)" ] || conf=/etc/zookeeper/conf
   echo "conf=$conf/${{cfg##*/}}"; echo "cfg=$(base64 < "$cfg" | tr -d '\\n')"
   data=$(setting dataDir "$cfg"); pids=$data/zookeeper_server.pid

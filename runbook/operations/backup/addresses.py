@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from runbook.services.common.addresses import ip_of
+from runbook.services.common.addresses import ip_of, ips_of
 from runbook.site import Site
 from runbook.store import Backup, BackupWriter
 
@@ -16,7 +16,10 @@ ENTRY = "hosts.json"
 
 def save_addresses(writer: BackupWriter, site: Site) -> None:
     """Add `ENTRY` to a backup."""
-    hosts = {host.name: {"address": host.address, "ip": ip_of(host), "roles": list(host.roles)} for host in site.hosts}
+    ips = ips_of(site.hosts)
+    hosts = {
+        host.name: {"address": host.address, "ip": ips[host.name], "roles": list(host.roles)} for host in site.hosts
+    }
     writer.add_json(ENTRY, hosts)
 
 

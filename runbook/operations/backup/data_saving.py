@@ -13,6 +13,7 @@ from runbook.remote.hosts import Hosts
 from runbook.services.common.host_data import Storage, data_volumes
 from runbook.services.marathon.apps import App, tied_to
 from runbook.services.marathon.client import Marathon
+from runbook.services.mesos.host_names import host_names
 from runbook.services.mysql.places import directories_of
 from runbook.store import BackupWriter
 from runbook.wording import first
@@ -108,7 +109,7 @@ class DataSurvey:
 
     def _find(self, name: str, app: App) -> None:
         site = self._hosts.site
-        tied = site.names.get(tied_to(app))
+        tied = host_names(site).get(tied_to(app))
         hosts = [tied] if tied else [host.name for host in site.having("mesos_slave")]
         left = [f"{volume}: only paths are saved" for volume in data_volumes(app) if volume.storage is not Storage.PATH]
         for path in directories_of(app):

@@ -10,6 +10,7 @@ from runbook.remote.hosts import Hosts
 from runbook.services.docker import restart as docker
 from runbook.services.marathon import steps as marathon
 from runbook.services.mesos.flags import MASTER, SLAVE, flag_source
+from runbook.services.registry.location import RegistrySettings
 from runbook.services.zookeeper import restart as zookeeper
 from runbook.site import HostParameters
 
@@ -40,5 +41,11 @@ def start_files(hosts: Hosts, host: HostParameters) -> StartFiles:
     states = iter(output.stdout.split(f"{_END}\n"))
     launches = [query.read(next(states, "")) for query in queries]
     paths = {posixpath.normpath(path) for launch in launches for path in launch.files}
-    unknown = (launch.name for launch in launches if launch.problem)
+    unknown = [launch.name for launch in launches if launch.problem]
+    if "registry" in host.roles:
+        registry = RegistrySettings.ask(hosts)
+        if registry.unknown:
+            unknown.append("the registry")
+        elif (mount := registry.mount_of(registry.file)) and mount.source:
+            paths.add(posixpath.normpath(f"{mount.source}/{posixpath.relpath(registry.file, mount.destination)}"))
     return StartFiles(tuple(sorted(paths)), tuple(unknown))

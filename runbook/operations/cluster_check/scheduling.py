@@ -18,6 +18,7 @@ from runbook.services.marathon.tables import Task
 from runbook.services.mesos.checks import Registrations, masters_of
 from runbook.services.mesos.client import State
 from runbook.services.mesos.election import MasterView
+from runbook.services.mesos.host_names import host_names
 from runbook.services.mesos.resources import readable
 from runbook.site import Site
 from runbook.site.ports import PortRanges
@@ -51,7 +52,8 @@ class SchedulerNumbers:
             return cls(views, slaves)
         with Marathon.of(site) as marathon:
             try:
-                return cls(views, slaves, marathon.views(), marathon.deployments(), marathon.tasks(), site.names)
+                names = host_names(site, slaves.state or {})
+                return cls(views, slaves, marathon.views(), marathon.deployments(), marathon.tasks(), names)
             except ServiceError as error:
                 return cls(views, slaves, marathon.views(), error)
 

@@ -77,7 +77,7 @@ done
 """
 _ZOOKEEPER = r"""
 d=$(sed -n 's/^ *dataDir *= *//p' {conf}/zoo.cfg 2>/dev/null | tail -n 1 | tr -d '\r' | sed 's|/* *$||')
-if [ -n "$d" ] && [ -f {conf}/myid ] && [ "$(readlink -f "$d")" != "$(readlink -f {conf})" ]; then
+if [ -n "$d" ] && [ -f {conf}/myid ] && [ "$(readlink -f "$d/myid")" != "$(readlink -f {conf}/myid)" ]; then
   echo "myid=$(head -n 1 {conf}/myid)"
 fi
 """
