@@ -22,12 +22,11 @@ from urllib3.exceptions import HTTPError
 from runbook.errors import ImageUnavailable
 from runbook.hashing import file_sha256
 from runbook.site import ImageParameters, Site
+from runbook.site.files import UNKNOWN_SHA256 as UNKNOWN_SHA256  # released under this name too
 from runbook.steps.images import archived_id
 
 TIMEOUT = 600
 """Seconds without data from Docker after which saving an image fails. (docker-py has no timeout for a pull.)"""
-UNKNOWN_SHA256 = "0" * 64
-"""The SHA-256 of an archive that does not exist yet, as in parameters/production.yml."""
 
 
 @dataclass(frozen=True)

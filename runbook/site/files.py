@@ -22,6 +22,8 @@ UPLOADS: Mapping[str, tuple[Role, str]] = {
 """The fields that name a file to copy, each with the role that needs the file and the section that declares it."""
 OPTIONAL = ("zookeeper.artifact", "mysql.image")
 """Those that need not be declared: the hosts may have ZooKeeper already, and a site need not run MySQL."""
+UNKNOWN_SHA256 = "0" * 64
+"""The SHA-256 of a file that does not exist yet, as `runbook adopt` writes it."""
 
 
 def undeclared(section: str, declared: Collection[str], name: str) -> tuple[str, str]:
@@ -30,10 +32,13 @@ def undeclared(section: str, declared: Collection[str], name: str) -> tuple[str,
     return f"no {name} is declared under {section}", hint
 
 
-def missing_files(site: SiteParameters, file: ParameterFile, roles: Collection[Role]) -> Iterator[Problem]:
+def missing_files(
+    site: SiteParameters, file: ParameterFile, roles: Collection[Role], *, skip_unknown: bool = False
+) -> Iterator[Problem]:
     """Yield a problem for each file that is needed for `roles` but unusable.
 
     A file is unusable if it is not declared, is missing, cannot be read, or has a wrong SHA-256.
+    `skip_unknown`: leave out the files with `UNKNOWN_SHA256`.
     """
     from runbook.site import zookeeper_archive  # imports tarfile, which loading a site does not need
 
@@ -48,6 +53,8 @@ def missing_files(site: SiteParameters, file: ParameterFile, roles: Collection[R
         elif role in present and field not in OPTIONAL:
             yield file.problem(field, *undeclared(section, declared, name))
     for location, upload in needed.items():
+        if skip_unknown and upload.sha256 == UNKNOWN_SHA256:
+            continue
         yield from (problems := list(_wrong_upload(upload, location, file)))
         is_zookeeper = "zookeeper" in present and location == ("artifacts", site.zookeeper.artifact)
         is_saved = site.software is not None and upload.file.is_relative_to(site.software)  # it need not be a release

@@ -217,20 +217,20 @@ class Site(SiteParameters):
             raise ParameterError([self._file.problem(section, *files.undeclared(section, declared, name))])
         return declared[name]
 
-    def missing_files(self, roles: Collection[Role] = tuple(ROLES)) -> list[Problem]:
+    def missing_files(self, roles: Collection[Role] = tuple(ROLES), *, skip_unknown: bool = False) -> list[Problem]:
         """Return a problem for each file that is needed for `roles` but unusable.
 
         A file is unusable if it is not declared, is missing, cannot be read, or has a wrong SHA-256. All files are read
-        completely; no host is contacted.
+        completely; no host is contacted. `skip_unknown`: leave out the files whose SHA-256 is given as zeros.
         """
         from runbook.site.software import missing_packages
 
         packages = missing_packages(self, self._software, self._file, roles) if self._software else ()
-        return sorted([*files.missing_files(self, self._file, roles), *packages])
+        return sorted([*files.missing_files(self, self._file, roles, skip_unknown=skip_unknown), *packages])
 
-    def check_files(self, roles: Collection[Role] = tuple(ROLES)) -> None:
+    def check_files(self, roles: Collection[Role] = tuple(ROLES), *, skip_unknown: bool = False) -> None:
         """Raise ParameterError with all `missing_files(roles)`, if there are any."""
-        if problems := self.missing_files(roles):
+        if problems := self.missing_files(roles, skip_unknown=skip_unknown):
             raise ParameterError(problems)
 
     # secrets

@@ -29,6 +29,7 @@ from runbook.remote.results import ApplyResult, StepResult
 from runbook.remote.shell import Facts, facts, quote
 from runbook.remote.step import Change, Step, Upload, artifact_path
 from runbook.site import HostParameters, ImageParameters, Role
+from runbook.site.files import UNKNOWN_SHA256
 
 ASK_DOCKER = """\
 command -v docker >/dev/null 2>&1 || { echo 'silent=it is not installed'; exit 0; }
@@ -256,16 +257,20 @@ def apply_images(hosts: Hosts, steps: Steps, roles: Collection[Role] = (), name:
 
     In plan and apply mode, ParameterError is raised first if a file that `roles` need is unusable. Verify mode needs no
     archive: without it an image must exist under its tag, and the comparison of its id is recorded as not evaluated.
+    The same holds in every mode for images with `UNKNOWN_SHA256`, if the hosts have all of them.
     """
-    if hosts.mode is not Mode.VERIFY:
-        hosts.site.check_files(roles)
-        return hosts.apply(steps, name=name, deadline=UPLOAD_DEADLINE)
 
     def of_host(host: HostParameters) -> list[Step]:
         return [
             replace(step, without_archive=True) if isinstance(step, Image) and not step.has_archive else step
             for step in (steps(host) if callable(steps) else steps)
         ]
+
+    if hosts.mode is not Mode.VERIFY:
+        inherited = _are_inherited(hosts.selected(), of_host)
+        hosts.site.check_files(roles, skip_unknown=inherited)
+        if not inherited:
+            return hosts.apply(steps, name=name, deadline=UPLOAD_DEADLINE)
 
     images = {step for host in hosts.selected() for step in of_host(host) if isinstance(step, Image)}
     if lacking := sorted({f"{image.tag} ({image.file})" for image in images if image.without_archive}):
@@ -274,6 +279,19 @@ def apply_images(hosts: Hosts, steps: Steps, roles: Collection[Role] = (), name:
         # A part of the desired state is left out, so the record must not attest that there is no drift.
         StepResult("archives", "ids of the images", Status.SKIPPED, text).record()
     return hosts.apply(of_host, name=name, deadline=UPLOAD_DEADLINE)
+
+
+def _are_inherited(hosts: Hosts, steps: Callable[[HostParameters], list[Step]]) -> bool:
+    """Return whether archives are missing only for images that never had one, and that their hosts have already."""
+    needed: dict[Image, list[str]] = {}
+    for host in hosts:
+        for step in steps(host):
+            if isinstance(step, Image) and step.without_archive:
+                needed.setdefault(step, []).append(host.name)
+    if {image.sha256 for image in needed} != {UNKNOWN_SHA256}:
+        return False
+    outputs = (output for image, names in needed.items() for output in hosts.only(*names).run(image.probe()).values())
+    return all(output.ok and facts(output.stdout).get("image") for output in outputs)
 
 
 def by_tag_only(image_id: str, digests: str) -> bool:

@@ -13,12 +13,13 @@ from docker_payloads import images_site
 from runbook import events
 from runbook.errors import ManifestUnknown, ParameterError
 from runbook.remote.checks import CheckOutcome
-from runbook.remote.hosts import Hosts
+from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import Mode
 from runbook.services.docker.steps import image_steps
 from runbook.services.registry import checks
 from runbook.services.registry.client import Registry
 from runbook.site import Site
+from runbook.site.files import UNKNOWN_SHA256
 from runbook.steps.images import apply_images
 
 
@@ -60,6 +61,33 @@ def test_other_modes_need_the_archive(tmp_path: Path, monkeypatch: pytest.Monkey
     (tmp_path / "mysql.tar").unlink()
     with pytest.raises(ParameterError, match=r"mysql\.tar"):
         planned(site, mode, "sha256:1 []", monkeypatch)
+
+
+def adopted(directory: Path) -> Site:
+    """Return a site whose images never had an archive."""
+    site = images_site(directory)
+    for file in directory.glob("*.tar"):
+        file.unlink()
+    images = {key: image.model_copy(update={"sha256": UNKNOWN_SHA256}) for key, image in site.images.items()}
+    return site.model_copy(update={"images": images})
+
+
+@pytest.mark.parametrize("mode", [Mode.PLAN, Mode.APPLY])
+def test_an_adopted_image_needs_an_archive_only_if_a_host_lacks_it(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, mode: Mode
+) -> None:
+    site, outputs = adopted(tmp_path), {"node2": Output(status=0, stdout="image=sha256:1 []\n")}
+    monkeypatch.setattr(Hosts, "run", lambda *_: outputs)
+    assert set(planned(site, mode, "sha256:1 []", monkeypatch).values()) == {None}
+    for answer in ("image=\n", "silent=it is not installed\n"):
+        outputs["node2"] = Output(status=0, stdout=answer)
+        with pytest.raises(ParameterError, match=r"mysql\.tar"):
+            planned(site, mode, "", monkeypatch)
+
+
+def test_nothing_is_pushed_without_an_archive(tmp_path: Path) -> None:
+    outcome = checks.round_trip(Hosts.of(adopted(tmp_path), mode=Mode.APPLY))
+    assert (outcome.holds, outcome.evaluated) == (False, False)
 
 
 @pytest.mark.parametrize(

@@ -37,6 +37,7 @@ from runbook.services.versions.routes import Hop, lost_storage, refuse, require_
 from runbook.services.versions.steps import gated
 from runbook.services.versions.table import Component, conflict
 from runbook.site import HostParameters, ImageParameters, Role, Site
+from runbook.site.files import UNKNOWN_SHA256
 from runbook.steps import Package
 from runbook.steps.images import Image, familiar
 from runbook.steps.permissions import ClosedToOthers
@@ -253,9 +254,13 @@ def needed_images(site: Site, host: HostParameters) -> dict[str, ImageParameters
 
     The images of the registry and of its web UI are needed on the hosts with these roles. All others, and any that an
     app runs, are needed wherever Marathon may place a task: on every slave, or on every Docker host if the site has no
-    slaves.
+    slaves. An image of MySQL that has no archive yet is needed only on `mysql.host`.
     """
-    return {key: image for key, image in site.images.items() if _roles(site, key, image.tag) & set(host.roles)}
+    needed = {key: image for key, image in site.images.items() if _roles(site, key, image.tag) & set(host.roles)}
+    mysql = needed.get(site.mysql.image)
+    if mysql and mysql.sha256 == UNKNOWN_SHA256 and site.mysql.host not in (None, host.name):
+        del needed[site.mysql.image]
+    return needed
 
 
 def _roles(site: Site, key: str, tag: str) -> set[Role]:

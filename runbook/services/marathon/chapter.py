@@ -42,6 +42,7 @@ from runbook.services.mesos.host_names import host_names
 from runbook.services.versions.inventory import Inventory
 from runbook.services.versions.order import UpgradeOrder, review_route, upgrades_daemons
 from runbook.site import HostParameters, app_chapters
+from runbook.site.files import UNKNOWN_SHA256
 from runbook.steps import Rpm, saved
 from runbook.views.distribution import Distribution
 from runbook.views.tables import Table, blank_missing
@@ -98,15 +99,25 @@ class MarathonChapter(ChapterWithApps):
         """4.1: upload the RPM file named in the parameters and install it with `rpm -ivh`.
 
         Another version is an upgrade behind the gate `upgrade`: each instance gets the package and restarts as in 4.2.
-        Raises ParameterError, before any host is changed, if the file is missing or has the wrong SHA-256.
+        Raises ParameterError, before any host is changed, if the file is missing or has the wrong SHA-256. A file
+        whose SHA-256 is not known yet is needed only if a host lacks this version.
         """
         if self.mode is not Mode.VERIFY:  # an installed package can be verified without the file
-            self.site.check_files(["marathon"])
+            self.site.check_files(["marathon"], skip_unknown=self._is_inherited())
         step = self._package()
         if upgrades_daemons(review_route(self.hosts(), "marathon"), "marathon"):
             return self._roll(upgrade=True)
         needed = *saved.java(self.site), *saved.dependencies(self.site, step.package, step.version)
         return self.members.apply([*needed, step], name=f"rpm -ivh {step.file.name}", deadline=UPLOAD_DEADLINE)
+
+    def _is_inherited(self) -> bool:
+        """Return whether the RPM file was never provided, and every host has its version already."""
+        marathon = self.site.marathon
+        artifact = self.site.artifacts.get(marathon.artifact)
+        if artifact is None or artifact.sha256 != UNKNOWN_SHA256:
+            return False
+        outputs = self.members.selected().run(_VERSIONS.format(package=quote(marathon.package)))
+        return all(output.ok and facts(output.stdout).get("package") == marathon.version for output in outputs.values())
 
     @section("4.1 versions", "Installed versions")
     def installed(self) -> Table:

@@ -252,6 +252,8 @@ def round_trip(hosts: Hosts) -> CheckOutcome:
     if only_stored(hosts):
         return stored(hosts)
     tag = round_trip_image(hosts.site)
+    if tag is None and hosts.site.images:
+        return CheckOutcome.not_evaluated("no image of the parameters has an archive: nothing is pushed")
     if tag is None:
         return _NO_IMAGE
     name = name_in_registry(hosts.site.registry_address or "", tag)
