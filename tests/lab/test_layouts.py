@@ -1,0 +1,256 @@
+"""Clusters that other tools set up are adopted, read, backed up and taken over, by the commands of an operator.
+
+The expected values are those in the scripts of `rehearsal.layouts`. `inventory.py` reads what the commands did.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+import sys
+import tarfile
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from operator import attrgetter
+from pathlib import Path
+
+import pytest
+import yaml
+from asking import Ask
+from chapters import CHECKOUT, Journal
+from inventory import Inspector, Inventory
+
+from rehearsal import Lab
+from rehearsal.layouts import LAYOUTS
+from rehearsal.layouts.installer import lay_out
+from runbook.site import Site
+
+pytestmark = pytest.mark.operations
+
+FIRST_HOST = {"ansible": "node1", "puppet": "node2", "chef": "node3"}
+"""The node whose address `adopt` is given."""
+
+COMMON_VALUES = {
+    "mesos.cluster": "shop",
+    "mesos.master.port": 5050,
+    "mesos.slave.cpus": 2,
+    "mesos.slave.mem": 2048,
+    "mesos.slave.containerizers": "docker,mesos",
+    "mysql.host": "node2",
+    "mysql.host_port": 31306,
+    "mysql.volume": "/srv/mysql",
+    "mysql.database": "shop",
+    "mysql.user": "clerk",
+    "registry.port": 5000,
+    "zookeeper.log_dir": "/var/log/zookeeper",
+}
+VALUES = {
+    "ansible": {
+        "zookeeper.home": "/opt/zookeeper-3.4.12",
+        "zookeeper.conf_dir": "/opt/zookeeper-3.4.12/conf",
+        "zookeeper.sync_limit": 2,
+        "mesos.zk_path": "/mesos-shop",
+        "mesos.master.work_dir": "/var/mesos",
+        "mesos.slave.work_dir": "/var/mesos",
+        "registry.container": "docker-registry",
+        "registry.data_dir": "/opt/registry",
+    },
+    "puppet": {
+        "zookeeper.conf_dir": "/etc/zookeeper/conf",
+        "mesos.master.work_dir": "/var/lib/mesos",
+        "mesos.slave.work_dir": "/var/lib/mesos-agent",
+        "mesos.slave.executor_registration_timeout": "4mins",
+        "registry.container": "hub",
+        "registry.data_dir": "/srv/images",
+    },
+    "chef": {
+        "zookeeper.home": "/opt/zookeeper/current",
+        "zookeeper.data_dir": "/data/zookeeper",
+        "zookeeper.init_limit": 12,
+        "mesos.master.work_dir": "/data/mesos/master",
+        "mesos.slave.work_dir": "/data/mesos/slave",
+        "mesos.slave.executor_registration_timeout": "6mins",
+        "marathon.http_port": 8090,
+        "marathon.zk_path": "/marathon-shop",
+        "registry.container": "images",
+        "registry.data_dir": "/data/registry",
+    },
+}
+START_FILES = {
+    "ansible": {"etc/default/mesos-slave", "opt/zookeeper-3.4.12/conf/zookeeper-env.sh", "etc/docker/daemon.json"},
+    "puppet": {
+        "etc/zookeeper/conf/environment",
+        "etc/sysconfig/marathon",
+        "etc/sysconfig/docker",
+        "etc/hub/config.yml",
+    },
+    "chef": {"etc/mesos-chef/mesos-slave", "opt/marathon/wrapper", "etc/systemd/system/docker.service"},
+}
+"""Files of node1 with settings that are nowhere else."""
+
+
+@dataclass(frozen=True)
+class Workstation:
+    """Runs commands in `directory`, with the passwords of MySQL. pytest shows their output after a failure."""
+
+    directory: Path
+    environment: dict[str, str] = field(repr=False)
+
+    def run(self, *words: str | Path, statuses: tuple[int, ...] = (0,)) -> str:
+        command = [Path(sys.executable).with_name("runbook"), *words]
+        result = subprocess.run(
+            command, cwd=self.directory, env=self.environment, input="", capture_output=True, text=True, check=False
+        )
+        print("$ runbook", *words, f"\n{result.stdout}{result.stderr}")
+        assert result.returncode in statuses
+        return result.stdout
+
+    def record(self, outputs: str, *words: str | Path) -> Path:
+        """Run a command that leaves a record, and return that."""
+        self.run(*words, "--outputs", outputs, "--notebooks", CHECKOUT / "notebooks")
+        (record,) = (self.directory / outputs).glob("[!.]*/")
+        return record
+
+
+@pytest.fixture(scope="module", params=LAYOUTS)
+def inspector(request: pytest.FixtureRequest, lab: Lab, ask: Ask) -> Iterator[Inspector]:
+    lab.reset(lab.nodes[0])  # a layout that is there already may have been taken over
+    lay_out(lab, LAYOUTS[request.param])
+    yield Inspector(lab, LAYOUTS[request.param], ask)
+    lab.reset(*lab.nodes)
+
+
+@pytest.fixture(scope="module")
+def before(inspector: Inspector) -> Inventory:
+    return inspector.inventory()
+
+
+@pytest.fixture(scope="module")
+def workstation(
+    inspector: Inspector, before: Inventory, lab: Lab, tmp_path_factory: pytest.TempPathFactory
+) -> Workstation:
+    """A directory with `shop.yml`, as `adopt` wrote it, and with the one setting that the double of the slave needs."""
+    files = lab.directory
+    passwords = {
+        "RUNBOOK_MYSQL_PASSWORD": files.mysql_password.read_text().strip(),
+        "RUNBOOK_MYSQL_ROOT_PASSWORD": files.mysql_root_password.read_text().strip(),
+    }
+    workstation = Workstation(tmp_path_factory.mktemp(inspector.layout.name), os.environ | passwords)
+    access = "--ssh-config", "none", "--key", files.user_key, "--known-hosts", files.known_hosts
+    file = workstation.directory / "shop.yml"
+    workstation.run(
+        "adopt", lab.node(FIRST_HOST[inspector.layout.name]).address, *access, "--output", file, statuses=(0, 3)
+    )
+    parameters = yaml.safe_load(file.read_text())
+    parameters["mesos"]["slave"]["allow_cgroup_v2"] = Site.load(lab.site_file).mesos.slave.allow_cgroup_v2
+    file.write_text(yaml.safe_dump(parameters, sort_keys=False))
+    return workstation
+
+
+@pytest.fixture(scope="module")
+def plan(workstation: Workstation) -> Path:
+    return workstation.record("plan", "rollout", "shop.yml")
+
+
+@pytest.fixture(scope="module")
+def after(workstation: Workstation, plan: Path, inspector: Inspector) -> Inventory:
+    """The cluster after an apply that may do only what the plan showed."""
+    workstation.record("apply", "rollout", "shop.yml", "--mode", "apply", "--plan", plan)
+    return inspector.inventory()
+
+
+def test_the_layout_has_tasks_rows_and_images(before: Inventory, inspector: Inspector, lab: Lab) -> None:
+    assert {app: len(tasks) for app, tasks in before.tasks.items()} == {"shop_web": 3, "shop_worker": 3, "shop_db": 1}
+    assert before.rows == ["1\tkettle", "2\tteapot", "3\tsaucer"]
+    assert before.images.keys() == {"mysql:shop", "shop/worker:1"}
+    lay_out(lab, inspector.layout)
+    assert inspector.inventory() == before
+
+
+def test_adopt_finds_each_host_once(workstation: Workstation, inspector: Inspector, lab: Lab) -> None:
+    roles = {node.name: {"mesos_slave", "docker"} for node in lab.nodes}
+    roles[inspector.layout.registry].add("registry")
+    for node in lab.nodes[: inspector.layout.members]:
+        roles[node.name] |= {"zookeeper", "mesos_master", "marathon"}
+    hosts = yaml.safe_load((workstation.directory / "shop.yml").read_text())["hosts"]
+    assert {host["name"]: set(host["roles"]) for host in hosts} == roles
+
+
+def test_adopt_finds_the_values_in_force(workstation: Workstation, inspector: Inspector) -> None:
+    site = Site.load(workstation.directory / "shop.yml")
+    expected = COMMON_VALUES | VALUES[inspector.layout.name]
+    assert {name: attrgetter(name)(site) for name in expected} == expected
+
+
+def test_status_finds_all_well(workstation: Workstation) -> None:
+    output = workstation.run("status", "shop.yml", "--json")
+    assert [app for app in ("shop/web", "shop/worker", "shop/db") if app not in output] == []
+
+
+def test_a_backup_has_the_rows_images_and_settings(
+    workstation: Workstation, before: Inventory, inspector: Inspector
+) -> None:
+    workstation.record("backup", "backup", "make", "shop.yml", "--to", "store", "--unencrypted")
+    for part in ("database", "registry", "configuration"):
+        workstation.run("backup", "extract", "store", "--part", part, "--to", part)
+    directory = workstation.directory
+    dump = b"".join(file.read_bytes() for file in (directory / "database").rglob("*") if file.is_file())
+    assert [row for row in before.rows if row.split()[1].encode() not in dump] == []
+    assert {file.name for file in directory.glob("registry/manifests/sha256/*")} == set(before.images.values())
+    with tarfile.open(directory / "configuration/node1.tar") as archive:
+        assert START_FILES[inspector.layout.name] - set(map(os.path.normpath, archive.getnames())) == set()
+
+
+def test_export_has_every_app_and_the_data_of_mysql(workstation: Workstation) -> None:
+    workstation.run("export", "compose", "shop.yml", "--to", "export")
+    apps = json.loads((workstation.directory / "export/report.json").read_text())["apps"]
+    data = {app["id"]: [move["path"] for move in app["data"]] for app in apps}
+    assert data == {"/shop/web": [], "/shop/worker": [], "/shop/db": ["/srv/mysql"]}
+
+
+def test_the_plan_interrupts_only_mysql(plan: Path, before: Inventory) -> None:
+    """MySQL must restart for its passwords to leave Marathon's API. `kill-task` is the optional proof of 6.4."""
+    gates = Journal.of(plan).having("gate_expected")
+    assert [(gate["chapter"], gate["name"]) for gate in gates] == [("6", "restart-stateful-app"), ("6", "kill-task")]
+    assert "env.MYSQL_PASSWORD" in gates[0]["question"]
+    assert {row["task"] for row in gates[0]["table"]} == before.tasks["shop_db"]
+
+
+@pytest.mark.usefixtures("plan")
+def test_nothing_has_changed_before_the_apply(before: Inventory, inspector: Inspector) -> None:
+    assert inspector.inventory() == before
+
+
+def test_an_apply_keeps_tasks_rows_and_images(before: Inventory, after: Inventory) -> None:
+    assert after.rows == before.rows
+    assert after.images.items() >= before.images.items()
+    (database,) = after.tasks["shop_db"]
+    assert after.tasks == before.tasks | {"shop_db": {database}}
+
+
+def test_an_apply_keeps_the_settings(before: Inventory, after: Inventory) -> None:
+    assert {name: after.settings.get(name) for name in before.settings} == before.settings
+
+
+def test_a_second_apply_changes_nothing(workstation: Workstation, after: Inventory, inspector: Inspector) -> None:
+    record = workstation.record("again", "rollout", "shop.yml", "--mode", "apply")
+    assert Journal.of(record).statuses.keys() <= {"ok", "skipped"}
+    assert inspector.inventory() == after
+
+
+def test_a_restart_of_zookeeper_and_a_new_registry_keep_everything_else(
+    workstation: Workstation, after: Inventory, inspector: Inspector
+) -> None:
+    parameters = yaml.safe_load((workstation.directory / "shop.yml").read_text())
+    parameters["zookeeper"]["init_limit"] = 20
+    parameters["registry"]["delete_enabled"] = True
+    (workstation.directory / "edited.yml").write_text(yaml.safe_dump(parameters, sort_keys=False))
+    workstation.record("edited", "rollout", "edited.yml", "--mode", "apply", "--yes", "--chapters", "1,7")
+    now = inspector.inventory()
+    assert {name.split()[1] for name, _ in now.pids.items() - after.pids.items()} >= {"zookeeper", "registry"}
+    changed = {
+        name.split()[2] for name in after.settings | now.settings if now.settings.get(name) != after.settings.get(name)
+    }
+    assert changed == {"initLimit", "REGISTRY_STORAGE_DELETE_ENABLED"}
+    assert (now.tasks, now.rows, now.images) == (after.tasks, after.rows, after.images)
