@@ -467,7 +467,8 @@ def answers(site: Site, name: str, text: str) -> CheckOutcome:
         if app is None:
             return CheckOutcome(False, f"there is no app {app_id(name)}", hint="deploy it", evaluated=False)
         names = host_names(site)
-        replies = [_reply(task, text, names) for task in app["tasks"] if is_instance(task)]
+        addresses = {host.name: host.address for host in site.hosts}
+        replies = [_reply(task, text, names, addresses) for task in app["tasks"] if is_instance(task)]
         missing = len(replies) < app["instances"]
         findings = explain_app(marathon, name, lambda: slaves_of(site)) if missing else Findings(name, ())
     wrong = [place for place, reply in replies if not reply.matches]
@@ -494,15 +495,17 @@ class _Reply(NamedTuple):
     excerpt: str
 
 
-def _reply(task: Task, text: str, names: Mapping[str, str]) -> tuple[str, _Reply]:
+def _reply(task: Task, text: str, names: Mapping[str, str], addresses: Mapping[str, str]) -> tuple[str, _Reply]:
     """Return the `host:port` of a task, and its answer over HTTP.
 
     The excerpt begins with `text` if the beginning of the answer does not contain it.
-    `names` maps the addresses of hosts to their names.
+    `names` maps the addresses of hosts to their names. A host of the site is asked at its entry in `addresses`: the
+    name that its slave reports may mean nothing on this machine, or another host.
     """
     if not task.get("ports"):
         return task["id"], _Reply(False, "it has no port")
-    host, port = task["host"], task["ports"][0]
+    host = addresses.get(names.get(task["host"], ""), task["host"])
+    port = task["ports"][0]
     place = f"{names.get(host, host)}:{port}{route_note(host)}"
     content = b""
     deadline = time.monotonic() + PATIENCE.whole
