@@ -292,8 +292,8 @@ def backup_prune(directory: Path, keep: datetime, damaged: bool, last_copies: bo
     """Remove old backups from DIR, after listing them and asking.
 
     The newest whole copy of each part of a site is always kept. A copy that is empty, has failed its proof or is dated
-    in the future does not replace it. The last copy of a table, app, image or other item is named, and is removed only
-    after a question of its own, or with --last-copies.
+    in the future does not replace it. The last copy of a table, app, image or other item, and the last proved copy of
+    a part, is named, and is removed only after a question of its own, or with --last-copies.
     """
     store = _open(directory)
     readable, unreadable = store.backups()
@@ -310,7 +310,7 @@ def backup_prune(directory: Path, keep: datetime, damaged: bool, last_copies: bo
     for name in names:
         echo(name)
     for item in expired:
-        _print_retention(item, retention)
+        _print_retention(item, retention, is_removed=item.id in names)
     if names and not (yes or click.confirm(f"Remove {plural(len(names), 'backup')}?", err=True)):
         return
     if held_back and not yes and _agrees_to_lose(held_back):
@@ -325,13 +325,13 @@ def backup_prune(directory: Path, keep: datetime, damaged: bool, last_copies: bo
     echo(f"{size(freed)} freed")
 
 
-def _print_retention(item: Backup, retention: Retention) -> None:
+def _print_retention(item: Backup, retention: Retention, *, is_removed: bool) -> None:
     """Print why an old backup stays, or all that is lost with it."""
     if item.id in retention.protected:
         echo(f"{item.id} is kept: {retention.protected[item.id]}", err=True)
         return
-    if restored := item.manifest.before_restore:
-        echo(f"{item.id} may be the only copy of what the restore of {restored} overwrote", err=True)
+    if is_removed and (restored := item.manifest.before_restore):
+        echo(f"once {item.id} is removed, the restore of {restored} can no longer be undone", err=True)
     if item.id in retention.last_copies:
         echo(f"{item.id} has the last copy of:", err=True)
         for text in retention.last_copies[item.id]:

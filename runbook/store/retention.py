@@ -10,7 +10,7 @@ from runbook.store import choosing
 from runbook.store.attempts import RestoreAttempt
 from runbook.store.backup import Backup
 from runbook.store.health import PartHealth
-from runbook.store.proofs import refuted
+from runbook.store.proofs import ProofResult, proofs_of, refuted
 
 
 @dataclass(frozen=True)
@@ -19,6 +19,7 @@ class Retention:
 
     protected: the reason for each backup that is never removed.
     last_copies: the items that a backup holds and no later one does. It is removed only with consent to their loss.
+        The newest proved copy of a part counts as such an item.
     """
 
     protected: dict[str, str]
@@ -35,6 +36,9 @@ class Retention:
             for part in history.parts:
                 for name, items in history.last_copies(part):
                     last_copies.setdefault(name, []).extend(items)
+                if proved := history.last_proved(part):
+                    text = f"{part} that is proved; prove a later one with `runbook backup verify --restore`"
+                    last_copies.setdefault(proved, []).append(text)
         for backup in backups:
             if backup.manifest.is_future:
                 protected[backup.id] = "it is dated in the future, so its age is unknown; it replaces no other backup"
@@ -80,6 +84,14 @@ class _SiteHistory:
                 in_any.add(health)
                 if not is_doubtful:
                     in_trusted.add(health)
+
+    def last_proved(self, part: str) -> str | None:
+        """Return the newest routine backup whose copy of a part has passed its proof."""
+        for backup, _ in self._copies(part):
+            proof = proofs_of(backup).get(part)
+            if backup.manifest.is_routine and proof and proof.result is ProofResult.EQUAL:
+                return backup.id
+        return None
 
     def _copies(self, part: str) -> Iterator[tuple[Backup, PartHealth]]:
         """Yield the copies of a part, unfinished ones too, the newest first."""

@@ -542,6 +542,61 @@ def test_items_are_selected_by_whole_names(part, selected, other) -> None:
     assert (selection.selects(part, selected), selection.selects(part, other)) == (True, False)
 
 
+def test_what_is_dropped_is_not_recorded_as_restored(cluster, emitted, monkeypatch) -> None:
+    monkeypatch.setattr(Database, "summarizes_state", True)
+    back_up()
+    cluster.update(LATER)
+    InMemory.hooks["database.plan"] = lambda: {"drops": True}
+    restore("plan", only="database")
+    restore(only="database")
+    assert {"replace; a restore drops it", "dropped; before: replace"} <= set(of_kind(emitted, "step", "summary"))
+
+
+def test_each_further_comparison_has_its_reason(cluster, emitted) -> None:
+    back_up()
+    cluster.update(LATER)
+    restore(only="database")
+    reasons = re.findall(r"compare database([^']*)", str(emitted))
+    assert len(reasons) == len(set(reasons)) == 4
+
+
+def test_a_part_counts_only_on_what_the_run_has_yet_to_restore(cluster, monkeypatch) -> None:
+    coming = []
+    monkeypatch.setattr(Apps, "plan", lambda part, _: coming.append(part.coming) or RestorePlan())
+    back_up()
+    cluster.update(LATER)
+    restore("plan", only="apps")
+    restore("plan")
+    restore()
+    assert coming[:3] == [set(), {"database"}, {"database"}]
+    assert coming[-1] == set()
+
+
+@pytest.mark.parametrize(
+    ("argument", "typo", "name"), [("tables", "shop.order", "shop.orders"), ("apps", "/wep", "/web")]
+)
+def test_a_mistyped_item_is_named_with_its_option_and_a_near_name(cluster, argument, typo, name) -> None:
+    back_up()
+    with pytest.raises(ParameterError) as caught:
+        restore(**{argument: typo})
+    (problem,) = caught.value.problems
+    assert problem.field == argument
+    assert problem.message.endswith(typo)
+    assert name in problem.hint
+
+
+def test_the_contents_are_what_is_selected_with_its_proof(cluster, monkeypatch) -> None:
+    monkeypatch.setattr(Apps, "prove", RestorablePart.prove)
+    back_up()
+    chapter = Restore.open("site.yml", "plan", directory="backups", identities="key", only="apps", tables="shop.orders")
+    assert chapter.contents().frame[["part", "proof", "selected"]].to_numpy().tolist() == [
+        ["database", "not proved yet", "shop.orders"],
+        ["apps", "none for this part", "all"],
+    ]
+    chapter.restore()
+    chapter.finish()
+
+
 def test_a_restore_without_effect_is_not_recorded_as_a_change(
     cluster: dict[str, str], emitted: list[events.Event]
 ) -> None:

@@ -275,7 +275,13 @@ def test_no_task_is_started_or_replaced_without_its_image(apps: Apps) -> None:
         patch.setattr(Registry, "of", lambda site: Registry(f"http://127.0.0.1:{server.port}"))
         plan = apps.part().plan(backup)
         failures = apps.part().restore(backup, plan)
-    assert "restored only if the registry has their images by then: /absent, /changed, /gained" in plan.notes
+        assert all(item.probe().holds for item in apps.part().preconditions(backup, plan))
+        named = apps.part("/absent")
+        unmet = [item.claim for item in named.preconditions(backup, named.plan(backup)) if not item.probe().holds]
+        assert unmet == ["/absent has its image"]
+        named.coming = frozenset({"image web:1"})
+        assert all(item.probe().holds for item in named.preconditions(backup, named.plan(backup)))
+    assert [item.subject for item in plan.feasible] == ["app /suspended"]
     assert list(failures) == ["app /absent", "app /changed", "app /gained"]
     assert "--images web:1" in failures["app /absent"]
     assert [app["id"] for app in apps.fake.sent] == ["/suspended"]

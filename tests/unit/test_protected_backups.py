@@ -146,7 +146,7 @@ def test_the_backups_of_an_unfinished_restore_stay(store: Store) -> None:
     attempt.keep(store)
     assert "nothing to remove" in prune(store, "--yes", "--last-copies")
     attempt.path(store).unlink()
-    assert f"may be the only copy of what the restore of {source.id} overwrote" in prune(store, "--yes")
+    assert f"once {undo.id} is removed, the restore of {source.id} can no longer be undone" in prune(store, "--yes")
     assert store.ids() == [last.id]
 
 
@@ -227,3 +227,20 @@ def test_a_backup_does_not_hold_all_earlier_ones_in_memory(tmp_path: Path, monke
         entry = Harvest(writer).reuse("content", "same")
     assert (len(alive), max(alive) <= 1) == (5, True)
     assert entry == original(store, names[-2]).entry("software/content")
+
+
+def test_the_last_proved_copy_stays_until_a_later_one_is_proved(store: Store) -> None:
+    older, newer = made(store, 3, database=WHOLE), made(store, 2, database=WHOLE)
+    keep_proofs(older, "record", {"database": ProofResult.EQUAL})
+    assert f"{older.id} has the last copy of:\n  database that is proved" in prune(store, "--yes")
+    assert store.ids() == [older.id, newer.id]
+    keep_proofs(newer, "record", {"database": ProofResult.EQUAL})
+    prune(store, "--yes")
+    assert store.ids() == [newer.id]
+
+
+def test_no_loss_is_announced_for_a_backup_that_stays(store: Store) -> None:
+    source = made(store, 3, database=DROPPED)
+    made(store, 2, database=WHOLE, before=source.id)
+    assert "undone" not in prune(store, "--yes")
+    assert "undone" in prune(store, "--yes", "--last-copies")

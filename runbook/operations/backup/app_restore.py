@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from dataclasses import dataclass, replace
 
 from runbook.errors import (
@@ -181,12 +182,20 @@ class AppImages:
     def require(self, item: AppRestore) -> None:
         """Raise StepFailed if the image is missing, or if that is unknown and the app would be deleted first."""
         image = ImageName.parse(image_of(item.app.definition))
-        if self.is_missing(item):
-            hint = f"push it, or restore it with --images {image}; then restore the app again"
-            raise StepFailed(f"not changed, because the registry does not serve its image {image}", hint)
+        if obstacle := self.obstacle(item, ()):
+            raise StepFailed(f"not changed, because {obstacle}", "then restore the app again")
         if item.deletes and self._pulls(item) and not self._answers:
             hint = "start the registry, and restore the app again"
             raise StepFailed(f"not deleted, because the registry cannot be asked for its image {image}", hint)
+
+    def obstacle(self, item: AppRestore, coming: Collection[str]) -> str:
+        """Return which image an app lacks; empty if none, or if it is among the items `coming` back before the app."""
+        if not self._pulls(item):
+            return ""
+        image = ImageName.parse(image_of(item.app.definition))
+        if f"image {image}" in coming or not self.is_missing(item):
+            return ""
+        return f"the registry does not serve its image {image}; push it, or restore it with --images {image}"
 
     def _pulls(self, item: AppRestore) -> bool:
         return item.starts and image_of(item.app.definition).startswith(f"{self._site.registry_address}/")

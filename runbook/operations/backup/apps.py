@@ -72,6 +72,7 @@ class _OneVersion(Marathon):
 class _AppsPlan(RestorePlan):
     restores: Sequence[AppRestore] = ()
     saved: Mapping[str, SavedApp] = field(default_factory=dict)
+    imageless: Mapping[str, str] = field(default_factory=dict)  # by app, which image it lacks
 
 
 class AppDefinitions(RestorablePart):
@@ -137,8 +138,9 @@ class AppDefinitions(RestorablePart):
             planner = AppPlanner(self.site, marathon, content.get("version", ""), writers)
             restores = [item for app in chosen if (item := planner.plan(app, current.get(app.id)))]
         images = AppImages(self.site)
-        if lacking := [item.app.id for item in restores if images.is_missing(item)]:
-            notes.append(f"restored only if the registry has their images by then: {first(lacking, NAMED)}")
+        imageless = {item.app.id: text for item in restores if (text := images.obstacle(item, self.coming))}
+        if not self.selection.apps:  # one lost image must not keep all apps away; for named ones it is a precondition
+            restores = [replace(item, obstacle=imageless.get(item.app.id, item.obstacle)) for item in restores]
         notes += [note for item in restores if item.sends for note in self._notes(item, backup, content, moved)]
         if not self.selection.apps and (others := sorted(current.keys() - saved.keys() - {self._mysql})):
             notes.append(f"not in the backup, and left as they are: {first(others, NAMED)}")
@@ -153,7 +155,7 @@ class AppDefinitions(RestorablePart):
             )
             for item in restores
         )
-        return _AppsPlan(tuple(rows), tuple(_requests(restores)), tuple(notes), restores, saved)
+        return _AppsPlan(tuple(rows), tuple(_requests(restores)), tuple(notes), restores, saved, imageless)
 
     def _saved(self, app: Mapping[str, Any], content: Mapping[str, Any], moved: MovedAddresses) -> SavedApp:
         definition = deepcopy(app["definition"])
@@ -190,7 +192,12 @@ class AppDefinitions(RestorablePart):
         assert isinstance(plan, _AppsPlan)
         names = [item.app.id for item in plan.restores if item.sends and not item.obstacle]
         claim = "no deployment locks an app that is restored"
-        return [Precondition(claim, partial(self._are_unlocked, names), patience=20.0)] if names else []
+        conditions = [Precondition(claim, partial(self._are_unlocked, names), patience=20.0)] if names else []
+        return conditions + [
+            Precondition(f"{name} has its image", partial(CheckOutcome, False, plan.imageless[name]), patience=0)
+            for name in names
+            if name in plan.imageless
+        ]
 
     def _are_unlocked(self, names: Sequence[str]) -> CheckOutcome:
         """Marathon refuses to change an app during its deployment, and that of a bad release never ends."""
@@ -206,9 +213,10 @@ class AppDefinitions(RestorablePart):
     def restore(self, backup: Backup, plan: RestorePlan) -> dict[str, str]:
         """An app that fails, or cannot be created, stops those that depend on it; the others continue."""
         assert isinstance(plan, _AppsPlan)
-        failures: dict[str, str] = {}
+        failures = dict(plan.imageless)
         absent = [item.app.id for item in plan.restores if item.obstacle and not item.exists]
-        feasible = [item for item in plan.restores if not item.obstacle]
+        absent = [name for name in absent if name not in failures]
+        feasible = [item for item in plan.restores if not item.obstacle and item.app.id not in failures]
         images, planned = AppImages(self.site), [item.app.definition for item in plan.restores]
         with _OneVersion.of(self.site) as marathon:
             planner = AppPlanner(self.site, marathon, backup.json(ENTRY).get("version", ""))

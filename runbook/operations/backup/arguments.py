@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+import re
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
@@ -18,9 +19,21 @@ from runbook.services.marathon.apps import app_id
 from runbook.signing.allowed_signers import AllowedSigners
 from runbook.site import Site
 from runbook.site.arguments import NOTEBOOK, Metavar, Names, OperationArguments, names_in
+from runbook.site.errors import did_you_mean
 from runbook.site.values import refusal
 from runbook.store import Backup, Identities, Store
 from runbook.store.choosing import WantedItems
+from runbook.wording import first
+
+_SELECTORS = {
+    "apps": ("apps", ("app",)),
+    "images": ("registry", ("image",)),
+    "hosts": ("configuration", ("host",)),
+    "data": ("data", ("data of",)),
+    "databases": ("database", ("database",)),
+    "tables": ("database", ("table", "view")),
+}
+"""For each argument that selects items: their part and their kinds."""
 
 
 def _parts(value: object) -> tuple[str, ...]:
@@ -76,7 +89,13 @@ class BackupSource(OperationArguments):
         store = self.store()
         with about("backup"):
             wanted = _wanted(store, self.of_site or site.name, selection or BackupSelection())
-            backup = store.find(self.backup, self.of_site or site.name, parts, wanted)
+            try:
+                backup = store.find(self.backup, self.of_site or site.name, parts, wanted)
+            except BackupError:
+                _, damaged = store.backups()
+                if selection and self.backup == "last" and not damaged:
+                    _refuse_unknown(self.history(site), selection)
+                raise
         if (origin := backup.manifest.site) != (self.of_site or site.name):
             hint = f"if it is meant for {site.name}, name its site: --of-site {origin}"
             refuse("backup", f"{backup.id} is a backup of the site {origin}", hint)
@@ -106,3 +125,20 @@ def _wanted(store: Store, site: str, selection: BackupSelection) -> WantedItems:
         }
         selection = replace(selection, data=(*selection.data, *directories))
     return {part: partial(selection.selects, part) for part in selection.within}
+
+
+def _refuse_unknown(backups: Sequence[Backup], selection: BackupSelection) -> None:
+    """Raise ParameterError for a selected name that none of the backups with its part holds."""
+    for argument, (part, kinds) in _SELECTORS.items():
+        healths = [backup.manifest.health(part) for backup in backups if part in backup.manifest.parts]
+        if not healths or any(health.unlisted for health in healths):
+            continue
+        items = (item.partition(" ") for health in healths for item in health.holds)
+        known = {name for kind, _, name in items if kind in kinds}
+        if argument == "images":
+            known |= {re.split("[:@]", name)[0] for name in known}
+        if argument == "data":
+            known = {name for backup in backups for name in backup.manifest.data_apps}
+        if unknown := [name for name in getattr(selection, argument) if name not in known]:
+            hint = did_you_mean(unknown[0], known) or f"the backups hold {first(sorted(known), 10) or 'none'}"
+            refuse(argument, f"no backup holds the {kinds[0]} {', '.join(unknown)}", hint)

@@ -119,7 +119,9 @@ class DatabaseComparison:
             for item, state in saved.items.items()
             if item in touched and (item in self._wanted or item.kind == "database")
         }
-        differences = [self._difference(item, text) for item, text in sorted(changes.items())]
+        differences = [
+            self._difference(item, text, drops=item not in created) for item, text in sorted(changes.items())
+        ]
         accounts = {name: lines for name, lines in self._accounts.items() if self._is_incomplete(name)}
         for name in accounts:
             text = "half restored" if name in self._existing else "missing"
@@ -128,7 +130,7 @@ class DatabaseComparison:
         unfinished = frozenset(item for item in left.items if not self._is_continued(item))
         is_untidy = left.staging or left.items != unfinished or (left.is_marked and not unfinished)
         if is_untidy and not differences:
-            differences.append(Difference("mysql", LEFTOVERS, "present", overwrites=False))
+            differences.append(Difference("mysql", LEFTOVERS, "present", overwrites=False, drops=True))
         return DatabasePlan(
             tuple(differences),
             tuple(self._requests(sorted(touched & current.keys()), created)),
@@ -183,8 +185,9 @@ class DatabaseComparison:
             if state.owner in changes or (state.item in self._wanted and (state.owner, state.moment) in moments)
         }
 
-    def _difference(self, item: SqlItem, text: str) -> Difference:
-        return Difference("mysql", str(item), text, overwrites=item in self._current, unreadable=self._is_lost(item))
+    def _difference(self, item: SqlItem, text: str, *, drops: bool) -> Difference:
+        exists = item in self._current
+        return Difference("mysql", str(item), text, overwrites=exists, unreadable=self._is_lost(item), drops=drops)
 
     def _is_lost(self, item: SqlItem) -> bool:
         """Return whether no backup will have the present item. A trigger is saved only with its table."""
@@ -217,7 +220,7 @@ class DatabaseComparison:
     def _notes(self, accounts: Accounts, unfinished: Collection[SqlItem]) -> Iterator[str]:
         saved = self._saved
         if self._selection.databases or self._selection.tables:
-            yield "accounts and other tables are left as they are; foreign keys between tables are not checked"
+            yield "accounts and unselected tables are left as they are; foreign keys between tables are not checked"
         elif kept := [item.path for item in self._current if item.kind == "database" and item not in saved.items]:
             yield f"databases that are not in the backup are kept: {first(kept, 10)}"
         if saved.catalog.spared:

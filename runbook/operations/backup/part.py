@@ -27,6 +27,7 @@ class Difference:
     waits: its row does not count as a change: the restore only waits for it, or a step records the change itself.
     unreadable: what is overwritten cannot be saved first, such as a corrupt table. The restore asks at a gate.
     obstacle: why this item cannot be restored, and what to do. It fails alone, and `restore` leaves it as it is.
+    drops: the item is removed, and nothing takes its place.
     """
 
     host: str
@@ -37,6 +38,7 @@ class Difference:
     waits: bool = False
     unreadable: bool = False
     obstacle: str = ""
+    drops: bool = False
 
 
 @dataclass(frozen=True)
@@ -109,6 +111,8 @@ class RestorablePart(Part):
     """Whether it is restored only if the selection names it."""
     summarizes_state: ClassVar[bool] = False
     """Whether the summary of a `Difference` is what was found (`missing`) instead of what is done (`create`)."""
+    coming: frozenset[str] = frozenset()
+    """The items that earlier parts of the run have yet to restore. The run sets it before each comparison."""
 
     def needs(self, backup: Backup) -> list[str]:
         """Return the entries that the restore reads. Raises BackupError if the backup lacks something selected."""

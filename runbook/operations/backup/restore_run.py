@@ -31,6 +31,7 @@ class RestoreRun:
     undo: Undo
     stateful: Sequence[RestorablePart]
     _approved: set[str] = field(default_factory=set)
+    _coming: frozenset[str] = frozenset()
 
     def show(self) -> None:
         """Record the differences, and in a plan its conditions and gates. An error does not hide the other parts."""
@@ -41,7 +42,10 @@ class RestoreRun:
                     self._show_plan(part)
                 else:
                     announce(f"compare {part.name}")
-                    _record(part, part.compare(self.backup), Status.WOULD_CHANGE)
+                    part.coming = self._coming
+                    differences = part.compare(self.backup)
+                    self._expect(differences)
+                    _record(part, differences, Status.WOULD_CHANGE)
             except FATAL:
                 raise
             except RunbookError as error:
@@ -72,7 +76,7 @@ class RestoreRun:
         failed = []
         for part in self.parts:
             # With several parts, the others have taken time since this one was planned.
-            plan = plans[part] if len(plans) == 1 else self._cleared([part])[part]
+            plan = plans[part] if len(plans) == 1 else self._cleared([part], " again, just before its turn")[part]
             left = self._restore(part, plan)
             if not left or self._is_whole(part).holds:
                 self.undo.end_part(part.name)
@@ -84,29 +88,39 @@ class RestoreRun:
 
     # before any change
 
-    def _cleared(self, parts: Sequence[RestorablePart]) -> Plans:
+    def _cleared(self, parts: Sequence[RestorablePart], why: str = "") -> Plans:
         """Return plans that are current, whose conditions hold, and which are approved and saved.
 
-        Whatever takes time, be it a wait, an answer or a copy, is followed by new plans.
+        Whatever takes time, be it a wait, an answer or a copy, is followed by new plans. `why` ends their announcement.
         """
         for _ in range(2 * ROUNDS):
-            plans = {part: self._plan(part) for part in parts}
+            self._coming = frozenset()
+            plans = {part: self._plan(part, why) for part in parts}
             if not require(item for part in parts for item in self._conditions(part, plans[part], parts)):
-                continue
-            if self._ask(plans):
-                continue
-            if not self.undo.save(plans, self.operation.directory.name):
+                why = " again, for changes during the wait"
+            elif self._ask(plans):
+                why = " again, for changes during the approval"
+            elif self.undo.save(plans, self.operation.directory.name):
+                why = " again, for changes during the saving"
+            else:
                 return plans
         raise unsteady(", ".join(part.name for part in parts))
 
-    def _plan(self, part: RestorablePart) -> RestorePlan:
-        announce(f"compare {part.name}")
+    def _plan(self, part: RestorablePart, why: str = "") -> RestorePlan:
+        announce(f"compare {part.name}{why}")
+        part.coming = self._coming
         try:
-            return part.plan(self.backup)
+            plan = part.plan(self.backup)
         except RunbookError as error:
             if len(self.parts) > 1 and not isinstance(error, FATAL) and "--without" not in (error.hint or ""):
                 error.hint = f"{error.hint or 'fix the cause'}; or restore the rest: --without {part.name}"
             raise
+        self._expect(plan.differences)
+        return plan
+
+    def _expect(self, differences: Sequence[Difference]) -> None:
+        """Let later parts count on the items that can be restored."""
+        self._coming |= {item.subject for item in differences if not item.obstacle}
 
     def _conditions(
         self, part: RestorablePart, plan: RestorePlan, ahead: Sequence[RestorablePart]
@@ -188,7 +202,7 @@ class RestoreRun:
 
     def _record_changes(self, part: RestorablePart, plan: RestorePlan, reasons: Mapping[str, str]) -> list[Difference]:
         """Record the differences of a plan that are gone. Return the others, with `reasons` as their obstacles."""
-        announce(f"compare {part.name}")
+        announce(f"compare {part.name} again, to confirm the result")
         left = [replace(item, obstacle=reasons.get(item.subject, item.obstacle)) for item in part.compare(self.backup)]
         places = {(item.host, item.subject) for item in left}
         if done := [item for item in plan.feasible if (item.host, item.subject) not in places]:
@@ -205,7 +219,9 @@ def _record(part: RestorablePart, differences: Sequence[Difference], status: Sta
         if item.obstacle:
             summary = f"{summary}; cannot be restored: {item.obstacle}"
         elif own is Status.CHANGED and part.summarizes_state:
-            summary = f"restored; before: {summary}"
+            summary = f"{'dropped' if item.drops else 'restored'}; before: {summary}"
+        elif own is Status.WOULD_CHANGE and item.drops:
+            summary = f"{summary}; a restore drops it"
         StepResult(item.host, item.subject, own, summary, item.diff).record()
     if not differences:
         StepResult("restore", part.name, Status.OK, "as in the backup").record()

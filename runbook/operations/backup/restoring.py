@@ -12,7 +12,7 @@ from runbook.chapter import section
 from runbook.errors import BackupError
 from runbook.operations.backup.addresses import ENTRY as ADDRESSES
 from runbook.operations.backup.arguments import AppIds, BackupSource, PartNames, about, refuse
-from runbook.operations.backup.part import RestorablePart
+from runbook.operations.backup.part import Part, RestorablePart
 from runbook.operations.backup.parts import PARTS
 from runbook.operations.backup.restore_run import RestoreRun
 from runbook.operations.backup.saving import applicable, note
@@ -129,7 +129,7 @@ class Restore(Operation):
 
     @section("1", "The backup")
     def contents(self) -> Table:
-        """Read every file that the restore needs, and return the parts of the backup. Raises BackupError."""
+        """Read every file that the restore needs, and return the selected parts of the backup. Raises BackupError."""
         manifest, chosen = self._backup.manifest, {part.name for part in self._parts()}
         note(f"backup {manifest.id}, from {manifest.started:%Y-%m-%d %H:%M} UTC: the needed files are intact")
         for name in sorted(chosen & manifest.shortcomings.keys()):
@@ -137,11 +137,12 @@ class Restore(Operation):
         for name in self._absent:
             note(f"the backup has no {name}, which is left as it is")
         proofs = proofs_of(self._backup)
-        rows = [
-            (name, part.get("text", ""), str(proofs.get(name, "not proved")), "yes" if name in chosen else "no")
-            for name, part in manifest.parts.items()
-        ]
-        return Table(pd.DataFrame(rows, columns=["part", "content", "proof", "restored"]), manifest.id)
+        rows = []
+        for kind in self._kinds:
+            proof = proofs.get(kind.name, "none for this part" if kind.prove is Part.prove else "not proved yet")
+            selected = ", ".join(self._selection.within.get(kind.name, ["all"]))
+            rows.append((kind.name, manifest.parts[kind.name].get("text", ""), str(proof), selected))
+        return Table(pd.DataFrame(rows, columns=["part", "content", "proof", "selected"]), manifest.id)
 
     def _parts(self) -> list[RestorablePart]:
         """Return the parts to restore. Raises BackupError unless all that they need is intact, which is read once."""

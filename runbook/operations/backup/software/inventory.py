@@ -181,7 +181,8 @@ class HostSoftware:
         lacks = [*values(output, "lacks")]
         lacks += [f"package {name}, which is not installed" for name in packages_of(site, host) if name not in needs]
         if "zookeeper" in host.roles and zookeeper in ("", "unknown"):
-            lacks.append(f"ZooKeeper's {'jar' if zookeeper else 'zkServer.sh'}, which is not in {site.zookeeper.home}")
+            file = "jar" if zookeeper else "zkServer.sh"
+            lacks.append(f"ZooKeeper's {file}, which is not in its directory {site.zookeeper.home}")
         silent = facts(output).get("silent") if site.docker.package in needs else None
         images = frozenset(map(UsedImage.of, values(output, "image")))
         failure = f"Docker does not answer: {silent}" if silent else ""

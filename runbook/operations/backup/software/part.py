@@ -118,7 +118,7 @@ class SoftwarePart(Part):
 
 
 def _counted(packages: int, has_zookeeper: bool, images: int) -> str:
-    zookeeper = ["ZooKeeper"] if has_zookeeper else []
+    zookeeper = ["ZooKeeper's directory"] if has_zookeeper else []
     return ", ".join([plural(packages, "package"), *zookeeper, plural(images, "image")])
 
 
