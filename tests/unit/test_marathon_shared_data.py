@@ -67,7 +67,12 @@ def timing_out(marathon: Marathon) -> None:
 @pytest.mark.parametrize(
     ("old", "new", "shares"),
     [
-        *[({}, {"path": path}, True) for path in ("/opt/db", "/opt//db/", "/opt/db/wal", "/opt", "/", "/opt/db/:/x")],
+        *[({}, {"path": path}, True) for path in ("/opt/db", "/opt//db/", "/opt/db/wal", "/opt", "/opt/db/:/x")],
+        *[({"path": path}, {"path": path}, False) for path in ("/var/run/docker.sock", "/var/log/", "/sys/fs/cgroup")],
+        *[({"path": path}, {"path": path}, True) for path in ("/var/log/db", "/dev/sdb", "/run/db", "/system")],
+        ({"path": "/"}, {}, False),
+        ({}, {"path": "/"}, False),
+        ({"path": "/var/log"}, {"path": "/var/log/new"}, False),
         *[({}, {"path": path}, False) for path in ("/opt/db2", "/opt/d", "/opt/db:/x:ro")],
         ({"path": "pg:/a"}, {"path": "pg:/b"}, True),
         ({"mode": "RO"}, {}, False),
@@ -176,9 +181,23 @@ def test_the_directory_of_mysql_is_refused_also_without_its_app(cluster: Cluster
 def test_mysql_does_not_start_beside_a_running_writer(cluster: Cluster) -> None:
     site, fake = cluster
     fake.put(app("/db"))
-    fake.put(app("/mysql", instances=0))
+    fake.put(app("/mysql", "/opt/db:/var/lib/mysql", instances=0))
     with pytest.raises(StepFailed, match="/db writes to /opt/db"):
         planned(Scale(site, "/mysql", 1))
+
+
+def test_another_directory_of_mysql_may_be_shared_behind_the_gate(cluster: Cluster) -> None:
+    site, fake = cluster
+    fake.put(app("/mysql", "/srv/dumps"))
+    assert planned(DeployedApp(site, app("/upload", "/srv/dumps"))).gate == MOVE_DATA
+
+
+def test_patterns_are_matched_with_the_name_of_mysqls_slave(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(shared_data, "registered_hostname", lambda site, host: "node1.example")
+    site = extended(cluster[0], MYSQL)
+    assert planned(DeployedApp(site, app("/new", rule="hostname UNLIKE node1.*"))).gate is None
+    with pytest.raises(StepFailed, match="where MySQL"):
+        planned(DeployedApp(site, app("/new", rule="hostname LIKE node[12].example")))
 
 
 def test_mysql_keeps_the_roles_that_no_parameter_can_state(cluster: Cluster) -> None:

@@ -18,13 +18,14 @@ from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import Mode, Status
 from runbook.remote.step import Change
 from runbook.services.marathon.apps import App
-from runbook.services.mysql import deployment, prerequisites
+from runbook.services.mesos.client import Masters
+from runbook.services.mysql import deployment, prerequisites, steps
 from runbook.services.mysql.chapter import MySql
 from runbook.services.mysql.deployment import DeployedMySql
 from runbook.services.mysql.durability import DurabilityTest
 from runbook.services.mysql.host import DataHost
 from runbook.services.mysql.prerequisites import Prerequisites
-from runbook.services.mysql.steps import data_host, mysql_app, retired_secrets
+from runbook.services.mysql.steps import data_host, mysql_app, retired_secrets, slave_hostname
 from runbook.services.versions.table import Component
 from runbook.site import Site
 
@@ -101,6 +102,20 @@ def test_server_does_not_start_empty_on_another_host_even_with_yes(cluster: Clus
     with pytest.raises(CheckFailed, match=r"would start empty at 127\.0\.0\.2:/opt/mysql"):
         cluster.deploy("host: node2")
     assert cluster.changes == []
+
+
+def test_app_is_tied_to_the_name_of_the_active_slave(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    listed = [("127.0.0.1", 1, False), ("web.test", 2, True), ("DB.test", 1, True)]
+    slaves = [{"hostname": name, "pid": f"s@127.0.0.{n}:5051", "active": active} for name, n, active in listed]
+    monkeypatch.setattr(Masters, "state", lambda masters: {"slaves": slaves})
+    assert slave_hostname(cluster.site()) == "DB.test"
+
+
+def test_app_keeps_its_name_for_a_slave_that_is_down(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(Masters, "state", lambda masters: {"slaves": []})
+    monkeypatch.setattr(steps, "host_names", lambda site: {"db.test": "node1"})
+    cluster.marathon.put(mysql_app(cluster.site(), "db.test"))
+    assert [slave_hostname(cluster.site(mysql)) for mysql in ("", "host: node2")] == ["db.test", "127.0.0.2"]
 
 
 def test_server_does_not_start_empty_in_another_directory(cluster: Cluster) -> None:

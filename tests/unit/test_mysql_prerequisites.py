@@ -156,7 +156,7 @@ def other_app(volume: dict[str, str], constraint: list[str] | None = None) -> An
         ({"hostPath": "/opt/mysql", "mode": "RW"}, None, Severity.PROBLEM),
         ({"hostPath": "/opt", "mode": "RW"}, None, Severity.PROBLEM),
         ({"hostPath": "/opt/mysql/BucketList", "mode": "RW"}, ["hostname", "CLUSTER", ADDRESS], Severity.PROBLEM),
-        ({"hostPath": "/"}, None, Severity.PROBLEM),
+        ({"hostPath": "/"}, None, Severity.OK),
         ({"hostPath": "/", "mode": "RO"}, None, Severity.OK),  # a monitor of containers, such as cAdvisor
         ({"hostPath": "/opt/mysql2", "mode": "RW"}, None, Severity.OK),
         ({"hostPath": "/opt/mysql", "mode": "RW"}, ["hostname", "CLUSTER", "198.51.100.13"], Severity.OK),
@@ -333,14 +333,26 @@ def test_image_must_be_loaded() -> None:
     assert "mysql:5.7.13 is missing" in text
 
 
-def test_slave_of_the_data_must_have_room_and_its_address_as_hostname() -> None:
+def test_slave_of_the_data_must_have_room_and_the_hostname_of_the_constraint() -> None:
     severity, text, hint = judge(before(slaves=slaves(mem=512)), "slave")
     assert severity is Severity.PROBLEM
     assert text.startswith("mem: 1024")
     assert "the data ties MySQL to it" in hint
     severity, text, hint = judge(before(slaves=slaves().assign(host="node2.example.org")), "slave")
     assert (severity, text) == (Severity.PROBLEM, "the slave of node2 is not registered as 198.51.100.12")
-    assert "2.2.4" in hint
+    assert "chapter 3" in hint
+
+
+def test_slave_may_be_registered_by_a_name() -> None:
+    app = in_11(mysql_app(SITE, "db.test"), tasks=[task(1, app="/mysql", host="db.test")])
+    named = deployed(slaves=slaves().assign(host="db.test"), apps=[app], hostname="db.test")
+    assert named.outcome().text == "nothing keeps it from starting on node2"
+
+
+def test_agent_that_mounts_the_whole_host_is_only_a_warning() -> None:
+    agent = replace(CONTAINER, app="", task="", name="agent", volumes=("/", "/var/run/docker.sock"))
+    found = judge(deployed(host=replace(INITIALISED, containers=(CONTAINER, agent))), DIRECTORY)
+    assert found[:2] == (Severity.WARNING, "agent can write to all of the host")
 
 
 def test_flags_of_the_slave_are_judged() -> None:

@@ -21,6 +21,10 @@ Json = Mapping[str, Any]
 SANDBOX = "/mnt/mesos/sandbox"
 """The mount point of a task's sandbox: the default of mesos-slave's `sandbox_directory`."""
 _SANDBOX_ON_HOST = re.compile(r"/slaves/[^/]+/frameworks/[^/]+/executors/[^/]+/runs/[^/]+(/|$)")
+_HOST_ACCESS = re.compile(
+    r"/|/dev(/log)?|/etc/(localtime|timezone)|(/var)?/run|/var/log(/journal)?|/var/lib/docker(/containers)?"
+    r"|/(proc|sys|cgroup)(/.*)?|/.*\.sock"
+)
 
 
 class Storage(StrEnum):
@@ -69,6 +73,11 @@ def data_volumes(definition: Json) -> tuple[DataVolume, ...]:
     """Return the volumes that `host_data` describes."""
     readers = (_of_container, _of_resources, _of_pod, _of_inspection)
     return tuple(sorted({volume for read in readers for volume in read(definition)}))
+
+
+def is_host_access(path: str) -> bool:
+    """Return whether a path is one that agents for monitoring and logs mount to watch the host, not to keep data."""
+    return bool(_HOST_ACCESS.fullmatch(path))
 
 
 def _is_writable(volume: Json) -> bool:

@@ -20,6 +20,7 @@ from runbook.services.marathon.apps import App, docker_of, minor_version, port_m
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.tables import Task
 from runbook.services.mesos.checks import masters_of
+from runbook.services.mesos.host_names import host_names
 from runbook.services.mesos.tables import SCALARS, slaves_table
 from runbook.site import Site
 from runbook.site.ports import PortRanges
@@ -37,6 +38,23 @@ def slaves_of(site: Site) -> pd.DataFrame:
         return slaves
     with Marathon.of(site) as marathon:
         return seen_by(marathon, slaves)
+
+
+def registered_hostname(site: Site, host: str) -> str:
+    """Return the hostname by which a constraint must name the slave on `host`.
+
+    It is empty if the slave is not registered, or if Mesos does not answer.
+    """
+    if not site.having("mesos_master"):
+        return ""
+    try:
+        with masters_of(site) as masters:
+            state = masters.state()
+    except ServiceError:
+        return ""
+    names = host_names(site, state)
+    slaves = sorted(state["slaves"], key=lambda slave: not slave["active"])  # an earlier registration may be listed
+    return next((slave["hostname"] for slave in slaves if names.get(slave["hostname"]) == host), "")
 
 
 def seen_by(marathon: Marathon, slaves: pd.DataFrame) -> pd.DataFrame:

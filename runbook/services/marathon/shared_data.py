@@ -2,21 +2,24 @@
 
 Two definitions share data if they have overlapping writable volumes, and their constraints do not keep them on
 different slaves. Where their tasks run at the moment proves nothing: Marathon may place the next one elsewhere.
+What an agent mounts to watch the host (`is_host_access`) is nobody's data.
 
 Sources: Marathon's documentation, 'Constraints' and 'Pods'.
 """
 
 from __future__ import annotations
 
+import posixpath
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 
 from runbook.errors import ServiceError, StepFailed
-from runbook.services.common.host_data import DataVolume, Storage, data_volumes
+from runbook.services.common.host_data import DataVolume, Storage, data_volumes, is_host_access
 from runbook.services.marathon.app_data import AppTransition, SharedVolume
 from runbook.services.marathon.apps import DEFINITION, App, app_id, app_of
+from runbook.services.marathon.fit import registered_hostname
 from runbook.services.marathon.listing import AppListing
 from runbook.services.mesos.host_names import host_names
 from runbook.site import Site
@@ -48,6 +51,7 @@ class DataWriters:
     def __init__(self, site: Site, planned: Iterable[App] = (), listing: AppListing | None = None) -> None:
         self._site, self._planned, self._listing = site, planned, listing
         self._mysql = app_id(site.mysql.app)
+        self._mysql_volume = DataVolume(Storage.PATH, posixpath.normpath(f"/{site.mysql.volume.lstrip('/')}"))
 
     @classmethod
     def of_rollout(cls, site: Site, listing: AppListing | None = None) -> DataWriters:
@@ -65,7 +69,9 @@ class DataWriters:
         volumes = [volume for volume in data_volumes(transition.desired) if not volume.is_per_task]
         shared = set()
         for volume in volumes:
-            for other in self._writers:
+            if is_host_access(volume.name):
+                continue
+            for other in [*self._writers, *self._declared_mysql(volume)]:
                 if other.name != name and self._meets(volume, constraints, other):
                     if transition.adds_writer(volume):
                         self._refuse_mysql(name, volume, other)
@@ -73,7 +79,7 @@ class DataWriters:
         return replace(transition, shared=tuple(sorted(shared)))
 
     def _meets(self, volume: DataVolume, constraints: Sequence[_Constraint], other: _Writer) -> bool:
-        if other.volume and not (_contains(volume, other.volume) or _contains(other.volume, volume)):
+        if other.volume and (is_host_access(other.volume.name) or not _overlap(volume, other.volume)):
             return False
         if not volume.is_per_host or volume.driver:  # it may be the same data on every host
             return True
@@ -82,16 +88,20 @@ class DataWriters:
     def _refuse_mysql(self, name: str, volume: DataVolume, other: _Writer) -> None:
         if other.volume is None:
             return
-        if other.name == self._mysql:
+        if other.name == self._mysql and self._has_databases(other.volume):
             raise StepFailed(
                 f"{name} would write to {volume}, where MySQL ({other.name}) has its data in {other.volume}",
                 "give the app another directory, mount it read-only, or tie the app to another host",
             )
-        if name == self._mysql and other.runs:
+        if name == self._mysql and other.runs and self._has_databases(volume):
             raise StepFailed(
                 f"{other.name} writes to {other.volume}, where MySQL ({name}) has its data",
                 f"suspend {other.name}, or give it another directory",
             )
+
+    def _has_databases(self, volume: DataVolume) -> bool:
+        """Return whether a volume of MySQL is its data directory. Others, such as one for dumps, may be shared."""
+        return volume.mounted_at.rstrip("/") == "/var/lib/mysql" or _overlap(volume, self._mysql_volume)
 
     @cached_property
     def _names(self) -> Mapping[str, str]:
@@ -108,15 +118,15 @@ class DataWriters:
             ) from error
         for app in self._planned:
             writers += [_Writer(app["id"], volume, _constraints(app)) for volume in data_volumes(app)]
-        return [*writers, *self._declared_mysql()]
+        return writers
 
-    def _declared_mysql(self) -> Iterator[_Writer]:
-        """Yield MySQL as the parameters have it: its data stays while its app is deleted."""
+    def _declared_mysql(self, volume: DataVolume) -> Iterator[_Writer]:
+        """Yield MySQL as the parameters have it, if it overlaps `volume`: its data stays while its app is deleted."""
         mysql, slaves = self._site.mysql, self._site.having("mesos_slave")
-        if mysql.image in self._site.images and slaves:
+        if mysql.image in self._site.images and slaves and _overlap(volume, self._mysql_volume):
             host = next((host for host in slaves if host.name == mysql.host), slaves[0])
-            for volume in data_volumes({"container": {"volumes": [{"hostPath": mysql.volume}]}}):
-                yield _Writer(self._mysql, volume, _on(host.address))
+            hostname = registered_hostname(self._site, host.name) or host.address
+            yield _Writer(self._mysql, self._mysql_volume, _on(hostname))
 
 
 def _listed(listing: AppListing) -> Iterator[_Writer]:
@@ -131,6 +141,10 @@ def _listed(listing: AppListing) -> Iterator[_Writer]:
     for pod in listing.pods():
         runs = bool((pod.get("scaling") or {}).get("instances", 1))
         yield from (_Writer(f"pod {pod['id']}", volume, _constraints(pod), runs) for volume in data_volumes(pod))
+
+
+def _overlap(volume: DataVolume, other: DataVolume) -> bool:
+    return _contains(volume, other) or _contains(other, volume)
 
 
 def _contains(outer: DataVolume, inner: DataVolume) -> bool:

@@ -64,7 +64,7 @@ class MySql(ChapterWithApps):
     @section("6.2 definition", "The app")
     def definition(self) -> Table:
         """6.2: show the definition of the app."""
-        return tables.app_table(self.site)
+        return tables.app_table(self.site, steps.slave_hostname(self.site))
 
     @section("6.2", "Deploy")
     def deploy(self, deadline: float = 300.0) -> ApplyResult:
@@ -74,7 +74,8 @@ class MySql(ChapterWithApps):
         CheckFailed if a prerequisite of 6.3 is not met; and ApplyFailed with the causes found in Marathon, Mesos and
         the log of an exited container.
         """
-        step = DeployedMySql(self.site, steps.mysql_app(self.site), self.hosts(), deadline=deadline)
+        app = steps.mysql_app(self.site, steps.slave_hostname(self.site))
+        step = DeployedMySql(self.site, app, self.hosts(), deadline=deadline)
         return step.run(self.mode, self.hosts().approval)
 
     @section("6.2 passwords", "Exposed passwords")

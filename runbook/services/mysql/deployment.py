@@ -12,7 +12,7 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.step import Change
 from runbook.services.common.host_data import host_data
 from runbook.services.marathon.app_data import MOVE_DATA, AppTransition
-from runbook.services.marathon.apps import App, AppDifference
+from runbook.services.marathon.apps import App, AppDifference, tied_to
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.deployments import DeployedApp
 from runbook.services.mysql.host import DataHost
@@ -42,7 +42,7 @@ class DeployedMySql(DeployedApp):
 
     def preconditions(self, client: Marathon, change: Change) -> Sequence[Precondition]:
         claim = f"nothing keeps MySQL from starting on {data_host(self.site).name}"
-        met = Precondition(claim, lambda: Prerequisites.ask(self.hosts).outcome(), PATIENCE)
+        met = Precondition(claim, lambda: Prerequisites.ask(self.hosts, tied_to(self.app)).outcome(), PATIENCE)
         return met, *super().preconditions(client, change)
 
     def _creation(self, change: Change) -> Change:

@@ -30,7 +30,7 @@ from runbook.services.mysql import checks
 from runbook.services.mysql.checks import Placement, ProofRow
 from runbook.services.mysql.client import Account
 from runbook.services.mysql.host import DataHost
-from runbook.services.mysql.steps import DATA, data_host, mysql_app
+from runbook.services.mysql.steps import DATA, data_host, mysql_app, slave_hostname
 from runbook.site import Site
 
 DURABILITY = "a row outlives the container in which it was written"
@@ -66,7 +66,7 @@ class DurabilityTest:
         mode, host = self.hosts.mode, data_host(self._site).name
         try:
             with Marathon.of(self._site) as marathon:
-                _, differences = marathon.compare(mysql_app(self._site))
+                _, differences = marathon.compare(mysql_app(self._site, slave_hostname(self._site)))
             place = None if differences else Placement.find(self._site)
             row = place and self.earlier_proof(place)
         except RunbookError:  # before the first rollout; the table of the section shows the error

@@ -15,6 +15,7 @@ from runbook.remote.hosts import Hosts, Output
 from runbook.remote.probes import INSPECT_EACH, values
 from runbook.remote.shell import facts, quote
 from runbook.secrets import mask
+from runbook.services.common.host_data import is_host_access
 from runbook.services.marathon.apps import app_id
 from runbook.services.mysql import data_version
 from runbook.services.mysql.steps import data_host
@@ -140,12 +141,17 @@ class DataHost:
         raise NotFound(f"docker ps shows no container of the task {task}", "wait, or read the slave's log")
 
     def on_directory(self, directory: str) -> tuple[MySqlContainer, ...]:
-        """Return the running containers that may write to a directory of the host."""
+        """Return the running containers that have a volume which `shares` a directory of the host."""
         return tuple(
             container
             for container in self.containers
-            if container.running and any(overlap(volume, directory) for volume in container.volumes)
+            if container.running and any(shares(volume, directory) for volume in container.volumes)
         )
+
+
+def shares(mount: str, directory: str) -> bool:
+    """Return whether a writable mount uses a data directory. An agent's mount of the whole host does not."""
+    return overlap(mount, directory) and not is_host_access(mount)
 
 
 def overlap(path: str, other: str) -> bool:

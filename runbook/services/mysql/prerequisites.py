@@ -29,9 +29,9 @@ from runbook.services.mesos.forecast import slave_states
 from runbook.services.mesos.host_names import host_names
 from runbook.services.mesos.tables import SCALARS
 from runbook.services.mysql import data_version
-from runbook.services.mysql.host import DataHost, MySqlContainer, overlap
+from runbook.services.mysql.host import DataHost, MySqlContainer, shares
 from runbook.services.mysql.places import DataPlace, DataPlaces, directories_of
-from runbook.services.mysql.steps import data_host, mysql_app
+from runbook.services.mysql.steps import data_host, mysql_app, slave_hostname
 from runbook.site import MYSQL_DOES_NOT_START, Site
 from runbook.site.ports import PortRanges
 
@@ -71,7 +71,8 @@ class Prerequisites:
 
     `host`: the host with the data; `slaves`: the `slaves_table` of Mesos; `flags`: flags of the slave on that host;
     `apps`: Marathon's apps (MySQL's includes its tasks). `slaves`, `flags` and `apps` are None if they could not be
-    determined; `errors` explains why. `places`: the initialised directories on all hosts.
+    determined; `errors` explains why. `places`: the initialised directories on all hosts. `hostname`: the name to
+    which the app will be tied; by default, the host's address.
     """
 
     site: Site
@@ -81,10 +82,14 @@ class Prerequisites:
     apps: Sequence[App] | None = None
     errors: tuple[RunbookError, ...] = ()
     places: DataPlaces = field(default_factory=DataPlaces)
+    hostname: str = ""
 
     @classmethod
-    def ask(cls, hosts: Hosts) -> Prerequisites:
-        """Query the hosts, Mesos and Marathon. Raises nothing: errors are kept in `errors`."""
+    def ask(cls, hosts: Hosts, hostname: str = "") -> Prerequisites:
+        """Query the hosts, Mesos and Marathon. Raises nothing: errors are kept in `errors`.
+
+        Without `hostname`, the slave's own is used.
+        """
         site, host = hosts.site, DataHost.ask(hosts)
         errors: list[RunbookError] = [host.problem] if host.problem else []
         slaves = apps = None
@@ -101,7 +106,9 @@ class Prerequisites:
             errors.append(error)
         state = slave_states(site, [data_host(site)]).get(data_host(site).name)
         places = DataPlaces() if apps is None else DataPlaces.ask(hosts, host, apps)
-        return cls(site, host, slaves, state and state["flags"], apps, tuple(errors), places)
+        return cls(
+            site, host, slaves, state and state["flags"], apps, tuple(errors), places, hostname or slave_hostname(site)
+        )
 
     def findings(self) -> tuple[Finding, ...]:
         """Return a finding for each prerequisite, with its name as the subject; severity `ok` if it is met."""
@@ -191,7 +198,7 @@ class Prerequisites:
             app["id"]
             for app in self.apps or ()
             if app["id"] != own
-            and any(overlap(path, mysql.volume) for path in directories_of(app))
+            and any(shares(path, mysql.volume) for path in directories_of(app))
             and (not tied_to(app) or host_of.get(tied_to(app)) in (None, self._host_name))  # unknown is not elsewhere
         ]
         if others:
@@ -208,6 +215,8 @@ class Prerequisites:
                 "find out what it is, then end it with docker stop",
             )
         _answer(self.apps, "Marathon")
+        if agents := [item.app or item.name for item in self.host.containers if item.running and "/" in item.volumes]:
+            return Severity.WARNING, f"{', '.join(agents)} can write to all of the host", "mount / read-only"
         return _ok(f"nothing else uses {mysql.volume}")
 
     def _unknown_containers(self) -> list[MySqlContainer]:
@@ -240,7 +249,7 @@ class Prerequisites:
     def _data_stays(self) -> _Result:
         """Check that the server finds its current data, also if its app is suspended, has no task, or was deleted."""
         _answer(self.apps, "Marathon")
-        deployed, desired = self._deployed, mysql_app(self.site)
+        deployed, desired = self._deployed, self._desired
         before, after = _place_of_data(deployed or desired), _place_of_data(desired)
         has_data = self._data_host.directory == "initialised"
         others = ", ".join(map(str, self.places.other_than(DataPlace(self._host_name, self.site.mysql.volume))))
@@ -277,7 +286,7 @@ class Prerequisites:
     def _version(self) -> _Result:
         """Check that the image may start on the data: no downgrade, and no conversion that cannot be undone."""
         _answer(self.apps, "Marathon")
-        deployed, desired, host = self._deployed, mysql_app(self.site), self._data_host
+        deployed, desired, host = self._deployed, self._desired, self._data_host
         tag, has_data = image_of(desired), host.directory == "initialised"
         keeps = deployed and image_of(deployed) == tag and _place_of_data(deployed) == _place_of_data(desired)
         if keeps and not data_version.are_apart(host.image_release, host.written_by):  # a tag can move
@@ -314,7 +323,7 @@ class Prerequisites:
         return _ok(tag)
 
     def _slave(self) -> _Result:
-        fits = fit_table(mysql_app(self.site), self._without_own_tasks())
+        fits = fit_table(self._desired, self._without_own_tasks())
         if fits.empty:
             return self._no_slave()
         if not fits["fits"].any():
@@ -348,6 +357,10 @@ class Prerequisites:
         return data_host(self.site).name
 
     @property
+    def _desired(self) -> App:
+        return mysql_app(self.site, self.hostname)
+
+    @property
     def _deployed(self) -> App | None:
         """MySQL's app as deployed in Marathon, or None."""
         return next((app for app in self.apps or () if app["id"] == app_id(self.site.mysql.app)), None)
@@ -370,12 +383,11 @@ class Prerequisites:
     def _own_slave(self) -> pd.DataFrame:
         """The rows of `slaves` for the data's host."""
         slaves = _answer(self.slaves, "Mesos' leader")
-        return slaves[slaves["host"] == data_host(self.site).address]
+        return slaves[slaves["host"] == tied_to(self._desired)]
 
     def _no_slave(self) -> _Result:
-        host = data_host(self.site)
-        hint = "run chapter 3, and check that the slave's hostname is its address (section 2.2.4)"
-        return Severity.PROBLEM, f"the slave of {host.name} is not registered as {host.address}", hint
+        hint = "start the slave with chapter 3, then run this again"
+        return Severity.PROBLEM, f"the slave of {self._host_name} is not registered as {tied_to(self._desired)}", hint
 
     def _without_own_tasks(self) -> pd.DataFrame:
         """Return the slave with the data. Resources of the app's own tasks count as free: an upgrade releases them."""

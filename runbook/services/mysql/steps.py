@@ -27,14 +27,16 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from runbook.errors import ParameterError, Problem
+from runbook.errors import ParameterError, Problem, ServiceError
 from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.probes import values
 from runbook.remote.shell import facts, quote
 from runbook.remote.step import Change, Step, state_path
-from runbook.services.marathon.apps import App, docker_of
+from runbook.services.marathon.apps import App, docker_of, tied_to
 from runbook.services.marathon.client import Marathon
+from runbook.services.marathon.fit import registered_hostname
 from runbook.services.marathon.images import image_step
+from runbook.services.mesos.host_names import host_names
 from runbook.site import HostParameters, Site
 from runbook.steps import Directory, File
 from runbook.steps.labels import ContainerDirectory
@@ -69,8 +71,28 @@ def secrets_directory(site: Site) -> str:
     return f"{DIRECTORY}/{site.mysql.app.strip('/').replace('/', '.')}"
 
 
-def mysql_app(site: Site) -> App:
-    """Return the definition of the app. Raises ParameterError if the parameters do not declare its image."""
+def slave_hostname(site: Site) -> str:
+    """Return the hostname of the slave with the data, which other tools often set to a name.
+
+    While Mesos does not list the slave, the deployed app's name for that host is kept. Without one, it is the address
+    that section 2.2.4 gives a new slave. The prerequisites refuse a deployment with a name that is not registered.
+    """
+    host = data_host(site)
+    if registered := registered_hostname(site, host.name):
+        return registered
+    try:
+        with Marathon.of(site) as marathon:
+            tied = tied_to(marathon.find(site.mysql.app) or {})
+    except ServiceError:
+        return host.address
+    return tied if host_names(site).get(tied) == host.name else host.address
+
+
+def mysql_app(site: Site, hostname: str = "") -> App:
+    """Return the definition of the app. Raises ParameterError if the parameters do not declare its image.
+
+    `hostname`: the `slave_hostname`; by default, the address of the host with the data.
+    """
     mysql = site.mysql
     return {
         "id": mysql.app,
@@ -97,8 +119,7 @@ def mysql_app(site: Site) -> App:
                 {"containerPath": SECRETS, "hostPath": secrets_directory(site), "mode": "RO"},
             ],
         },
-        # slaves announce their addresses as their hostnames (2.2.4)
-        "constraints": [["hostname", "CLUSTER", data_host(site).address]],
+        "constraints": [["hostname", "CLUSTER", hostname or data_host(site).address]],
         "healthChecks": [
             {
                 "protocol": "TCP",

@@ -14,9 +14,9 @@ from runbook.site import Site
 from runbook.views.tables import Table
 
 
-def app_table(site: Site) -> Table:
-    """Show the definition of the app, one field per row."""
-    app = mysql_app(site)
+def app_table(site: Site, hostname: str = "") -> Table:
+    """Show the definition of the app, one field per row. `hostname`: as for `mysql_app`."""
+    app = mysql_app(site, hostname)
     rows = list(field_values(app).items())
     return Table(pd.DataFrame(rows, columns=["field", "value"]), f"the app {app_id(app['id'])}")
 
