@@ -147,9 +147,15 @@ class AppPage:
 
     # reading
 
+    @property
+    def _names(self) -> Mapping[str, str]:
+        """The names of the hosts, also by the hostnames of their slaves."""
+        mesos = self._mesos()
+        return {**self._site.names, **(mesos.names if mesos else {})}
+
     def _read(self, marathon: Marathon, name: str, publish: Publish[tuple[Mapping[str, Any], Sequence[Row]]]) -> None:
         app, mesos = marathon.app(name), self._mesos()
-        publish((app, _fit_rows(app, mesos, self._site.names) if mesos else ()))
+        publish((app, _fit_rows(app, mesos, self._names) if mesos else ()))
 
     def _on_app(self, source: Source[tuple[Mapping[str, Any], Sequence[Row]]]) -> None:
         reading = source.reading
@@ -164,7 +170,7 @@ class AppPage:
             markup.put(self._heading, _title_of(app["id"], badge(state)))
             if self._number.disabled:  # until the first answer
                 self._number.value, self._number.disabled = app["instances"], False
-            self.tasks.fill(rows.instance_rows(app["tasks"], self._site.names))
+            self.tasks.fill(rows.instance_rows(app["tasks"], self._names))
             self.fit.fill(fit)
             markup.put(self._definition, _definition(app))
 
@@ -178,7 +184,7 @@ class AppPage:
             data = self._app_source.reading.data if self._app_source else None
             address = next((item["host"] for item in data[0]["tasks"] if item["id"] == task), None) if data else None
             if task is not None and address is not None:
-                host = self._site.names.get(address, address)
+                host = self._names.get(address, address)
                 stream = cast(Stream, self._stream.value)
                 read = partial(self._read_tail, host, task, stream)
                 self._output.text = self._labels("reading")

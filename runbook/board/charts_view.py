@@ -57,10 +57,10 @@ class ChartsView:
             self._worker.submit(partial(self._draw, self._tab, self._mesos, tuple(self._samples)))
 
     def _draw(self, tab: str, mesos: MesosState, samples: Sequence[ProgressSample], token: CancelToken) -> None:
-        site, labels = self._site, self._labels
+        names, labels = {**self._site.names, **mesos.names}, self._labels
         pictures: dict[str, Callable[[], Chart] | str] = {
-            "resources": lambda: charts.resources(mesos, site.names, labels),
-            "instances": lambda: charts.instances(mesos, site.names, labels),
+            "resources": lambda: charts.resources(mesos, names, labels),
+            "instances": lambda: charts.instances(mesos, names, labels),
         }
         if tab == "apps":
             failed = mesos.cluster.failures

@@ -43,7 +43,7 @@ def sources_of(site: Site, changed: Changed) -> Sources:
             return cast(MesosState, source.reading.data) if source else None
 
         events: deque[MarathonEvent] = deque(maxlen=readers.EVENTS)
-        add("marathon", lambda publish: publish(readers.marathon_state(marathon, mesos)), 5.0, marathon)
+        add("marathon", lambda publish: publish(readers.marathon_state(marathon, mesos, site)), 5.0, marathon)
         add("events", lambda publish: readers.marathon_events(stream, publish, events), 2.0, stream)
     if site.having("docker"):
         sources["containers"] = _containers(site, changed)

@@ -104,11 +104,18 @@ def slaves_frame(cluster: ClusterState) -> pd.DataFrame:
 # Marathon
 
 
-def marathon_state(marathon: Marathon, mesos: Callable[[], MesosState | None]) -> MarathonState:
-    """Read apps, deployments and queue. `mesos` returns the last state of Mesos, which explains why apps wait."""
+def marathon_state(
+    marathon: Marathon, mesos: Callable[[], MesosState | None], site: Site | None = None
+) -> MarathonState:
+    """Read apps, deployments and queue. `mesos` returns the last state of Mesos, which explains why apps wait.
+
+    With `site`, the leader is recognised under any name.
+    """
+    from runbook.services.marathon.checks import views_of
+
     apps, queue = marathon.apps_with_tasks(), marathon.queue()
     waiting = list(_waiting(marathon, queue, mesos())) if queue else []
-    return MarathonState(marathon.views(), apps, marathon.deployments(), waiting)
+    return MarathonState(views_of(site, marathon) if site else marathon.views(), apps, marathon.deployments(), waiting)
 
 
 def _waiting(marathon: Marathon, queue: Sequence[Mapping[str, Any]], mesos: MesosState | None) -> Iterator[WaitingApp]:

@@ -11,8 +11,10 @@ from runbook.operations.status import ClusterStatus, PartStatus
 from runbook.services.overview import preflight
 from runbook.site import Site
 
-SETTLING = 60.0
-"""Seconds in which a cluster must work as well as before a change: a leader is elected, or an app deployed."""
+SETTLING = 90.0
+"""Seconds in which a cluster must work as well as before a change: a leader is elected, or an app deployed.
+
+After an election, Marathon knows the health of no task until the next check, which is 60 s later by default."""
 _RANKS: Mapping[str, int] = {Severity.OK: 0, Severity.WARNING: 1, Severity.UNKNOWN: 2, Severity.PROBLEM: 2}
 
 

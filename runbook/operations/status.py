@@ -7,15 +7,17 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from runbook.concurrency import run_concurrently
-from runbook.errors import RunbookError, ServiceError
+from runbook.errors import RunbookError, SecretError, ServiceError
 from runbook.findings import Severity
 from runbook.secrets import mask
+from runbook.services.common.zookeeper_session import session_of
 from runbook.services.marathon.apps import app_id, app_of
+from runbook.services.marathon.checks import views_of
 from runbook.services.marathon.client import InstanceView, Marathon
 from runbook.services.marathon.completeness import app_state
 from runbook.services.mesos.checks import masters_of
 from runbook.services.mesos.client import State
-from runbook.services.mesos.election import MasterView, address_of
+from runbook.services.mesos.election import MasterView, address_of, judge_masters, read_election
 from runbook.services.mesos.host_names import host_names
 from runbook.services.overview.daemon_states import (
     SILENT,
@@ -94,7 +96,7 @@ def _ask_zookeeper(site: Site) -> Iterator[PartStatus]:
 def _ask_mesos(site: Site) -> Iterator[PartStatus]:
     with masters_of(site) as masters:
         views = masters.views()
-        yield masters_status(views, site.quorum)
+        yield _with_election(masters_status(views, site.quorum), site, views)
         if not site.having("mesos_slave"):
             return
         leaders = [master for master in masters.masters if _leads(views[master.name])]
@@ -106,9 +108,23 @@ def _ask_mesos(site: Site) -> Iterator[PartStatus]:
             yield _unknown("slaves", error.message)
 
 
+def _with_election(status: PartStatus, site: Site, views: Mapping[str, MasterView | RunbookError]) -> PartStatus:
+    """Add the problems that `verify` finds in masters that each look well, such as another quorum or leader."""
+    if status.state is not Severity.OK:
+        return status
+    try:
+        with session_of(site, timeout=5.0) as zookeeper:
+            election = read_election(zookeeper, site.mesos.zk_path)
+    except (SecretError, ServiceError):  # `status` does not require ZooKeeper's credentials
+        return replace(status, summary=f"{status.summary}; their election in ZooKeeper could not be checked")
+    findings = judge_masters(views, election, quorum=site.quorum)
+    causes = [finding.cause for finding in findings if finding.severity is Severity.PROBLEM]
+    return replace(status, state=Severity.WARNING, summary="; ".join([status.summary, *causes])) if causes else status
+
+
 def _ask_marathon(site: Site) -> Iterator[PartStatus]:
     with Marathon.of(site) as marathon:
-        views = marathon.views()
+        views = views_of(site, marathon)
     instances = _with_framework(marathon_status(views), site, views)
     yield instances
     serving = [host for host in site.having("marathon") if instances.members[host.name] not in (SILENT, UNKNOWN)]
@@ -176,7 +192,7 @@ def zookeeper_status(ensemble: Ensemble) -> PartStatus:
         causes = {member.host: member.problem for member in ensemble.unknown}
     modes |= dict.fromkeys(causes, UNKNOWN)
     status = _elected("ZooKeeper", [member.host for member in ensemble.leaders], count, modes, healthy)
-    if status.state is Severity.OK and ensemble.leaders[0].synced is not None and not (led := ensemble.led()).holds:
+    if status.state is Severity.OK and not (led := ensemble.led()).holds:
         return replace(status, state=Severity.WARNING, summary=led.text)
     possible = serving + sum(voter.host in causes for voter in ensemble.voters)
     return _with_causes(status, causes, may_work=not ensemble.leaders and possible >= ensemble.majority)

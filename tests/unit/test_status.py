@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import socket
 from collections.abc import Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, nullcontext
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
@@ -20,6 +20,7 @@ from mesos_site import site
 from runbook.cli import main
 from runbook.errors import EndpointUnreachable
 from runbook.findings import Severity
+from runbook.operations import status as cluster_status
 from runbook.operations.status import (
     ClusterStatus,
     apps_status,
@@ -29,8 +30,10 @@ from runbook.operations.status import (
     slaves_status,
     zookeeper_status,
 )
-from runbook.services.marathon.client import InstanceView
-from runbook.services.mesos.election import MasterView
+from runbook.services.marathon import checks
+from runbook.services.marathon.client import InstanceView, Marathon
+from runbook.services.mesos.client import Masters
+from runbook.services.mesos.election import Election, MasterRecord, MasterView
 from runbook.services.zookeeper.checks import Ensemble, EnsembleMember
 from runbook.services.zookeeper.client import parse_srvr
 from runbook.site import Site
@@ -62,7 +65,9 @@ Node count: 9
 )
 def test_zookeeper(modes: str, state: Severity, summary: str) -> None:
     members = (
-        EnsembleMember(f"node{number}", None if mode == "-" else parse_srvr(SRVR.format(mode)), runs=mode != "-")
+        EnsembleMember(
+            f"node{number}", None if mode == "-" else parse_srvr(SRVR.format(mode)), runs=mode != "-", synced=2
+        )
         for number, mode in enumerate(modes.split(), start=1)
     )
     part = zookeeper_status(Ensemble(tuple(members)))
@@ -105,6 +110,33 @@ def test_marathon() -> None:
     assert marathon_status([leader, standby]).summary == "a leads; 2 of 2 instances"
     assert marathon_status([silent, standby]).state is WARNING
     assert marathon_status([silent]).state is PROBLEM
+
+
+@pytest.mark.parametrize(("elected", "word"), [(True, "leader"), (False, "knows no leader")])
+def test_marathon_that_announces_a_name(elected: bool, word: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    view = InstanceView("node1", "127.0.0.1:1", leader="node1.test:1", elected=elected)
+    monkeypatch.setattr(Marathon, "views", lambda marathon: [view])
+    monkeypatch.setattr(checks, "same_machines", lambda host, flag, name, other: name == "node1.test")
+    with marathon_site() as (running, _):
+        assert next(cluster_status._ask_marathon(running)).members == {"node1": word}
+
+
+def test_a_leader_whose_followers_could_not_be_counted_is_not_well() -> None:
+    leader = EnsembleMember("node1", parse_srvr(SRVR.format("leader")), problem="timed out")
+    ensemble = Ensemble((leader, EnsembleMember("node2", parse_srvr(SRVR.format("follower")))))
+    assert (ensemble.led().holds, zookeeper_status(ensemble).state) == (False, WARNING)
+
+
+@pytest.mark.parametrize(("elected", "replicas", "state"), [("a:1", 3, OK), ("b:1", 3, WARNING), ("a:1", 1, WARNING)])
+def test_masters_are_not_well_if_verify_fails(
+    elected: str, replicas: int, state: Severity, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    views = {"node1": master("leader"), "node2": master("standby"), "node3": master("standby")}
+    election = Election((MasterRecord(1, elected, elected),), ("a:1", "b:1", "c:1")[:replicas])
+    monkeypatch.setattr(Masters, "views", lambda masters: views)
+    monkeypatch.setattr(cluster_status, "session_of", lambda site, timeout: nullcontext())
+    monkeypatch.setattr(cluster_status, "read_election", lambda zookeeper, path: election)
+    assert next(cluster_status._ask_mesos(site())).state is state
 
 
 def test_a_slave_that_registered_again_counts_once() -> None:

@@ -98,6 +98,12 @@ def _election(site: Site) -> tuple[str, tuple[MarathonMember, ...]]:
     return " or ".join(paths), ()
 
 
+def views_of(site: Site, marathon: Marathon) -> list[InstanceView]:
+    """Ask all instances. A leader that announces itself by another name gets the address at which it is asked."""
+    views = {view.name: view for view in marathon.views()}
+    return [replace(view, leader=view.leader and _as_asked(site, views, view.leader)) for view in views.values()]
+
+
 def _as_asked(site: Site, views: Mapping[str, InstanceView], announced: str) -> str:
     """Return the address at which the instance is asked that announces itself as `hostname:port`."""
     known = [view.address for view in views.values()]
@@ -132,12 +138,10 @@ class Instances:
         yet, and the attempt would take ten seconds.
         """
         with Marathon.of(site) as marathon:
-            views = {view.name: view for view in marathon.views()}
+            views = {view.name: view for view in views_of(site, marathon)}
         answered = any(view.problem is None for view in views.values())
         path, members = _election(site) if answered or ask_zookeeper else (cls.path, ())
         members = tuple(replace(member, address=_as_asked(site, views, member.address)) for member in members)
-        for name, view in views.items():
-            views[name] = replace(view, leader=view.leader and _as_asked(site, views, view.leader))
         return cls(views, members, path, site.marathon.version)
 
     @property

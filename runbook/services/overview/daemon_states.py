@@ -29,9 +29,11 @@ def master_state(view: MasterView | RunbookError) -> str:
 
 
 def instance_state(view: InstanceView) -> str:
-    """Return the state of an instance of Marathon. One that answers has reached a leader."""
+    """Return the state of an instance of Marathon. Only `leader` and `standby` are well."""
     if view.problem:
         return UNKNOWN if view.silent else SILENT
+    if not view.leader or (view.leader == view.address and view.elected is False):
+        return "knows no leader"
     return "leader" if view.leader == view.address else "standby"
 
 
