@@ -112,6 +112,7 @@ class Run:
         self.crashed = self.accepts_changes = False
         self.error: BaseException | None = None
         self._earlier = record
+        self._planned = plan.history if plan and command.approval == "--plan" else History()
         self._expected = [entry for entry in (plan.entries if plan else ()) if entry["event"] == "gate_expected"]
         self._moments = self._flushes = 0
         self._shelf, self._operation = shelf, self.record.command.operation
@@ -208,7 +209,7 @@ class Run:
 
     def terms(self, chapter: str) -> Terms:
         option, *gates = self.command.approval.split() or [""]
-        plan = ReviewedPlan(Path("record"), History(), self._expected) if option == "--plan" else None
+        plan = ReviewedPlan(Path("record"), self._planned, self._expected) if option == "--plan" else None
         return Terms(Approving(tuple(gates), plan).consent(chapter), self.command.asks)
 
     def ask(self, request: GateRequest, require_reason: bool) -> GateAnswer:

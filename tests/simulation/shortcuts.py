@@ -97,7 +97,8 @@ _FUNCTIONS = {
 _METHODS = [
     *((kind, "plan", _remembered(kind.plan, _identities)) for kind in (File, EditedFile, zookeeper.Settings)),
     (Site, "check_secrets", _remembered(Site.check_secrets, lambda site, chapters: (id(site), *chapters))),
-    *((kind, "parse", functools.cache(kind.parse)) for kind in (config.ZooCfg, config.ServerLine)),
+    (config.ZooCfg, "parse", _remembered(config.ZooCfg.parse, lambda *arguments: repr(arguments))),
+    (config.ServerLine, "parse", functools.cache(config.ServerLine.parse)),
     *((kind, "ask", _observation(kind.ask)) for kind in (Ensemble, MasterEnsemble, Registrations)),
     (Registrations, "table", _remembered(Registrations.table, lambda *arguments: repr(arguments))),
     (store, "version", functools.cache(store.version)),
