@@ -35,8 +35,8 @@ def only_loopback_hosts_explain_names(monkeypatch: pytest.MonkeyPatch) -> None:
     """Treat hosts and masters at made-up addresses as silent, and keep no machine's report for the next test."""
     report, state = addresses._resolved_on, host_names._leader_state
 
-    def local_report(resolver: str, login: Login, name: str) -> str | None:
-        return report(resolver, login, name) if is_relative(login.address) else None
+    def local_report(resolver: str, login: Login, names: tuple[str, ...]) -> str | None:
+        return report(resolver, login, names) if is_relative(login.address) else None
 
     def local_state(site: Site) -> object:
         return state(site) if all(is_relative(host.address) for host in site.hosts) else {}

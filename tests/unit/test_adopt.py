@@ -6,6 +6,7 @@ import json
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from adopted_hosts import apps, discovery
@@ -18,7 +19,7 @@ from runbook.cli import main
 from runbook.findings import Finding
 from runbook.operations.adopt.adoption import accepted
 from runbook.operations.adopt.apps import ASSIGNED, adopted, definition_of
-from runbook.operations.adopt.differences import findings_of
+from runbook.operations.adopt.differences import _calls, findings_of
 from runbook.operations.adopt.discovery import Access, unique_names
 from runbook.operations.adopt.draft import Draft
 from runbook.operations.adopt.mistakes import mistakes
@@ -200,6 +201,28 @@ def test_differences_name_the_hosts_that_share_them() -> None:
     ]
 
 
+def test_a_site_without_slaves_has_none_compared() -> None:
+    site = Site.parse(DEFAULTS + IMAGES, PATH)
+    hosts = tuple(host.model_copy(update={"roles": ("zookeeper",)}) for host in site.hosts)
+    assert "3.2" not in dict(_calls(site.model_copy(update={"hosts": hosts}), Mock()))
+
+
+def test_the_container_of_a_registry_with_tls_is_compared() -> None:
+    tls = "registry: {security: tls, tls: {certificate: c.pem, key: k.pem, ca: ca.pem}}\n"
+    hosts = Mock()
+    dict(_calls(Site.parse(DEFAULTS.replace(", registry_web", "") + IMAGES + tls, PATH), hosts))["7.3"]()
+    assert "container registry" in [step.label for step in hosts.having().apply.call_args.args[0]]
+
+
+def test_a_member_is_compared_with_what_its_process_reports(monkeypatch: pytest.MonkeyPatch) -> None:
+    site, hosts, member, service = Site.parse(DEFAULTS + IMAGES, PATH), Mock(), Mock(), Mock()
+    monkeypatch.setattr("runbook.operations.adopt.differences.running_members", lambda *_: {"node1": member})
+    monkeypatch.setattr("runbook.services.zookeeper.steps.service", service)
+    next(call for section, call in _calls(site, hosts) if section == "1.2")()
+    hosts.having().apply.call_args.args[0](site.hosts[0])
+    service.assert_called_once_with(site, member.settings(), hosts=hosts.having())
+
+
 # apps
 
 
@@ -259,6 +282,13 @@ def test_host_of_mysql_is_where_its_task_runs(
     result = adopted([app | {"constraints": [["hostname", "CLUSTER", tied]]}], {"a": "node1", "c": "node3"})
     assert (result.mysql["host"], result.mysql["volume"]) == (host, "/data/db")
     assert [finding.cause for finding in result.findings if finding.cause in (UNTIED, UNKNOWN_HOST)] == doubts
+
+
+@pytest.mark.parametrize(("volume", "env"), [("/srv/db", {}), ("named", {"MYSQL_ROOT_PASSWORD_FILE": "/run/root"})])
+def test_a_mysql_that_no_backup_dumps_is_named(volume: str, env: dict[str, str]) -> None:
+    docker = {"image": "mariadb:10", "parameters": [{"key": "volume", "value": f"{volume}:/var/lib/mysql"}]}
+    result = adopted([SHOP | {"container": {"docker": docker}, "env": env}], {})
+    assert "6: a MySQL among the apps" in [finding.cause for finding in result.findings]
 
 
 def test_the_only_mysql_is_recognised_under_any_id() -> None:
@@ -334,6 +364,16 @@ def test_probe_reads_the_files_of_a_host(host: LocalHost, program: Callable[[str
     assert (read.facts["myid"], read.facts["home"]) == ("3", "/usr/hdp/2.4/zookeeper")
     assert read.has(read.hostname)
     assert read.has("127.0.0.1")
+
+
+def test_the_home_of_zookeeper_may_be_above_its_configuration(host: LocalHost, tmp_path: Path) -> None:
+    home = tmp_path.resolve() / "opt/zookeeper/current"
+    for file in (home / "conf/zoo.cfg", home / "bin/zkServer.sh"):
+        file.parent.mkdir(parents=True)
+        file.touch(0o755)
+    (tmp_path / "etc/zookeeper").mkdir(parents=True)
+    (tmp_path / "etc/zookeeper/conf").symlink_to(home / "conf")
+    assert f"home={home}" in host.run(Piece("host", moved(HOST, tmp_path)))["host"].out.splitlines()
 
 
 # the command

@@ -38,7 +38,7 @@ def clone(number: int, members: list[str], url: str = "", itself: str = "") -> H
     lines = [f"hostname=node{number + 1}", "machine=0", "bridge=172.17.0.1", "zk=zk://localhost:2181/mesos"]
     lines += [f"address={own}" for own in ("127.0.0.1", ip, SECOND[number], "172.17.0.1")]
     lines += [f"resolves={name} {address}" for name, address in zip(ALIASES, IPS, strict=True)]
-    lines += ["resolves=self 127.0.1.1", "pid=7", f"cfg={encoded(config)}"]
+    lines += ["resolves=self 127.0.1.1", "pid=7", "home=/opt/zookeeper", f"cfg={encoded(config)}"]
     daemons = {
         "mesos-master": daemon("mesos-master", zk=url, quorum="2", ip=ip),
         "mesos-slave": daemon("mesos-slave", master=url, ip=ip, hostname=ALIASES[number], work_dir="/data/slave"),
@@ -155,3 +155,10 @@ def test_lists_that_could_not_be_asked_are_named(network: Network, url: str, pro
     found = discovery.discover(IPS[:1], discovery.Access())
     assert [text.endswith(problem) for text in found.problems] == [True]
     assert "mesos_slave" not in found.asked
+
+
+def test_a_home_of_zookeeper_that_was_not_found_is_named(network: Network) -> None:
+    network.lay_out(IPS)
+    host = network.reachable[IPS[1]]
+    network.reachable[IPS[1]] = replace(host, output=host.output.replace("home=", "other="))
+    assert problems(adopted(IPS[0])) == [("node2", "bin/zkServer.sh was not found")]

@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 from backup_parts import restored, saved, summaries
 from fleet import Fleet, running
+from local_host import encoded
 
 from runbook.errors import BackupError
 from runbook.operations.backup import configuration
@@ -22,6 +23,7 @@ from runbook.operations.backup.selection import BackupSelection
 from runbook.operations.backup.start_files import StartFiles, start_files
 from runbook.remote.hosts import Hosts
 from runbook.services.common.launch import LaunchQuery
+from runbook.services.registry.location import RegistrySettings
 from runbook.store import Backup, Recipients, Store
 
 ARCHIVE = "configuration/node1.tar"
@@ -115,6 +117,34 @@ def test_start_files_are_saved_and_compared_but_not_written(
     fleet["node1"].program("systemctl", "exit 1")
     text = saved(part, tmp_path / "other").manifest.parts["configuration"]["text"]
     assert text == "1 host; could not determine the start files of inherited on node1"
+
+
+@pytest.mark.parametrize("line", ["", "CPUS=$(cat /sys/devices/system/cpu/online)"])
+def test_a_linked_wrapper_is_saved_without_the_files_of_the_kernel(
+    part: ConfigurationPart, fleet: Fleet, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, line: str
+) -> None:
+    monkeypatch.setattr(configuration, "start_files", start_files)
+    monkeypatch.setattr("runbook.services.docker.restart.QUERY", LaunchQuery("inherited"))
+    fleet["node1"].program("systemctl", f"echo MainPID=0; echo FragmentPath={tmp_path}/unit")
+    (tmp_path / "unit").write_text(f"[Service]\nExecStart={tmp_path}/wrapper\n")
+    (tmp_path / "wrapper-2").write_text(f"#!/bin/sh\n{line}\nexec daemon --heap=300m\n")
+    (tmp_path / "wrapper").symlink_to("wrapper-2")
+    backup = saved(part, tmp_path / "store")
+    assert backup.manifest.parts["configuration"]["text"] == "1 host"
+    assert b"--heap=300m" in backup.read(ARCHIVE)
+
+
+@pytest.mark.parametrize("file", ["", "/config.yml"])
+def test_a_mounted_configuration_of_the_registry_is_a_start_file(
+    part: ConfigurationPart, monkeypatch: pytest.MonkeyPatch, file: str
+) -> None:
+    mount = {"Source": f"/etc/hub{file}", "Destination": f"/etc/docker/registry{file}", "RW": True}
+    container = {"Id": "0", "Name": "/hub", "Config": {}, "HostConfig": {}, "Mounts": [mount]}
+    config = encoded("version: 0.1\nstorage: {filesystem: {rootdirectory: /images}}\n")
+    settings = RegistrySettings.read(container, f"registry_config=0 {config} /etc/docker/registry/config.yml\n")
+    monkeypatch.setattr(RegistrySettings, "ask", lambda hosts: settings)
+    host = part.site.hosts[0].model_copy(update={"roles": ("registry",)})
+    assert start_files(part.hosts, host) == StartFiles(("/etc/hub/config.yml",))
 
 
 def test_rebuilt_host_keeps_its_identity(part: ConfigurationPart, etc: Path, tmp_path: Path) -> None:

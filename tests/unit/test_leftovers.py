@@ -8,9 +8,10 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from local_host import PRESENT, SHELLS
+from local_host import PRESENT, SHELLS, LocalHost
 
 from runbook.remote.hosts import Output
+from runbook.remote.shell import Piece
 from runbook.services.overview import leftovers
 from runbook.services.overview.leftovers import ManualLeftover
 from runbook.site import Site
@@ -45,6 +46,7 @@ def test_a_host_configured_by_the_chapters_has_no_leftovers() -> None:
         ("myid=1", "2.2.1", "/etc/zookeeper/conf/myid (1)", "", "rm /etc/zookeeper/conf/myid"),
         ("work_dir=12 0 /var/lib/mesos", "3", "/tmp/mesos, 12.3 kB", "", "rm -rf /tmp/mesos"),
         ("work_dir=12 0 /tmp/mesos", "3", "/tmp/mesos", "work_dir of the slave", "rm -rf /tmp/mesos"),
+        ("work_dir=12 0 /tmp/mesos/slave", "3", "/tmp/mesos", "work_dir of the slave", "rm -rf /tmp/mesos"),
         ("work_dir=12 2 /var/lib/mesos", "3", "/tmp/mesos", "2 processes of earlier tasks", "rm -rf /tmp/mesos"),
         ("rules=on /etc/rsyslog.d/mesos.conf", "2.2.7", "without `stop`", "until chapter 2", "chapter 2 replaces"),
         ("rules=stop /etc/rsyslog.d/50-old.conf", "2.2.7", "/etc/rsyslog.d/50-old.conf", "", "systemctl restart"),
@@ -137,3 +139,20 @@ def test_the_question_finds_the_leftovers_of_the_document(shell: str, tmp_path: 
     assert "unit=docker-engine /usr/lib/systemd/system/docker.service" in lines
     (work_dir,) = (line for line in lines if line.startswith("work_dir="))
     assert work_dir.endswith(" 0 none")
+
+
+@pytest.mark.parametrize(("daemon", "work_dir"), [("master", "/tmp/mesos"), ("slave", "/tmp/mesos/slave")])
+def test_a_directory_that_contains_a_work_dir_is_no_leftover(daemon: str, work_dir: str) -> None:
+    settings = getattr(SITE.mesos, daemon).model_copy(update={"work_dir": work_dir})
+    site = SITE.model_copy(update={"mesos": SITE.mesos.model_copy(update={daemon: settings})})
+    assert "/tmp/mesos" not in leftovers.question(site)
+
+
+@pytest.mark.parametrize(("linked", "output"), [(True, ""), (False, "myid=3\n")])
+def test_a_linked_myid_is_no_leftover(host: LocalHost, tmp_path: Path, linked: bool, output: str) -> None:
+    (tmp_path / "zoo.cfg").write_text(f"dataDir={tmp_path}/data\n")
+    (tmp_path / "myid").write_text("3\n")
+    (tmp_path / "data").mkdir()
+    if linked:
+        (tmp_path / "data/myid").symlink_to("../myid")
+    assert host.run(Piece("myid", leftovers._ZOOKEEPER.format(conf=tmp_path)))["myid"].out == output

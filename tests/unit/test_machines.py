@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import socket
+from unittest.mock import Mock
 
 import pytest
 from fleet import Fleet
 
 from runbook.errors import EndpointUnreachable
 from runbook.operations.adopt import Access
+from runbook.operations.backup.addresses import save_addresses
 from runbook.remote.hosts import Output
 from runbook.services.common import addresses
+from runbook.services.common.spellings import same_machines
 from runbook.services.mesos.host_names import host_names
 from runbook.services.overview.checks import evaluate
 from runbook.services.overview.host_report import HostReport
@@ -45,6 +48,24 @@ def test_no_interface_is_guessed(monkeypatch: pytest.MonkeyPatch) -> None:
     answer(monkeypatch, {"a": f"address={INNER}\naddress={OTHER}\nresolves=a 127.0.1.1"})
     with pytest.raises(EndpointUnreachable, match="resolves to none of its interfaces"):
         addresses.ip_of(Access().site(["a"]).hosts[0])
+    answer(monkeypatch, {"a": f"address={INNER}\naddress={OTHER}\nresolves=a {OTHER}"})  # as the hint says
+    assert addresses.ip_of(Access().site(["a"]).hosts[0]) == OTHER
+
+
+def test_a_name_without_an_interface_prevents_no_backup(monkeypatch: pytest.MonkeyPatch) -> None:
+    answer(monkeypatch, {"a": f"address={INNER}\naddress={OTHER}\nresolves=a {OUTER}"})
+    writer = Mock()
+    save_addresses(writer, Access().site(["a"]))
+    assert writer.add_json.call_args.args[1]["a"]["ip"] == "a"
+
+
+def test_the_names_of_a_url_cost_one_login(fleet: Fleet, monkeypatch: pytest.MonkeyPatch) -> None:
+    fleet["node1"].program("getent", 'case $2 in (zk?) echo "192.0.2.${2#zk} STREAM";; esac')
+    logins = Mock(wraps=addresses.SshSession)
+    monkeypatch.setattr(addresses, "SshSession", logins)
+    for flag in ("zk", "master"):
+        assert same_machines(fleet.site().hosts[0], flag, "zk://zk1,zk2/mesos", f"zk://{INNER},{OTHER}/mesos")
+    assert logins.call_count == 1
 
 
 def test_tasks_are_matched_however_they_are_spelled(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -66,7 +66,7 @@ def adopted(running: Sequence[App], slaves: Mapping[str, str]) -> AdoptedApps:
             result.images[MYSQL] = familiar(image_of(app))
             result.findings += [*_mistakes_of_mysql(app), *_doubts_about_its_host(app, slaves)]
             continue
-        if _is_mysql(app):
+        if any(volume.mounted_at.rstrip("/") == DATA for volume in data_volumes(app)):
             hint = "a backup dumps only the app in the section `mysql`: save this one with --data, or by other means"
             result.findings.append(Finding("", "6: a MySQL among the apps", name, hint, Severity.WARNING))
         if database is None and name.partition("/")[0] == MYSQL:

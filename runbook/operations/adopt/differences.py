@@ -26,6 +26,7 @@ from runbook.services.registry import trust
 from runbook.services.registry_web import steps as registry_web
 from runbook.services.syslog import steps as syslog
 from runbook.services.zookeeper import steps as zookeeper
+from runbook.services.zookeeper.running import running_members
 from runbook.site import HostParameters, Role, Site
 
 _BAD = (*DIFFERING, Status.FAILED)
@@ -72,12 +73,22 @@ def _calls(site: Site, hosts: Hosts) -> Iterator[tuple[str, Callable[[], ApplyRe
     def fitted(role: Role, steps: Callable[[HostParameters], Sequence[Step]]) -> Callable[[], ApplyResult]:
         return on(role, lambda host: fit(role)(host, steps(host)))
 
+    def members() -> ApplyResult:
+        ensemble = hosts.having("zookeeper")
+        running = running_members(site, ensemble)
+
+        def steps(host: HostParameters) -> Sequence[Step]:
+            settings = running[host.name].settings(site, host) if host.name in running else None
+            return zookeeper.with_unit(site, zookeeper.service(site, settings, hosts=ensemble))
+
+        return ensemble.apply(steps)
+
     connected = [host.name for host in site.hosts if CONNECTION_ROLES.intersection(host.roles)]
     logging = [host.name for host in site.hosts if syslog.ROLES.intersection(host.roles)]
     yield "1.1", lambda: hosts.only(*connected).apply(connection_file(site))
     yield "2.2.1", on("zookeeper", lambda host: zookeeper.identity(site, host))
     yield "2.2.2", on("zookeeper", lambda host: zookeeper.settings(site, host))
-    yield "1.2", on("zookeeper", [zookeeper.service(site)])
+    yield "1.2", members
     yield "2.1", on("mesos_master", mesos.install(site))
     yield "2.2.3", fitted("mesos_master", lambda host: [mesos.quorum(site)])
     yield "2.2.4", fitted("mesos_master", lambda host: mesos.identity(site, host))
@@ -99,10 +110,13 @@ def _calls(site: Site, hosts: Hosts) -> Iterator[tuple[str, Callable[[], ApplyRe
             ),
         )
     yield "5.1", on("docker", [docker.install(site), docker.service(site), *docker.drift(site)])
-    if (address := site.registry_address) and site.registry.security == "insecure":
+    if not (address := site.registry_address):
+        return
+    is_insecure = site.registry.security == "insecure"
+    if is_insecure:
         trusts = trust.of(hosts.having("docker"), address)
         yield "7.2", on("docker", lambda host: registry.trust_steps(site, trusts[host.name], Mode.VERIFY))
-        if site.registry.image in site.images:
-            yield "7.3", on("registry", [registry.container(site)])
-        if site.registry_web.image in site.images:
-            yield "8.2", on("registry_web", [registry_web.container(site)])
+    if site.registry.image in site.images:
+        yield "7.3", on("registry", registry.container_steps(site, None))
+    if is_insecure and site.registry_web.image in site.images:
+        yield "8.2", on("registry_web", [registry_web.container(site)])

@@ -6,8 +6,10 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from runbook.services.common.addresses import ip_of, ips_of
-from runbook.site import Site
+from runbook.concurrency import run_concurrently
+from runbook.errors import EndpointUnreachable
+from runbook.services.common.addresses import ip_of
+from runbook.site import HostParameters, Site
 from runbook.store import Backup, BackupWriter
 
 ENTRY = "hosts.json"
@@ -16,11 +18,16 @@ ENTRY = "hosts.json"
 
 def save_addresses(writer: BackupWriter, site: Site) -> None:
     """Add `ENTRY` to a backup."""
-    ips = ips_of(site.hosts)
-    hosts = {
-        host.name: {"address": host.address, "ip": ips[host.name], "roles": list(host.roles)} for host in site.hosts
-    }
+    ips = zip(site.hosts, run_concurrently(_ip_or_name, site.hosts), strict=True)
+    hosts = {host.name: {"address": host.address, "ip": ip, "roles": list(host.roles)} for host, ip in ips}
     writer.add_json(ENTRY, hosts)
+
+
+def _ip_or_name(host: HostParameters) -> str:
+    try:
+        return ip_of(host)
+    except EndpointUnreachable:
+        return host.address  # one such host must not prevent the backup of all
 
 
 @dataclass(frozen=True)

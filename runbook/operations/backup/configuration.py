@@ -52,6 +52,7 @@ _ARCHIVE = """\
 cd / || exit 1
 set --
 for p in {paths}; do if [ -e "$p" ] || [ -L "$p" ]; then set -- "$@" "$p"; fi; done
+for p in {followed}; do if [ -L "$p" ] && p=$(readlink -e "$p"); then set -- "$@" "${{p#/}}"; fi; done
 tar -cf - --hard-dereference {excluded} -T /dev/null "$@"
 """
 
@@ -70,13 +71,14 @@ def known_paths(site: Site) -> tuple[str, ...]:
 def archive_script(site: Site, more: Iterable[str] = ()) -> str:
     """Return the sh text that prints the archive of the known paths, and of `more`.
 
-    It follows one link: Hadoop's distribution makes conf_dir one.
+    It follows the links in `more`, and conf_dir, which Hadoop's distribution makes one.
     """
-    known = known_paths(site)
+    known, more = known_paths(site), tuple(more)
     paths = [f"{path}/." if path == site.zookeeper.conf_dir else path for path in known]
     paths += (path for path in more if not _is_below(PurePosixPath(path), known))
     excluded = " ".join(f"--exclude={quote(path.lstrip('/'))}" for path in _START_BLOCKS)
-    return _ARCHIVE.format(excluded=excluded, paths=" ".join(quote(path.lstrip("/")) for path in paths))
+    relative = " ".join(quote(path.lstrip("/")) for path in paths)
+    return _ARCHIVE.format(excluded=excluded, paths=relative, followed=" ".join(map(quote, more)))
 
 
 @dataclass(frozen=True)

@@ -15,6 +15,8 @@ from runbook.services.zookeeper import restart as zookeeper
 from runbook.site import HostParameters
 
 _END = "end-of-launch"
+_KERNEL = ("/proc/", "/sys/")
+"""A wrapper may read these files. They are no settings, and tar fails on their false sizes."""
 
 
 @dataclass(frozen=True)
@@ -40,7 +42,7 @@ def start_files(hosts: Hosts, host: HostParameters) -> StartFiles:
         raise output.error
     states = iter(output.stdout.split(f"{_END}\n"))
     launches = [query.read(next(states, "")) for query in queries]
-    paths = {posixpath.normpath(path) for launch in launches for path in launch.files}
+    paths = {posixpath.normpath(path) for launch in launches for path in launch.files if not path.startswith(_KERNEL)}
     unknown = [launch.name for launch in launches if launch.problem]
     if "registry" in host.roles:
         registry = RegistrySettings.ask(hosts)

@@ -39,6 +39,7 @@ from runbook.services.marathon.restore_guard import (
 )
 from runbook.services.mesos.checks import masters_of
 from runbook.services.mesos.client import State
+from runbook.services.mesos.host_names import host_names
 from runbook.services.mesos.tables import TERMINAL, listed_tasks
 from runbook.site import HostParameters
 from runbook.store import Backup, BackupWriter
@@ -193,7 +194,8 @@ class MarathonZnodes(RestorablePart):
         with masters_of(self.site) as masters:
             state = masters.state()
         _require_framework(state, saved.framework, current.framework if current else None)
-        hosts = {slave["id"]: self.site.names.get(slave["hostname"], slave["hostname"]) for slave in state["slaves"]}
+        names = host_names(self.site, state)
+        hosts = {slave["id"]: names.get(slave["hostname"], slave["hostname"]) for slave in state["slaves"]}
         listed = {uuid for znode in parsed(backup.chunks(ENTRY)) for uuid in uuids_in(znode.path)}
         killed = sorted(
             (task["id"], hosts.get(task["slave_id"], task["slave_id"]), ", ".join(host_data(task)))

@@ -25,7 +25,7 @@ CONNECTION_ROLES = frozenset({"zookeeper", "mesos_master", "mesos_slave", "marat
 _RETRY_AFTER = 30.0
 """Seconds for which a silent host is not asked again. Each attempt costs the time limit of a login."""
 
-_machines: dict[tuple[Login, str], Machine] = {}
+_machines: dict[tuple[Login, tuple[str, ...]], Machine] = {}
 _silent_until: dict[Login, float] = {}
 
 
@@ -51,6 +51,7 @@ def ip_of(host: HostParameters) -> str:
         ip = machine.interface(host.address) or _likely_interface(host, machine)
         problem = f"resolves to none of its interfaces ({', '.join(machine.addresses)})"
     if ip is None:
+        _machines.pop((_login(host), (host.address,)), None)  # a notebook tries again after the hint was followed
         hint = "set its IPv4 address in the parameters, or map the name to that address on all hosts"
         raise EndpointUnreachable(f"{host.name}: {host.address} {problem}", hint)
     return ip
@@ -63,29 +64,33 @@ def ips_of(hosts: Iterable[HostParameters]) -> dict[str, str]:
     return {host.name: ip_of(host) for host in hosts}
 
 
-def machine_of(host: HostParameters, name: str = "") -> Machine | None:
-    """Return what a host reports about itself and `name` (default: its address); None if it does not answer.
+def machine_of(host: HostParameters, *names: str) -> Machine | None:
+    """Return what a host reports about itself and `names` (default: its address); None if it does not answer.
 
     The report is kept for the life of the process.
     """
-    login, name = replace(Login.of(host), become=False), name or host.address
-    if (login, name) not in _machines and _silent_until.get(login, 0) <= time.monotonic():
-        if output := _resolved_on(host.name, login, name):
-            _machines[login, name] = Machine.read(output)
+    login, names = _login(host), names or (host.address,)
+    if (login, names) not in _machines and _silent_until.get(login, 0) <= time.monotonic():
+        if output := _resolved_on(host.name, login, names):
+            _machines[login, names] = Machine.read(output)
         else:
             _silent_until[login] = time.monotonic() + _RETRY_AFTER
-    return _machines.get((login, name))
+    return _machines.get((login, names))
 
 
-def lookup_script(name: str) -> str:
-    """Return the sh text that prints a machine's report with the addresses of a name, for any user."""
-    return f"PATH=$PATH:/usr/sbin:/sbin{machine_probe([name])}"
+def lookup_script(name: str, *more: str) -> str:
+    """Return the sh text that prints a machine's report with the addresses of names, for any user."""
+    return f"PATH=$PATH:/usr/sbin:/sbin{machine_probe([name, *more])}"
 
 
-def _resolved_on(resolver: str, login: Login, name: str) -> str | None:
+def _login(host: HostParameters) -> Login:
+    return replace(Login.of(host), become=False)
+
+
+def _resolved_on(resolver: str, login: Login, names: tuple[str, ...]) -> str | None:
     try:
         with closing(SshSession(resolver, login)) as session:
-            frame = session.execute([Piece("0", lookup_script(name))], time.monotonic() + 30).frames.get("0")
+            frame = session.execute([Piece("0", lookup_script(*names))], time.monotonic() + 30).frames.get("0")
     except RunbookError:
         return None
     return frame.out if frame else None

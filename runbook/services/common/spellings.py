@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 
 from runbook.services.common import addresses
 from runbook.services.common.machines import is_numeric, is_relative
@@ -25,12 +26,14 @@ def same_machines(host: HostParameters, flag: str, value: str, other: str) -> bo
 
 
 def _members(host: HostParameters, members: str) -> set[tuple[str, str]]:
-    parts = (member.partition(":") for member in members.split(","))
-    return {(_resolved(host, name), port) for name, _, port in parts}
+    parts = [member.partition(":") for member in members.split(",")]
+    names = [name for name, _, _ in parts]
+    return {(_resolved(host, name, names), port) for name, _, port in parts}
 
 
-def _resolved(host: HostParameters, name: str) -> str:
-    if is_numeric(name) or is_relative(name) or not (machine := addresses.machine_of(host, name)):
+def _resolved(host: HostParameters, name: str, among: Sequence[str] = ()) -> str:
+    """Return the address of a name. The names that it is `among` are resolved with the same login."""
+    if is_numeric(name) or is_relative(name) or not (machine := addresses.machine_of(host, *(among or [name]))):
         return name
     ips = machine.resolve(name)
     elsewhere = next((ip for ip in ips if not is_relative(ip)), None)

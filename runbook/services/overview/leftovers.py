@@ -10,6 +10,7 @@ import re
 import shlex
 from collections.abc import Iterator
 from dataclasses import dataclass
+from pathlib import PurePosixPath
 
 import pandas as pd
 
@@ -112,7 +113,7 @@ def question(site: Site) -> str:
         archives=" ".join(quote(f"/tmp/{name}.tar") for name in ARCHIVES), packages=" ".join(map(quote, packages))
     )
     text += _ZOOKEEPER.format(conf=quote(site.zookeeper.conf_dir))
-    if site.mesos.slave.work_dir != DEFAULT_WORK_DIR:
+    if not (_in_default(site.mesos.slave.work_dir) or _in_default(site.mesos.master.work_dir)):
         text += _SLAVE.format(work_dir=DEFAULT_WORK_DIR, unit=SLAVE)
     programs = "|".join(map(re.escape, site.syslog.programs))
     return text + _RULES.format(rule=quote(f"^[^#]*programname.*({programs})")) + _CONTAINERS + ":\n"
@@ -143,9 +144,13 @@ def leftovers(site: Site, host: HostParameters, output: Output) -> Iterator[Manu
         yield ManualLeftover("6.2", f"{path}, with MySQL's passwords in clear text", "", removal)
 
 
+def _in_default(work_dir: str) -> bool:
+    return PurePosixPath(work_dir).is_relative_to(DEFAULT_WORK_DIR)
+
+
 def _work_dir(reported: Facts) -> ManualLeftover:
     kilobytes, processes, current = reported["work_dir"].split(" ", 2)
-    use = "work_dir of the slave until chapter 3 changes it" if current == DEFAULT_WORK_DIR else ""
+    use = "work_dir of the slave until chapter 3 changes it" if _in_default(current) else ""
     if not use and int(processes):
         use = f"{plural(int(processes), 'process', 'processes')} of earlier tasks"
     item = f"{DEFAULT_WORK_DIR}, {size(int(kilobytes or 0) * 1024)}, the slave's default work_dir"
