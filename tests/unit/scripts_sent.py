@@ -621,6 +621,9 @@ def collected() -> dict[str, str]:
     made["address of a name"] = lookup_script("node1.example.org")
     made["scratch ZooKeeper"] = scratch_zookeeper.server_script(site(), 20000)
     made["input of a script"] = KEEP_INPUT + TAKE_INPUT
+    with patch("runbook.steps.images.archived", return_value={"a:1": ID, "b:1": ID}):
+        image = Image("a:1", Path("a.tar"), "0" * 64, guard=lambda change, tags: change)
+        made["probe of an archive with two tags"] = question(image.probe())
     made["sudo"] = SUDO_TEXT
     made |= _streamed_data(site()) | dict(_of_software())
     made["input of a stream"] = with_input("cat > /x && input_complete")

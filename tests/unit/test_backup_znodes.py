@@ -396,7 +396,7 @@ def test_an_instance_that_starts_before_the_block_ends_the_restore(
 
 def test_chapter_4_plans_no_start_of_a_blocked_unit(part: MarathonZnodes) -> None:
     service = steps.service(part.site, part.site.hosts[0])
-    state = "LoadState=loaded\nActiveState=inactive\nSubState=dead\nUnitFileState=enabled\n"
+    state = "LoadState=loaded\nActiveState=inactive\nSubState=dead\nUnitFileState=enabled\nlaunch=\n"
     assert service.plan(state)
     with pytest.raises(StepFailed, match="blocks its start"):
         service.plan(f"{state}restoring=yes\n")

@@ -259,8 +259,6 @@ HTTPS = {"marathon.https_port": 8443, "mesos.slave.ports": "[8700-9000]"}
 TLS = {
     "registry.tls": {"certificate": "c.pem", "key": "k.pem", "ca": "ca.pem"},
     "registry_web.variables": "url",
-    "registry.allowed_settings": ["memory"],
-    "registry_web.allowed_settings": ["memory"],
     "registry.security": "tls",
 }
 USER = {**TLS, "registry.user": "deploy", "registry.password": FIRST}
@@ -307,6 +305,8 @@ CASES: dict[str, Case] = {
     "marathon.ca": Case("ca.pem", marathon_client, HTTPS),
     **of_steps("docker", package="docker-ce", version="25.0.5-1", allowed_drop_ins=["proxy.conf"]),
     **of_steps("mysql", password=SECOND, root_password=SECOND),
+    "registry.allowed_settings": Case(["memory"]),
+    "registry_web.allowed_settings": Case(["memory"]),
     "mysql.app": Case("database", apps),
     "mysql.image": Case("other", apps),
     "mysql.cpus": Case(2, apps),

@@ -217,7 +217,7 @@ def test_health_is_awaited_after_an_election() -> None:
         ({"healthChecks": [{"path": "/up"}] * 2}, {"healthChecks": [{"path": "/up"}]}),
         (
             {"readinessChecks": [{"httpStatusCodesForReady": [200, 201, 202, 203, 204]}]},
-            {"readinessChecks": [{"name": "r", "httpStatusCodesForReady": [202, 201, 204, 200, 203]}]},
+            {"readinessChecks": [{"name": "readinessCheck", "httpStatusCodesForReady": [202, 201, 204, 200, 203]}]},
         ),
         ({"ipAddress": {}}, {"ipAddress": {"groups": [], "labels": {}, "discovery": {"ports": []}}}),
     ],
