@@ -251,7 +251,7 @@ class Facts(dict[str, str]):
     """The `key=value` lines of a probe's output. A missing key raises StepFailed."""
 
     def __missing__(self, name: str) -> str:
-        raise StepFailed(f"the probe did not print '{name}', only {dict(self)}")
+        raise StepFailed(f"the probe did not print '{name}', only {list(self)}")  # values may be secrets
 
 
 def facts(text: str) -> Facts:

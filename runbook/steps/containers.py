@@ -438,8 +438,8 @@ class ServiceContainer(Container):
     implied: frozenset[str] = field(default=frozenset(), kw_only=True, repr=False)
 
     def _probe_more(self) -> str:
-        starts = quote(f"^ExecStart=.*docker (start( -[-a-z]+)* |run .*--name[ =]){self.name}( |$)")
-        return f"grep -lsE {starts} /etc/systemd/system/*.wants/*.service | sed 's/^/starter=/'\n"
+        starts = f"docker +(start( +-[-a-z]+)* +|(run|create) .*--name[ =]+){self.name}( |;|$)"
+        return f"starts={quote(starts)}{_STARTERS}"
 
     def foreign(self, inspected: Mapping[str, Any], state: str) -> list[str]:
         """Return the names with which `allowed` accepts a container. `state` has its image, as the probe prints it."""
@@ -489,6 +489,16 @@ def _kind(setting: str) -> str:
     """Return the name of a setting's variable, or else of its option."""
     return setting.removeprefix("env ").partition(" ")[0]
 
+
+# The command may be in the unit or in the script that it runs, on continued lines, and with the unit's name (%n, %p).
+_STARTERS = r"""
+for unit in $(grep -ls docker /etc/systemd/system/*.wants/*.service); do
+  script=$(sed -nE 's,^ExecStart=-?((/usr)?/bin/(ba)?sh +)?(/[^ ]*).*,\4,p' "$unit" | tail -n 1); base=${unit##*/}
+  [ -f "$script" ] && [ "$(head -c 2 "$script")" = '#!' ] || script=/dev/null
+  sed -e :a -e '/\\$/ { N; s/\\\n/ /; ba; }' -e '/^[[:blank:]]*[#;]/d' -e "s/[\"']//g; s/\t/ /g" \
+    -e "s/%n/$base/g; s/%[pN]/${base%.*}/g" "$unit" "$script" | grep -qE "$starts" && echo "starter=$unit"
+done 2>/dev/null || :
+"""
 
 # The probe looks for other holders of the ports only if the container does not publish all of them. A process in a
 # container that shares the host's network is identified by its cgroup.

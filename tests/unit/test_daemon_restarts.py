@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from docker_payloads import answer
 from local_host import PRESENT, LocalHost, encoded, write_program
-from zookeeper_payloads import site
+from zookeeper_payloads import site, site_in
 
 from runbook.concurrency import poll
 from runbook.errors import StepFailed
@@ -19,7 +19,9 @@ from runbook.remote.step import Change
 from runbook.services.docker.restart import DockerRestart
 from runbook.services.docker.steps import REGISTRY_DROP_IN, DockerPackage
 from runbook.services.versions.docker_package import docker_probe, installed_docker
-from runbook.services.zookeeper.steps import identity, service
+from runbook.services.zookeeper import report
+from runbook.services.zookeeper.config import member_differences, server_lines
+from runbook.services.zookeeper.steps import RunningMember, identity, service, settings
 
 CONF, HOME = site().zookeeper.conf_dir, site().zookeeper.home
 ENV = f"{CONF}/zookeeper-env.sh"
@@ -144,7 +146,37 @@ def test_myid_may_be_a_link() -> None:
         myid.plan("kind=link\ntarget=/etc/myid\nid=2\n")
 
 
+GETENT = """case $2 in
+  (zk[123]) echo "198.51.100.1${2#zk} STREAM $2";;
+  (loop) echo "127.0.1.1 STREAM $2";;
+  (pool) printf '198.51.100.1%s STREAM\\n' 1 2;;
+  (*) exit 2;;
+esac"""
+
+
+@pytest.mark.parametrize("shell", PRESENT)
+@pytest.mark.parametrize("name", ["zk1", "zk2", "loop", "pool", "unknown"])
+def test_a_name_stays_if_it_resolves_to_its_member(tmp_path: Path, shell: str, name: str) -> None:
+    parameters = site_in(tmp_path)
+    step, _ = settings(parameters)
+    text = f"tickTime=2000\ninitLimit=10\nsyncLimit=5\nclientPort=2181\ndataDir={tmp_path}/data\n"
+    text += f"server.1={name}:2888:3888\nserver.2 = zk2:2888:3888\nserver.3=198.51.100.13:2888:3888\n"
+    (tmp_path / "conf/zoo.cfg").write_text(text)
+    of_step, of_guard, of_diagnosis = (
+        answer(tmp_path, shell, probe, getent=GETENT)
+        for probe in (step.probe(), RunningMember.probe(parameters), report.probe(parameters))
+    )
+    change = step.plan(of_step.stdout)
+    assert (change and change.additions[1:]) == (None if name == "zk1" else ["server.1=198.51.100.11:2888:3888"])
+    diagnosed = report.MemberReport(parameters, parameters.hosts[0], of_diagnosis)
+    for config in (RunningMember.parse(of_guard.stdout).config, diagnosed.zoo_cfg):
+        differences = member_differences(config.servers, server_lines(parameters), 2181, config.machine)
+        assert list(differences) == ([] if name == "zk1" else ["server.1"])
+
+
 # Docker
+
+HOSTS = "daemon_json=" + encoded('{"hosts": ["unix:///run/docker.sock"]}') + "\n"
 
 
 def docker(running: str, options: str, **environment: str) -> str:
@@ -163,8 +195,9 @@ def docker(running: str, options: str, **environment: str) -> str:
         (docker("", "") + "launch_unit=\n", "docker.service did not start"),
         (runs("/bin/sh -c start"), "could not read the command line"),
         ("", "could not determine"),
+        (docker("-H fd://", "-H fd://") + HOSTS, "both its command and /etc/docker/daemon.json set --host"),
     ],
-    ids=["graph", "bridge", "storage", "proxy", "by hand", "wrapper", "unknown"],
+    ids=["graph", "bridge", "storage", "proxy", "by hand", "wrapper", "unknown", "set twice"],
 )
 def test_docker_that_would_lose_a_setting_is_not_restarted(state: str, message: str) -> None:
     with pytest.raises(StepFailed, match=message):
@@ -193,6 +226,27 @@ DROP_IN = unit("ExecStart=\nExecStart=/usr/bin/docker daemon -H fd://", REGISTRY
 EDITED = f"edited_unit={PACKAGED}\n"
 
 
+@pytest.mark.parametrize("launch", ["", runs("/bin/sh -c start")], ids=["silent", "wrapper"])
+def test_an_upgrade_of_an_unread_docker_is_planned_but_not_applied(launch: str) -> None:
+    step = DockerPackage("docker-ce", "17.03.2-1")
+    change = step.plan(ENGINE + launch)
+    assert change is not None
+    assert change.gates == ("upgrade", "restart-docker")
+    assert "an apply refuses" in change.summary
+    assert [claim.probe().holds for claim in step.preconditions("node1", change)] == [False]
+    assert "yum" not in step.script(change)
+
+
+@pytest.mark.parametrize(
+    "state",
+    [docker("--log-opt splunk-token=hush-8231", ""), docker("", "", HTTP_PROXY="http://ann:hush-8231@proxy")],
+    ids=["option", "proxy"],
+)
+def test_a_refusal_shows_no_secret(state: str) -> None:
+    (obstacle,) = DockerRestart.read(state).obstacles()
+    assert "hush-8231" not in obstacle
+
+
 def test_an_upgrade_by_rename_has_both_gates_and_names_the_hop() -> None:
     change = DockerPackage("docker-ce", "17.03.2-1").plan(PLAIN + EDITED)
     assert change is not None
@@ -210,8 +264,9 @@ def test_an_upgrade_by_rename_has_both_gates_and_names_the_hop() -> None:
         (DockerPackage("docker-ce", "19.03.9-1"), PLAIN + DROP_IN, "does not start with `daemon`"),
         (DockerPackage("docker-engine", "1.12.6-1"), ENGINE + docker("-g /a", "-g /a") + EDITED, "lose --data-root"),
         (DockerPackage("docker-ce", "19.03.9-1"), "installed=\ndocker_rpm=docker-ce ?\n", "rpm cannot read"),
+        (DockerPackage("docker-ce", "19.03.9-1"), ENGINE + docker("", "") + HOSTS, "also sets hosts"),
     ],
-    ids=["storage", "no version", "socket", "command", "edited unit", "broken rpm"],
+    ids=["storage", "no version", "socket", "command", "edited unit", "broken rpm", "hosts"],
 )
 def test_an_upgrade_is_judged_before_its_gate(package: DockerPackage, state: str, message: str) -> None:
     with pytest.raises(StepFailed, match=message):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import subprocess
+from unittest.mock import MagicMock
 
 import pytest
 from docker_payloads import recorded
@@ -10,12 +11,30 @@ from mesos_site import site
 
 from runbook.errors import HostUnreachable
 from runbook.remote.hosts import Output
-from runbook.services.docker.diagnose import KNOWN, LAST_START, findings, question
+from runbook.services.common.directories import _END
+from runbook.services.docker.diagnose import KNOWN, LAST_START, explain, findings, question
 from runbook.services.docker.known_failures import OF_DAEMON, OF_STARTS
 
 
 def causes(text: str) -> list[str]:
     return [finding.cause for finding in findings("node1", Output(text, "", 0))]
+
+
+def test_the_directories_are_those_of_the_running_slave() -> None:
+    hosts = MagicMock()
+    slave = "launch=read\nruns=mesos-slave\nruns=--work_dir=/data/work\nenviron=MESOS_LOG_DIR /data/log\n"
+    hosts.run.return_value = hosts.only().run.return_value = {"node1": Output(f"{slave}{_END}docker=yes\n", status=0)}
+    assert not list(explain(site(), hosts))
+    script = hosts.only().run.call_args.args[0]
+    assert "usage /data/work" in script
+    assert "/data/log/mesos-slave.INFO" in script
+
+
+def test_docker_is_diagnosed_even_if_the_slave_is_unknown() -> None:
+    hosts = MagicMock()
+    hosts.run.return_value = hosts.only().run.return_value = {"node1": Output("docker=absent\n", status=0)}
+    expected = ["Docker is not installed", "the slave's directories are unknown"]
+    assert [finding.cause for finding in explain(site(), hosts)] == expected
 
 
 def test_killed_by_the_kernel_differs_from_a_requested_stop() -> None:

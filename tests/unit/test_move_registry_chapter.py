@@ -97,7 +97,7 @@ def move(monkeypatch: pytest.MonkeyPatch) -> Move:
     monkeypatch.setattr(StorageDirectory, "read", lambda directory, registry: StoredFiles())
     monkeypatch.setattr(Hosts, "read", lambda hosts, path: {host.name: "" for host in hosts})
     monkeypatch.setattr(MoveRegistry, "_is_read_only", lambda operation: False)
-    monkeypatch.setattr(chapter, "require_desired_container", lambda hosts: None)
+    monkeypatch.setattr(chapter, "require_desired_container", lambda hosts: [])
     monkeypatch.setattr(checks, "answers", lambda *_: CheckOutcome(True, "it answers"))
     monkeypatch.setattr(Marathon, "leader", lambda marathon: "127.0.9.2:8080")
     monkeypatch.setattr(Marathon, "apps", lambda marathon: list(move.apps.values()))
@@ -136,6 +136,12 @@ def test_image_names_are_read_as_docker_reads_them(image: str, name: tuple[str, 
 
 
 # tags
+
+
+def test_the_gate_names_the_settings_that_stay_behind(move: Move, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(chapter, "require_desired_container", lambda hosts: ["env REGISTRY_AUTH"])
+    move.operation()._copy_tags()
+    assert "are not copied: env REGISTRY_AUTH" in move.asked[0].question
 
 
 def test_overwriting_is_asked_before_the_former_registry_changes(move: Move) -> None:

@@ -273,6 +273,17 @@ def test_docker_must_be_installable_and_support_overlay(
     assert text in result.evidence
 
 
+@pytest.mark.parametrize(
+    ("installed", "version", "severity"),
+    [("docker-engine", "17.03.2-1", OK), ("docker-engine", "null", PROBLEM), ("docker", "17.03.2-1", PROBLEM)],
+)
+def test_docker_ce_may_replace_docker_engine(installed: str, version: str, severity: Severity) -> None:
+    described = site(more=f"docker: {{package: docker-ce, version: {version}}}\n")
+    result = finding("docker", described, f"docker_package={installed}", without=("docker_package=",))
+    assert result.severity is severity
+    assert " docker-engine " in question(described, described.hosts[0])
+
+
 def test_missing_images_need_disk_space(tmp_path: Path) -> None:
     with (tmp_path / "big.tar").open("wb") as file:
         file.truncate(2 << 30)

@@ -18,7 +18,7 @@ from runbook.errors import HostUnreachable, StepFailed
 from runbook.operations.adopt import containers
 from runbook.operations.adopt.survey import HostSurvey
 from runbook.remote.hosts import Output
-from runbook.services.registry import steps
+from runbook.services.registry import garbage, steps
 from runbook.services.registry.location import CONFIG, LAYOUT, ROOT_VARIABLE, STORAGE, RegistrySettings
 
 OFFICIAL = f"version: 0.1\nstorage:\n  filesystem:\n    rootdirectory: {STORAGE}\nhttp:\n  addr: :5000\n"
@@ -83,6 +83,12 @@ def test_a_silent_host_has_no_directory(output: Output) -> None:
         RegistrySettings.ask(hosts).require_directory()
 
 
+def test_a_move_learns_of_allowed_settings_too() -> None:
+    hosts = MagicMock(site=site(", delete_enabled: false, allowed_settings: [REGISTRY_AUTH]"))
+    hosts.run.return_value = {"node1": Output(state(container(USUAL, "REGISTRY_AUTH=token")), status=0)}
+    assert garbage.require_desired_container(hosts) == ["env REGISTRY_AUTH"]
+
+
 def test_foreign_settings_are_reported_and_survive_a_replacement() -> None:
     variables = f"{ROOT_VARIABLE}=/data REGISTRY_HTTP_SECRET=kept-4711 REGISTRY_AUTH=token"
     ports = {"5000/tcp": [{"HostIp": "192.0.2.1", "HostPort": "8600"}]}
@@ -111,12 +117,34 @@ def test_foreign_settings_are_reported_and_survive_a_replacement() -> None:
         (state(container(USUAL)) + "starter=/etc/hub.service\n", "hub.service starts it"),
         (state(container(USUAL)) + f"edited={CONFIG}\n", "was edited inside"),
         (state(container(USUAL), OFFICIAL + "auth: {token: {}}", "sha256:2"), "sets auth"),
+        (state(container(USUAL, "REGISTRY_AUTH_HTPASSWD_PATH=/users")) + "edited=/users\n", "exists only inside"),
+        (state(container(USUAL, "REGISTRY_AUTH_HTPASSWD_PATH=/users"), image="sha256:2"), "auth.htpasswd.path"),
     ],
     ids=lambda text: text[-20:],
 )
 def test_a_replacement_that_would_lose_something_is_refused(output: str, message: str) -> None:
     with pytest.raises(StepFailed, match=message):
         READ_ONLY.plan(output)
+
+
+@pytest.mark.parametrize("shell", PRESENT)
+@pytest.mark.parametrize(
+    ("command", "starts"),
+    [
+        ("/bin/docker start -a registry", True),
+        ("/bin/docker run --rm \\\n\t--name='registry' \\\n  registry:2", True),
+        ("/bin/docker run --rm --name %p registry:2", True),
+        ("/bin/bash HERE/start.sh", True),
+        ("/bin/docker run --name registry-web web\n# docker start registry", False),
+    ],
+)
+def test_the_unit_that_starts_the_container_is_found(tmp_path: Path, shell: str, command: str, starts: bool) -> None:
+    (tmp_path / "start.sh").write_text("#!/bin/sh\ndocker run \\\n --name registry registry:2\n")
+    (tmp_path / "a.wants").mkdir()
+    unit = f"After=docker.service\nExecStart={command.replace('HERE', str(tmp_path))}\n"
+    (tmp_path / "a.wants/registry.service").write_text(unit)
+    output = answer(tmp_path, shell, STEP.probe().replace("/etc/systemd/system", str(tmp_path)), docker=":")
+    assert (output.status, "starter=" in output.stdout) == (0, starts)
 
 
 @pytest.mark.parametrize("shell", PRESENT)

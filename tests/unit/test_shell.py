@@ -258,7 +258,7 @@ def test_facts_are_the_lines_with_an_equals_sign() -> None:
 
 
 def test_a_fact_that_is_missing_is_a_failed_step() -> None:
-    with pytest.raises(StepFailed, match="did not print 'kind'"):
+    with pytest.raises(StepFailed, match=r"did not print 'kind', only \[[^:]*\]"):
         facts("a=1")["kind"]
 
 

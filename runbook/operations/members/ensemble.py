@@ -122,7 +122,9 @@ class EnsembleOperation(Operation):
         known = server_lines(self._transition.previous).keys() | server_lines(self.site).keys()
         # Observers that neither file names are no difference.
         same_ids = config.servers.keys() & known == desired.keys()
-        return same_ids and not member_differences(config.servers, desired, self.site.zookeeper.client_port)
+        return same_ids and not member_differences(
+            config.servers, desired, self.site.zookeeper.client_port, config.machine
+        )
 
     def _join(self, stage: EnsembleStage, host: HostParameters, dynamic: bool) -> None:
         """Start a new member, and wait until it follows the leader of the others."""

@@ -170,19 +170,19 @@ class MoveRegistry(Operation):
         """Copy the tags. Both gates are asked while the former registry still accepts pushes."""
         with Registry.of(self._previous) as source, Registry.of(self.site) as target:
 
-            def plan() -> tuple[bool, Conflicts]:
-                if writable := not self._is_read_only():
-                    require_desired_container(self._former)
-                return writable, conflicts(self._former_tags(source), self._new_tags(target))
+            def plan() -> tuple[bool, list[str], Conflicts]:
+                writable = not self._is_read_only()
+                foreign = require_desired_container(self._former) if writable else []
+                return writable, foreign, conflicts(self._former_tags(source), self._new_tags(target))
 
-            def requests(planned: tuple[bool, Conflicts]) -> Iterator[GateRequest]:
-                writable, overwritten = planned
+            def requests(planned: tuple[bool, list[str], Conflicts]) -> Iterator[GateRequest]:
+                writable, foreign, overwritten = planned
                 if writable:
-                    yield self._freezing()
+                    yield self._freezing(foreign)
                 if overwritten:
                     yield overwriting(overwritten, source)
 
-            writable, overwritten = self.agree(plan, requests)
+            writable, _, overwritten = self.agree(plan, requests)
             if writable:
                 self._former.apply([Absent(MOVED), Absent(ABANDONED)])
             self._former.apply([steps.container(self._previous, read_only=True, gate=None, note="read-only")])
@@ -190,10 +190,13 @@ class MoveRegistry(Operation):
             self.run_step(CopiedTags(source, self._former_tags(source), overwritten), target)
         self._former.apply([File(MOVED, f"{self.site.registry_address}\n")])
 
-    def _freezing(self) -> GateRequest:
+    def _freezing(self, foreign: list[str]) -> GateRequest:
         old, new = self._previous.registry_address, self.site.registry_address
         row = {"host": self._former.members[0].name, "consequence": "the registry restarts, and stays read-only"}
-        return GateRequest(MOVE, f"refuse pushes to {old} from now on, and copy its tags to {new}", pd.DataFrame([row]))
+        question = f"refuse pushes to {old} from now on, and copy its tags to {new}"
+        if foreign:
+            question += f"; these settings are not copied: {', '.join(foreign)}"
+        return GateRequest(MOVE, question, pd.DataFrame([row]))
 
     def _former_tags(self, source: Registry) -> Tags:
         used = [ImageName.parse(image) for image in images_from(self.site, self._previous).values()]

@@ -20,7 +20,7 @@ ip -o -4 addr 2>/dev/null | awk '{ sub("/.*", "", $4); print "address=" $4 }
 resolve "$(uname -n)"
 """
 # The first line of getent has the canonical name as its third word.
-_RESOLVE = r"""
+RESOLVE = r"""
 resolve() {
   timeout 10 getent ahostsv4 "$1" 2>/dev/null |
     awk -v name="$1" '$2 == "STREAM" { print "resolves=" name, $1; if ($3) print "resolves=" $3, $1 }'
@@ -31,7 +31,7 @@ resolve() {
 def machine_probe(names: Iterable[str] = ()) -> str:
     """Return the sh text whose output `Machine.read` parses. It also resolves `names` on the host."""
     valid = (name for name in dict.fromkeys(names) if re.fullmatch(r"\w[\w.-]*", name) and not is_numeric(name))
-    return _RESOLVE + _REPORT + "".join(f"resolve {quote(name)}\n" for name in valid)
+    return RESOLVE + _REPORT + "".join(f"resolve {quote(name)}\n" for name in valid)
 
 
 def is_numeric(address: str) -> bool:

@@ -10,8 +10,10 @@ Docker, 'Use the Device Mapper storage driver', on loop-lvm.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from functools import partial
 
-from runbook.findings import Finding, Findings
+from runbook.errors import StepFailed
+from runbook.findings import Finding, Findings, Severity
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.probes import INSPECT_EACH, values
 from runbook.remote.shell import facts, quote
@@ -22,6 +24,7 @@ from runbook.services.docker.client import failure
 from runbook.services.docker.known_failures import OF_DAEMON, OF_STARTS
 from runbook.services.docker.steps import UNIT
 from runbook.services.mesos.diagnose import KNOWN as KNOWN_OF_MESOS
+from runbook.services.mesos.flags import SLAVE, directories
 from runbook.site import Site
 from runbook.wording import plural
 
@@ -45,18 +48,26 @@ MANY = 50
 
 def explain(site: Site, hosts: Hosts) -> Findings:
     """Return what keeps containers from running on these hosts, according to their logs and disks. Raises nothing."""
-    answers = hosts.run(question(site), deadline=90.0)
-    return Findings("Docker", tuple(finding for host, output in answers.items() for finding in findings(host, output)))
+    answers = directories(site, SLAVE, "work_dir", "log_dir").run(hosts, partial(question, site), deadline=90.0)
+    unknown = [
+        Finding(host, "the slave's directories are unknown", output.error.message, "check the slave", Severity.UNKNOWN)
+        for host, output in answers.items()
+        if isinstance(output.error, StepFailed)
+    ]
+    if unknown:  # Docker itself can still be diagnosed
+        answers |= hosts.only(*(finding.subject for finding in unknown)).run(question(site), deadline=90.0)
+    causes = (finding for host, output in answers.items() for finding in findings(host, output))
+    return Findings("Docker", (*causes, *unknown))
 
 
-def question(site: Site) -> str:
-    """Return the sh text whose output `findings` reads. It changes nothing."""
+def question(site: Site, work_dir: str = "", log_dir: str = "") -> str:
+    """Return the sh text whose output `findings` reads, for a slave with these directories. It changes nothing."""
     return INSPECT_EACH + _QUESTION.format(
         unit=UNIT,
         patterns=" ".join(f"-e {quote(as_extended(known.pattern.pattern))}" for known in (*KNOWN, *OF_STARTS)),
         last_start=LAST_START,
-        log=quote(f"{site.mesos.master.log_dir}/{site.mesos.slave_program}.INFO"),
-        work_dir=quote(site.mesos.slave.work_dir),
+        log=quote(f"{log_dir or site.mesos.master.log_dir}/{site.mesos.slave_program}.INFO"),
+        work_dir=quote(work_dir or site.mesos.slave.work_dir),
         ends=quote(_ENDS),
     )
 

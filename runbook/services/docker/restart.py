@@ -117,7 +117,13 @@ class DockerRestart:
         dropped = self._dropped(given_up)
         lost = [*self.launch.lost(_VARIABLES, options=False), *([_text(dropped)] if dropped else [])]
         vital = [option for option in self._gained() if _VITAL.fullmatch(option[0])]
-        return [*([f"lose {', '.join(lost)}"] if lost else []), *([f"switch to {_text(vital)}"] if vital else [])]
+        obstacles = [f"lose {', '.join(lost)}"] if lost else []
+        if vital:
+            obstacles.append(f"switch to {_text(vital)}")
+        twice = dict(self._upcoming).keys() & dict(_of_file(self.settings.content)).keys()
+        if names := sorted(name for name in twice if name != "--insecure-registry"):  # chapter 7 repairs that one
+            obstacles.append(f"fail, because both its command and {SETTINGS} set {', '.join(names)}")
+        return obstacles
 
     def rewriting(self, drop_in: str, change: Change, given_up: Callable[[str], bool]) -> Change:
         """Like `guarded`, if `drop_in` is first made to repeat the unit's command, which may have been edited since."""
@@ -188,6 +194,9 @@ class DockerRestart:
             if re.search(r"(?m)^\s*Requires\s*=.*docker\.socket", staying):
                 message = f"{hop}: the unit requires docker.socket, which the new package lacks"
                 raise StepFailed(message, "remove that line: `systemctl cat docker` shows its file")
+        if hop.desired not in _WITHOUT_SOCKET and not keeps_command and self.settings.content.get("hosts"):
+            message = f"{hop}: the new unit has -H, and Docker does not start if {SETTINGS} also sets hosts"
+            raise StepFailed(message, "set ExecStart without -H in a drop-in, then run this again")
         words = {word.partition("=")[0] for word in start.arguments} if keeps_command else set()
         words |= {f"--{key}" for key in self.settings.content}
         for word, since, successor in _REMOVED:

@@ -10,10 +10,11 @@ Sources: docker-engine.spec of Docker 1.11 (the scriptlets); systemd.unit(5) (dr
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from runbook.errors import StepFailed
+from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.diff import before_after
 from runbook.remote.hosts import UPLOAD_DEADLINE as UPLOAD_DEADLINE  # released under this name too
 from runbook.remote.hosts import Hosts, Steps
@@ -106,7 +107,9 @@ class DockerPackage(Package):
         """Return the replacement of the installed package `name`, with its gates."""
         refuse(lost_storage(hop, facts(state).get("driver", "")))
         docker, workload = DockerRestart.read(state), Workload.read(state)
-        notes = docker.upgrade_notes(hop, renamed=name != self.name)
+        is_running = workload.docker_runs or docker.launch.process is not None
+        is_unknown = bool(docker.launch.problem) or (is_running and not docker.is_read)
+        notes = [] if is_unknown else docker.upgrade_notes(hop, renamed=name != self.name)
         if name != self.name:
             summary = f"replace {name} {hop.current} by {self.name} {hop.desired}"
             diff = before_after({name: (hop.current, "not installed")}) + change.diff
@@ -115,11 +118,23 @@ class DockerPackage(Package):
         change = gated(change, hop, "; ".join([f"the package restarts Docker, which {effect}", *notes]))
         if workload.at_stake:
             change = change.with_gate(RESTART)
-        if not workload.docker_runs and docker.launch.process is None:
+        if is_unknown:
+            reason = docker.launch.problem or "its process was not found"
+            summary = f"{change.summary}; an apply refuses this: could not determine the settings of Docker: {reason}"
+            return replace(change, summary=summary, actions=("refuse",))
+        if not is_running:
             return change
         return replace(docker.guarded(replace(change, actions=("restart",))), actions=change.actions)
 
+    def preconditions(self, host: str, change: Change) -> Sequence[Precondition]:
+        if "refuse" not in change.actions:
+            return super().preconditions(host, change)
+        outcome = CheckOutcome(False, change.summary, hint="check the host, then run this again", final=True)
+        return (Precondition(f"the settings of Docker on {host} are known", lambda: outcome),)
+
     def script(self, change: Change) -> str:
+        if "refuse" in change.actions:
+            return f"echo {quote(change.summary)} >&2; exit 1\n"
         # The version that was judged, even if the repository has a newer one by now.
         package = Package(self.name, self.version or change.observed or None, software=self.software)
         return REMEMBER + package.script(change)

@@ -251,7 +251,7 @@ def _versions(site: Site, report: HostReport, versions: HostVersions, hops: Mapp
 def _docker(site: Site, report: HostReport) -> Finding:
     if "docker" not in report.host.roles:
         return report.ok("not needed")
-    if conflict := _docker_conflict(site.docker.package, report):
+    if conflict := _docker_conflict(site.docker.package, site.docker.version, report):
         return conflict
     short = [
         f"{required:.1f} GB required at {mount} for archives and images, {free:.1f} GB free"
@@ -268,13 +268,15 @@ def _docker(site: Site, report: HostReport) -> Finding:
     return report.ok(packages[0] if packages else "to be installed")
 
 
-def _docker_conflict(package: str, report: HostReport) -> Finding | None:
+def _docker_conflict(package: str, version: str | None, report: HostReport) -> Finding | None:
     """Return a finding if installed software prevents the installation of Docker's package, otherwise None."""
     installed = report.values("docker_package")
     others = [name for name in installed if name not in DOCKER_POLICIES]
     policies = [name for name in installed if name in DOCKER_POLICIES]
     if package in others:
         return None
+    if version and (package, others) == ("docker-ce", ["docker-engine"]):
+        return None  # docker-ce.spec obsoletes it, so this is an upgrade; section 5.1 judges that
     if others:
         hint = f"set docker.package to {others[0]}, or remove it first, which ends its containers"
         if policies:

@@ -15,7 +15,7 @@ from runbook.remote.routes import open_connection, through_ssh
 from runbook.remote.shell import Facts, facts, quote
 from runbook.remote.step import state_path
 from runbook.services.common.machines import Machine, machine_probe
-from runbook.services.versions import review
+from runbook.services.versions import docker_package, review
 from runbook.services.zookeeper.process import JAVA
 from runbook.services.zookeeper.report import ENVIRONMENT
 from runbook.site import ROLES, HostParameters, Site
@@ -31,7 +31,7 @@ TOOLS = (
 )
 """The programs that the scripts of steps and checks call."""
 (DOCKER_ROOT,) = ROLES["docker"].disk
-DOCKER_PACKAGES = ("docker-ce", "docker", "docker-io", "docker-latest", "docker-common", "moby-engine", "podman-docker")
+DOCKER_PACKAGES = (*docker_package.DOCKER_PACKAGES, "docker-common", "podman-docker")
 """Packages with another Docker, which conflict with docker-engine."""
 DOCKER_POLICIES = ("docker-selinux", "container-selinux")
 """SELinux policies of other Docker packages. They conflict with docker-engine-selinux, which docker-engine requires

@@ -381,9 +381,13 @@ def nothing_lost(site: Site, required: Required) -> CheckOutcome:
     return CheckOutcome(True, f"{plural(len(required), 'manifest or blob', 'manifests and blobs')} found")
 
 
-def require_desired_container(registry_host: Hosts) -> None:
-    """Raise StepFailed if the container differs from what section 7.3 requires, or cannot be recreated."""
-    step = container(registry_host.site)
+def require_desired_container(registry_host: Hosts) -> list[str]:
+    """Raise StepFailed if the container differs from what section 7.3 requires, or cannot be recreated.
+
+    Returns the names of its settings that the parameters do not describe, including those that they allow.
+    """
+    step = replace(container(registry_host.site), allowed=())
+    foreign: list[str] = []
     for host, output in registry_host.run(step.probe()).items():
         if output.error is not None:
             raise output.error
@@ -393,6 +397,8 @@ def require_desired_container(registry_host: Hosts) -> None:
                 f"{host}: {step.label} differs from the parameters:\n{change.diff.rstrip()}",
                 "run section 7.3 first: it shows the consequences and asks for approval",
             )
+        foreign += re.findall(r"(?m)^-(.+?): ", change.diff if change else "")
+    return foreign
 
 
 @contextmanager

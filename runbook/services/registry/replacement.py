@@ -37,6 +37,8 @@ USERS = {
 _LOCAL_DRIVERS = ("filesystem", "inmemory")
 _OFFICIAL = {"storage": {"cache", "delete", "filesystem", "maintenance", "tag"}, "http": {"addr", "debug", "headers"}}
 """What the config.yml of an official image may have, besides `version`, `log` and `health`."""
+_FILE_SETTINGS = (("auth", "htpasswd", "path"), ("auth", "token", "rootcertbundle"))
+"""The settings whose files decide who may log in."""
 
 # A copy has every blob in its size, and every link with its content.
 _UNCOPIED = rf"""
@@ -54,7 +56,7 @@ uncopied() {{
 
 # The root directory is known only once the output is parsed, so every mount is searched for one.
 _COPIES = r"""
-timeout 30 docker diff "${id:-none}" 2>/dev/null | grep -F -e " ${_file:-none}" | sed -n 's/^[AC] /edited=/p'
+timeout 30 docker diff "${id:-none}" 2>/dev/null | grep -vF /docker/registry/v2/ | sed -n 's/^[AC] /edited=/p'
 docker inspect --type container -f '{{range .Mounts}}{{println .Source}}{{end}}' "${id:-none}" 2>/dev/null |
   while IFS= read -r source; do
     [ -d "$source" ] || continue
@@ -166,17 +168,27 @@ class RegistryContainer(ServiceContainer):
 
     def _loses_file(self, inspected: Mapping[str, Any], settings: RegistrySettings, state: str) -> bool:
         """Return whether the configuration file belongs to an image that is replaced."""
-        image_id = facts(state).get("image", inspected["Image"]).partition(" ")[0]
-        return image_id != inspected["Image"] and settings.mount_of(settings.file) is None
+        return self._gets_another_image(inspected, state) and settings.mount_of(settings.file) is None
+
+    def _gets_another_image(self, inspected: Mapping[str, Any], state: str) -> bool:
+        current: str = inspected["Image"]
+        return facts(state).get("image", current).partition(" ")[0] != current
 
     def _require_settings(self, inspected: Mapping[str, Any], settings: RegistrySettings, state: str) -> None:
-        """Raise StepFailed unless the new container will have the configuration file of the current one."""
+        """Raise StepFailed unless the new container will have the configuration and the users of the current one."""
         if settings.unknown:
             hint = f"repair that file; or, if {self._data_dir} has the images, remove the container with `docker rm -f`"
             raise StepFailed(settings.problem, hint)
         hint = f"copy it to the host (docker cp {settings.container}:{settings.file} .), and mount it in the container"
         if settings.file in values(state, "edited") and settings.mount_of(settings.file) is None:
             raise StepFailed(f"{settings.file} was edited inside {settings.container}: a new one would lose it", hint)
+        for keys in _FILE_SETTINGS:
+            path = str(settings.value(*keys) or "")
+            is_supplied = path.startswith(f"{FILES}/") and FILES in self.volumes
+            is_lost = path in values(state, "edited") or self._gets_another_image(inspected, state)
+            if path.startswith("/") and settings.mount_of(path) is None and is_lost and not is_supplied:
+                message = f"{path} ({'.'.join(keys)}) exists only inside {settings.container}: a new one would lose it"
+                raise StepFailed(message, hint.replace(settings.file, path))
         own = sorted(settings.configured.keys() - {"version", "log", "health", *_OFFICIAL})
         for section, usual in _OFFICIAL.items():
             if isinstance(content := settings.configured.get(section), dict):

@@ -14,10 +14,12 @@ from __future__ import annotations
 import posixpath
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 from functools import cached_property
 
+from runbook.remote.shell import quote
+from runbook.services.common.machines import RESOLVE, Machine
 from runbook.site import Site
 
 BOM = b"\xef\xbb\xbf".decode("latin-1")
@@ -154,30 +156,41 @@ class ServerLine:
         observer = any((match[4] or "").lower() == "observer" for match in valid)
         return cls(addresses, observer, int(port[1]) if port else None)
 
-    def means(self, desired: str, client_port: int) -> bool:
+    def means(self, desired: str, client_port: int, machine: Machine | None = None) -> bool:
         """Return whether this line describes the same member as `desired`, even if it is written differently.
 
-        `desired` is a value of `server_lines`, and `client_port` the site's port for clients.
+        `desired` is a value of `server_lines`, and `client_port` the site's port for clients. Two names or
+        addresses are the same if they resolve alike on `machine`, the host that has this line.
         """
         other = ServerLine.parse(desired)
         return (
             other is not None
-            and set(other.addresses) <= set(self.addresses)
+            and other._endpoints(machine) <= self._endpoints(machine)
             and self.observer == other.observer
             and self.client_port in (None, client_port)
         )
 
+    def _endpoints(self, machine: Machine | None) -> set[tuple[frozenset[str], int, int | None]]:
+        return {
+            (frozenset((machine.resolve(host) if machine else ()) or (host,)), quorum_port, election_port)
+            for host, quorum_port, election_port in self.addresses
+        }
+
 
 @dataclass(frozen=True)
 class ZooCfg:
-    """The content of zoo.cfg, or of its dynamic file. If a setting is given twice, the last one counts."""
+    """The content of zoo.cfg, or of its dynamic file. If a setting is given twice, the last one counts.
+
+    `machine`: what the names of the members mean on the host of the file (`names_probe`).
+    """
 
     text: str
+    machine: Machine | None = field(default=None, repr=False, compare=False)
 
     @classmethod
-    def parse(cls, content: bytes) -> ZooCfg:
+    def parse(cls, content: bytes, machine: Machine | None = None) -> ZooCfg:
         """Decode the content of a file."""
-        return cls(content.decode("latin-1"))
+        return cls(content.decode("latin-1"), machine)
 
     @cached_property
     def values(self) -> dict[str, str]:
@@ -202,7 +215,7 @@ class ZooCfg:
 
     def joined(self, dynamic: ZooCfg | None) -> ZooCfg:
         """Return this file and its dynamic file, if there is one, as one `ZooCfg`."""
-        return self if dynamic is None else ZooCfg(f"{self.text}\n{dynamic.text}")
+        return self if dynamic is None else replace(self, text=f"{self.text}\n{dynamic.text}")
 
     @property
     def dynamic_file(self) -> str | None:
@@ -235,9 +248,29 @@ def same_path(path: str, other: str) -> bool:
 
 # members
 
+# The lookups run at the same time, because each may take until its time limit.
+_NAMES = r"""
+others=$(for f in "$cfg" "$(absolute "$(setting dynamicConfigFile "$cfg")")"; do
+  [ ! -f "$f" ] || sed -nE 's/^[[:blank:]]*server[.][0-9]+[[:blank:]=:]+([[:alnum:]][-[:alnum:]_.]*).*/\1/p' "$f"
+done | grep -vixF -e "$expected") || exit 0
+for name in $others $expected; do
+  case $name in (*[!0-9.]*) resolve "$name" & ;; esac
+done
+wait
+"""
+
+
+def names_probe(zoo_cfg: str, desired: Iterable[str]) -> str:
+    """Return the sh text that resolves the hosts in a zoo.cfg and in the `desired` lines, unless they are the same.
+
+    It needs SETTING. `Machine.read` parses its output.
+    """
+    expected = "\n".join(line.partition(":")[0] for line in desired)
+    return f"(\ncfg={quote(zoo_cfg)}; expected={quote(expected)}{RESOLVE}{_NAMES}) 2>/dev/null\n"
+
 
 def member_differences(
-    servers: Mapping[str, str], desired: Mapping[str, str], client_port: int
+    servers: Mapping[str, str], desired: Mapping[str, str], client_port: int, machine: Machine | None = None
 ) -> dict[str, tuple[str, str]]:
     """Return the members that differ from the desired ones, by name (`server.N`): current and desired line.
 
@@ -249,7 +282,7 @@ def member_differences(
         if key not in desired:
             if server is None or not server.observer:
                 differences[key] = (servers[key], "")
-        elif server is None or not server.means(desired[key], client_port):
+        elif server is None or not server.means(desired[key], client_port, machine):
             differences[key] = (servers.get(key, ""), desired[key])
     return differences
 
@@ -267,7 +300,7 @@ def could_split(config: ZooCfg, site: Site, new_hosts: Collection[str], gone: st
     common = {
         key
         for key in current.keys() & desired.keys()
-        if desired[key] not in new_hosts or current[key].means(lines[key], site.zookeeper.client_port)
+        if desired[key] not in new_hosts or current[key].means(lines[key], site.zookeeper.client_port, config.machine)
     }
     machines = len(desired) + len(current.keys() - common - {gone})
     return (len(current) // 2 + 1) + (len(desired) // 2 + 1) <= machines

@@ -122,7 +122,7 @@ def _configuration(report: MemberReport, reports: Reports) -> Iterator[Finding]:
             restore = "restore it from another member, then start (section 1.2)"
             yield report.finding("the dynamic file is missing", evidence, restore)
             return
-    differences = member_differences(config.servers, server_lines(site), site.zookeeper.client_port)
+    differences = member_differences(config.servers, server_lines(site), site.zookeeper.client_port, config.machine)
     wrong = []
     for key, (current, desired) in differences.items():
         others = [name for name, other in reports.items() if current and other.zoo_cfg.servers.get(key) != current]

@@ -58,7 +58,9 @@ class MemberGuard:
         shown, missing = running[host], []
         if myid_path(site) not in pending and shown.myid != str(member.myid):
             missing.append(f"{myid_path(site)} is {shown.myid or 'missing'}, expected {member.myid}")
-        differences = member_differences(shown.config.servers, server_lines(site), site.zookeeper.client_port)
+        differences = member_differences(
+            shown.config.servers, server_lines(site), site.zookeeper.client_port, shown.config.machine
+        )
         if zoo_cfg_path(site) not in pending and differences:
             missing.append(f"{zoo_cfg_path(site)} differs from the parameters in {', '.join(differences)}")
         if missing:

@@ -12,8 +12,18 @@ from runbook.findings import Finding
 from runbook.remote.hosts import Output
 from runbook.remote.probes import LISTENERS, OWN_NAMES, Listener, listeners, timed, values
 from runbook.remote.shell import facts, quote
+from runbook.services.common.machines import Machine
 from runbook.services.zookeeper import process
-from runbook.services.zookeeper.config import PROCESS, ServerLine, ZooCfg, pid_file, same_path
+from runbook.services.zookeeper.config import (
+    PROCESS,
+    ServerLine,
+    ZooCfg,
+    names_probe,
+    pid_file,
+    same_path,
+    server_lines,
+    zoo_cfg_path,
+)
 from runbook.site import HostParameters, Site
 
 _LOG, _SNAPSHOT, _SNAPSHOT_END = "5a4b4c47", "5a4b534e", "000000012f"
@@ -148,6 +158,7 @@ def probe(site: Site) -> str:
         addresses=" ".join(quote(host.address) for host in site.having("zookeeper")),
         process=PROCESS,
     )
+    script += names_probe(zoo_cfg_path(site), server_lines(site).values())
     return timed(LISTENERS + OWN_NAMES + process.functions(site) + _DATA_FILES + COMPLAINTS + script)
 
 
@@ -220,7 +231,7 @@ class MemberReport:
     @cached_property
     def zoo_cfg(self) -> ZooCfg:
         """zoo.cfg, with the members of its dynamic file if there is one."""
-        static = ZooCfg.parse(base64.b64decode(self.facts.get("cfg", "")))
+        static = ZooCfg.parse(base64.b64decode(self.facts.get("cfg", "")), Machine.read(self.text))
         dynamic = self.facts.get("dynamic")
         return static.joined(ZooCfg.parse(base64.b64decode(dynamic)) if dynamic is not None else None)
 

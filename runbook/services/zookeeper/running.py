@@ -13,6 +13,7 @@ from runbook.remote.probes import COMMAND_OF, values
 from runbook.remote.shell import facts, quote
 from runbook.remote.step import state_path
 from runbook.services.common.daemon import started_at
+from runbook.services.common.machines import Machine
 from runbook.services.zookeeper import process
 from runbook.services.zookeeper.checks import Ensemble, EnsembleMember
 from runbook.services.zookeeper.client import four_letter_word
@@ -21,6 +22,7 @@ from runbook.services.zookeeper.config import (
     ZooCfg,
     could_split,
     myid_path,
+    names_probe,
     pid_file,
     running_differences,
     server_lines,
@@ -91,14 +93,14 @@ class RunningMember:
             f"{_PRINT_BACKUPS.format(backups=state_path('backup'), path=path)}"
             '[ -n "$pid" ] || [ -z "$(member_processes)" ] || echo unnamed=yes\n'
             f"if [ -r {path} ]; then\necho \"cfg=$(base64 < {path} | tr -d '\\n')\"\n"
-            f"{of_dynamic_file(path, PRINT_DYNAMIC)}fi\n"
+            f"{of_dynamic_file(path, PRINT_DYNAMIC)}{names_probe(zoo_cfg_path(site), server_lines(site).values())}fi\n"
         )
 
     @classmethod
     def parse(cls, output: str) -> RunningMember:
         """Parse the output of `probe`."""
         state = facts(output)
-        config = ZooCfg.parse(base64.b64decode(state.get("cfg", "")))
+        config = ZooCfg.parse(base64.b64decode(state.get("cfg", "")), Machine.read(output))
         dynamic = ZooCfg.parse(base64.b64decode(state["dynamic"])) if "dynamic" in state else None
         pid, command, started = state.get("pid", ""), state.get("command", ""), started_at(state)
         member = cls(pid, command, config.joined(dynamic), "served" in state, state.get("myid", ""))
@@ -125,7 +127,7 @@ class RunningMember:
 
     def as_reported(self, site: Site, host: HostParameters) -> RunningMember:
         """Return this member with the list that its process reports, which it does from 3.5 on."""
-        reported = ZooCfg(self._conf(site, host) or "")
+        reported = ZooCfg(self._conf(site, host) or "", self.config.machine)
         return replace(self, started_with=reported) if reported.servers else self
 
     def _conf(self, site: Site, host: HostParameters) -> str | None:
@@ -140,7 +142,7 @@ def _read_at(moment: float, output: str) -> ZooCfg | None:
     for line in values(output, "backup"):
         written, replaced, *content = line.split()
         if float(written) <= moment < float(replaced):
-            return ZooCfg.parse(base64.b64decode("".join(content)))
+            return ZooCfg.parse(base64.b64decode("".join(content)), Machine.read(output))
     return None
 
 

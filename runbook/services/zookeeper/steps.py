@@ -12,6 +12,7 @@ from runbook.remote.diff import Differences
 from runbook.remote.hosts import Hosts
 from runbook.remote.shell import Facts, facts, quote
 from runbook.remote.step import Change, Step
+from runbook.services.common.machines import Machine
 from runbook.services.zookeeper import boot, process
 from runbook.services.zookeeper.admin_server import AdminServer
 from runbook.services.zookeeper.config import (
@@ -22,6 +23,7 @@ from runbook.services.zookeeper.config import (
     Setting,
     ZooCfg,
     member_differences,
+    names_probe,
     natural_lines,
     parse_settings,
     pid_file,
@@ -101,6 +103,7 @@ class Settings(EditedFile):
     former: str = ""
     """A line `server.N` that is removed even if it is an observer."""
     admin_server: AdminServer | None = None
+    machine: Machine | None = field(default=None, kw_only=True, repr=False, compare=False)
 
     @property
     def label(self) -> str:
@@ -115,13 +118,16 @@ fi
 """
         dynamic = of_dynamic_file('"$p"', PRINT_DYNAMIC)
         script = f"pids={quote(self.pid_file)}\n{SETTING}{directories}{dynamic}"
+        script += names_probe(self.path, dict(self.members).values())
         admin = self.admin_server.probe() if self.admin_server else ""
         return f'{super().probe()}if [ -f "$p" ]; then\n{script}fi\n{admin}'
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         current = self._present(state)
         config = ZooCfg.parse(base64.b64decode(current.get("content", "")).removeprefix(BOM.encode("latin-1")))
-        step = replace(self, same_dirs=self._same_dirs(config.values.get("dataDir"), current))
+        step = replace(
+            self, same_dirs=self._same_dirs(config.values.get("dataDir"), current), machine=Machine.read(state)
+        )
         if self.admin_server:
             step = replace(step, values=(*self.values, *self.admin_server.settings(config, state).items()))
         if config.dynamic_file is not None:
@@ -164,7 +170,7 @@ fi
                 "restore that file, or move the list of members to zoo.cfg and remove dynamicConfigFile",
             )
         dynamic = ZooCfg.parse(base64.b64decode(current["dynamic"]))
-        differences = member_differences(dynamic.servers, dict(self.members), self.client_port)
+        differences = member_differences(dynamic.servers, dict(self.members), self.client_port, self.machine)
         if differences:
             text = "; ".join(
                 f"{key} is {value or 'missing'}, expected {desired or 'none'}"
@@ -242,7 +248,7 @@ fi
             return read_by_script == setting.value and setting.value in (value, *self.same_dirs)
         if setting.key in dict(self.members):
             server = ServerLine.parse(setting.value)
-            return server is not None and server.means(value, self.client_port)
+            return server is not None and server.means(value, self.client_port, self.machine)
         return setting.value == value
 
 
