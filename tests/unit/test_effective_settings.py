@@ -7,6 +7,7 @@ deric/puppet-mesos (files without a newline) and mdsol/mesos_cookbook (a wrapper
 from __future__ import annotations
 
 import base64
+import os
 import re
 import shlex
 import subprocess
@@ -16,16 +17,18 @@ from unittest.mock import Mock
 
 import pytest
 from drift_host import DriftHost, moved
-from local_host import LocalHost, encoded
+from local_host import ME, PRESENT, LocalHost, encoded
 from mesos_site import site
 
 from runbook.errors import HostUnreachable, StepFailed
+from runbook.hashing import sha256
 from runbook.operations.drain.settings import survive_restart
 from runbook.remote.hosts import Output
 from runbook.remote.step import Step
 from runbook.services.common import addresses
 from runbook.services.common.fitting import RefusedSettings, desired_flags, fitted, seen_from
 from runbook.services.common.flags import DROP, Flags, OwnUnit
+from runbook.services.common.launch import LaunchQuery
 from runbook.services.common.start_script import UNKNOWN, Shell
 from runbook.services.marathon import steps as marathon
 from runbook.services.mesos.flags import SLAVE, directories, flag_source, running_slave_flags
@@ -70,7 +73,7 @@ class ForeignHost(DriftHost):
 
 @pytest.fixture
 def host(tmp_path: Path) -> ForeignHost:
-    return ForeignHost(LocalHost("bash", tmp_path / "state"), tmp_path, {"MainPID": "0", **ACTIVE})
+    return ForeignHost(LocalHost(PRESENT[-1], tmp_path / "state"), tmp_path, {"MainPID": "0", **ACTIVE})
 
 
 def settings(flags: Flags) -> tuple[Step, ...]:
@@ -232,3 +235,122 @@ def test_another_name_of_the_host_stays_if_it_is_in_force(
     monkeypatch.setattr(addresses, "machine_of", lambda *_: Mock(resolve=lambda _: (NODE.address,)))
     flags = Flags.read(SOURCE, f"launch=read\ngiven=hostname n1.test\nruns=--hostname={running}\n")
     assert ("hostname" in written(seen_from(NODE, flags))) is is_written
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        ': "${A:=/data}"',
+        "read -r A < /etc/a",
+        "for A in /a /b; do :; done",
+        "A=/default\n. $(dirname $0)/settings",
+        'A=/default\neval "$(settings)"',
+        "A=/default\nexport $(xargs < /etc/settings)",
+        "A=/data\nmountpoint /data || unset A",
+        "set -- /data\nA=$1",
+        'export "A=/data"',
+        "A=/data\ncat > /tmp/note <<'END'\nA=/other\nEND",
+    ],
+)
+def test_a_value_of_a_wrapper_is_right_or_unknown(lines: str) -> None:
+    assert Shell({}).command_of(f'{lines}\nexec daemon "$A"', "")[1:] in (["/data"], [UNKNOWN])
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        'D="/etc/site"\nF=${D}/mesos\n[ -f "$F" ] && . "$F"\nexec /usr/sbin/mesos-slave --work_dir=$WORK',
+        "D=/etc/site\nexec $D/inner",
+        "/etc/site/inner",
+        "exec nice -n 5 numactl --interleave=all /etc/site/inner",
+        "nohup /usr/sbin/mesos-agent --work_dir=/data &\necho $! > /run/pid\nsleep 2\nlogger started",
+    ],
+)
+def test_a_handwritten_wrapper_is_followed_and_not_run(host: ForeignHost, text: str) -> None:
+    host.unit(f"ExecStart={WRAPPER}")
+    host.write(WRAPPER, f"#!/bin/sh\ntouch /etc/ran\n{text}\n")
+    host.write("/etc/site/mesos", "WORK=/data\nX=$(touch /etc/ran)\n")
+    host.write("/etc/site/inner", "#!/bin/sh\nexec /usr/sbin/mesos-slave --work_dir=/data\n")
+    assert host.flags().value("work_dir") == "/data"
+    assert not (host.root / "etc/ran").exists()
+
+
+@pytest.mark.parametrize("start", ["/usr/sbin/mesos-slave", WRAPPER])
+def test_a_file_that_only_systemd_reads_is_not_run(host: ForeignHost, start: str) -> None:
+    host.wrapper()
+    host.unit("EnvironmentFile=/etc/default/mesos-slave", f"ExecStart={start}")
+    host.write("/etc/default/mesos-slave", "MESOS_WORK_DIR=/data\nON_STOP=nice touch /etc/ran\n")
+    assert host.flags().value("work_dir") == "/data"
+    assert not (host.root / "etc/ran").exists()
+
+
+def test_a_launcher_that_cannot_be_read_gives_no_defaults(host: ForeignHost) -> None:
+    host.unit("ExecStart=/usr/bin/supervisord -n -c /etc/mesos.ini")
+    with pytest.raises(StepFailed, match="could not determine --work_dir"):
+        host.flags().value("work_dir")
+
+
+def test_the_daemon_is_found_below_a_supervisor_that_is_the_main_process(host: ForeignHost) -> None:
+    query = LaunchQuery(SLAVE, "sed", f".*{sha256(bytes(host.root))}")
+    command = ["timeout", "600", "sed", "-u", f"#{sha256(bytes(host.root))}"]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0) as supervisor:
+        assert supervisor.stdin is not None
+        assert supervisor.stdout is not None
+        supervisor.stdin.write(b"ready\n")
+        supervisor.stdout.readline()
+        host.properties["MainPID"] = str(supervisor.pid)
+        process = query.read(host.output(query.probe)).process
+    assert process is not None
+    assert (process.arguments[0], process.unit) == ("sed", SLAVE)
+
+
+@pytest.mark.parametrize("flag", ["--work_dir=/data", "--quorum=2", "--zk=zk://a/m", "--master=zk://a/m"])
+def test_no_approval_drops_the_place_of_the_state(host: ForeignHost, flag: str) -> None:
+    host.wrapper("--port=5051")
+    with host.running("--port=5052", flag), pytest.raises(StepFailed, match=f"would lose {flag}"):
+        host.plan(SERVICE)
+
+
+def test_a_stale_url_or_quorum_is_a_loss() -> None:
+    state = "launch=read\ngiven=quorum 1\ngiven=zk zk://localhost/m\nruns=--quorum=2\nruns=--zk=zk://a/m\n"
+    assert Flags.read(flag_source("mesos-master"), state).lost() == ["--quorum=2", "--zk=zk://a/m"]
+
+
+@pytest.mark.parametrize(("path", "lost"), [("marathon", []), ("shop", ["--zk=zk://a/shop"])])
+def test_marathon_falls_back_only_on_the_url_of_mesos(host: ForeignHost, path: str, lost: list[str]) -> None:
+    host.unit("ExecStart=/usr/bin/marathon", f"User={ME}", name="marathon")
+    host.write("/etc/mesos/zk", "zk://a/mesos\n")
+    source = replace(marathon.flag_source(SITE), names="")
+    with host.running("--master", "zk://a/mesos", "--zk", f"zk://a/{path}"):
+        assert Flags.read(source, host.output(source.probe)).lost() == lost
+
+
+def test_marathon_is_not_restarted_on_another_znode_unless_its_file_is_written(host: ForeignHost) -> None:
+    host.unit("ExecStart=/usr/bin/marathon", name="marathon")
+    host.write("/etc/mesos/zk", "zk://a/mesos\n")
+    step = marathon.service(SITE, NODE)
+    with host.running("--zk", "zk://a/shop"):
+        state = host.state(step)
+    with pytest.raises(StepFailed, match="would lose --zk=zk://a/shop"):
+        step.plan(state)
+    assert step.plan(state, frozenset({"/etc/marathon/conf/zk"})) is not None
+
+
+def test_a_stopped_slave_with_computed_resources_has_a_forecast(host: ForeignHost) -> None:
+    host.wrapper(*map(shlex.quote, WORDS), "--resources=mem:$(free-memory)", "--port=$(free-port)")
+    host.file("/var/lib/mesos/meta/boot_id", Path("/proc/sys/kernel/random/boot_id").read_text())
+    latest = host.file("/var/lib/mesos/meta/slaves/1-S0", "").with_name("latest")
+    latest.symlink_to("1-S0")
+    os.utime(latest, (2**31 - 1,) * 2, follow_symlinks=False)
+    forecast = forecast_host(SITE, NODE, Output(host.output(probe_of(SITE)), status=0), None, {})
+    assert (forecast.problem, forecast.needs_reset) == ("", False)
+
+
+def test_an_environment_is_shown_nowhere() -> None:
+    state = "runs=--port=1\nenviron=JAVA_OPTS -Xmx1g -Dssl.keyStorePassword=effective-9\nenviron=DSN effective-9\n"
+    flags = Flags.read(SOURCE, f"launch=read\n{state}")
+    assert "effective-9" not in f"{flags.lost()} {flags!r}"
+    for output in (Output(state, status=137), Output(state, error=HostUnreachable("connection lost"))):
+        hosts = Mock(run=Mock(return_value={"node1": output}))
+        assert "effective-9" not in Flags.ask(SOURCE, hosts)["node1"].launch.problem
+        assert "effective-9" not in directories(SITE, SLAVE, "log_dir").run(hosts, str)["node1"].stdout

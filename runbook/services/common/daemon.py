@@ -164,8 +164,9 @@ class ConfiguredDaemon(PackagedDaemon):
 
     The daemon is restarted if process and files differ, or if a file changed after the start. It is not restarted just
     to activate foreign flags. If a restart is needed anyway and would activate foreign flags, it needs the gate
-    `activate-foreign-flags`. One that loses a setting of the process needs `drop-settings`. A daemon that runs under
-    another unit is reported, and any change of it is refused.
+    `activate-foreign-flags`. One that loses a setting of the process needs `drop-settings`; if that is its
+    work_dir, quorum or ZooKeeper URL, it is refused.
+    A daemon that runs under another unit is reported, and any change of it is refused.
     `allowed`: names of flags and variables that the parameters accept.
     """
 
@@ -198,7 +199,9 @@ class ConfiguredDaemon(PackagedDaemon):
         consequence = f"the restart activates {plural(len(waiting), 'foreign flag')}: {', '.join(map(str, waiting))}"
         change = activating(change, waiting, consequence)
         own_variables = {place.rpartition(":")[2] for place in self.flags.own_variables}
-        if lost := flags.lost(self.flags.own | own_variables if flags.uses_script else frozenset()):
+        managed = self.flags.own | own_variables if flags.uses_script else frozenset()
+        flags.require_vital(managed)
+        if lost := flags.lost(managed):
             return change.with_gate(DROP, f"the restart drops {', '.join(lost)}, which only the running process has")
         return change
 

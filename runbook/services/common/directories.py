@@ -34,7 +34,7 @@ class DaemonDirectories:
         The output of a host whose directories are unknown has that as its error.
         """
         outputs = self.run_probe(hosts, lambda *paths: f"{self.source.probe}echo {_END}{script(*paths)}", deadline)
-        return {host: replace(output, stdout=output.stdout.split(_END, 1)[-1]) for host, output in outputs.items()}
+        return {host: replace(output, stdout=output.stdout.partition(_END)[2]) for host, output in outputs.items()}
 
     def run_probe(self, hosts: Hosts, probe: Callable[..., str], deadline: float = 60.0) -> dict[str, Output]:
         """Like `run`, for a text that already includes the probe of the flags."""

@@ -23,6 +23,7 @@ from runbook.services.common.flag_directory import FlagDirectory
 from runbook.services.common.flags import ZK_FILE, ConfiguredFlag, Flags, FlagSource, ForeignFlags
 from runbook.services.common.protection import without_digest
 from runbook.services.common.spellings import same_machines
+from runbook.services.common.start_script import UNKNOWN
 from runbook.site import HostParameters
 from runbook.steps import Directory, File, Lines
 from runbook.steps.units import ReportOnlyStep, shown, split_words
@@ -200,6 +201,9 @@ def _refusal(desired: DesiredFlag, current: ConfiguredFlag | None, flags: Flags)
     start = flags.launch.next_start
     place = current.source if current else start.place if start else "its command line"
     name = desired.name if desired.name.isupper() else f"--{desired.name}"
+    if current and UNKNOWN in current.value:
+        hint = "write the value there as plain text, or restart the daemon by hand"
+        return StepFailed(f"{place}: could not determine {name} of {flags.source.unit} without running it", hint)
     return StepFailed(
         f"{place}: {name} of {flags.source.unit} is {shown(current.value) if current else 'not set'}, "
         f"expected {shown(desired.value or '')}; the runbook cannot change that through {desired.place}",

@@ -38,6 +38,9 @@ DROP = "drop-settings"
 
 ZK_FILE = "/etc/mesos/zk"
 
+_VITAL = ("work_dir", "quorum", "zk", "master")
+"""The flags without which a daemon does not find its state or its cluster."""
+
 _SETTINGS = "LIBPROCESS_[A-Z_]+|GLOG_[a-z_]+|JAVA_OPTS|MESOSPHERE_[A-Z_]+"
 """Variables that configure these daemons without being flags."""
 
@@ -116,15 +119,19 @@ class FlagSource:
     @property
     def probe(self) -> str:
         """The sh text whose output `Flags.read` parses."""
-        return self.query.probe + _PROBE.format(
+        text = _PROBE.format(
+            script=quote(self.script),
+            url=ZK_FILE,
             directory=quote(self.directory or "/nonexistent"),
             lists=" ".join(map(quote, self.lists)) or '""',
             depth="" if self.separate else "-maxdepth 1",
             defaults=" ".join(map(quote, self.defaults)),
         )
+        return self.query.probe_with(text)
 
 
 # A subshell sources the files of variables, as the start script does. `eval` receives only names.
+# Without that script they may be meant for systemd alone, and a shell would run the second word of a value.
 _PROBE = """\
 d={directory}
 if [ -d "$d" ]; then
@@ -149,11 +156,12 @@ for file in {defaults}; do
   [ -f "$file" ] || continue
   for name in $(assigned "$file"); do echo "assigned=$file $name"; done
 done
-(
+[ ! -s {url} ] || echo "launch_url=$(head -n 1 {url} 2>/dev/null)"
+may_run {script} && (
   set -a
   for file in {defaults}; do
     [ -f "$file" ] || continue
-    . "$file" >/dev/null 2>&1
+    . "$file" </dev/null >/dev/null 2>&1
     for name in $(assigned "$file"); do
       eval "set -- \\"\\${{$name-}}\\""
       hide "variable=$file $name " "$name" "$1"
@@ -210,10 +218,10 @@ class Flags:
     variables: tuple[ConfiguredFlag, ...]
     """All assignments in the files of variables; the last assignment to a name takes effect."""
     running: Mapping[str, str] | None
-    environment: Mapping[str, str] | None
+    environment: Mapping[str, str] | None = field(repr=False)
     manager: tuple[str, ...]
     """Variables that `systemctl set-environment` passes to every unit."""
-    unit_environment: str
+    unit_environment: str = field(repr=False)
     open_files: str
     sourced: bool
     """Whether a shell could read the files of variables."""
@@ -222,6 +230,8 @@ class Flags:
     """The files of flags that lack a final newline."""
     lacks_directory: bool = False
     """Whether the daemon is installed, and the directory of flags was removed."""
+    mesos_url: str = field(default="", repr=False)
+    """The content of `ZK_FILE`."""
 
     @classmethod
     def ask(cls, source: FlagSource, hosts: Hosts) -> dict[str, Flags]:
@@ -267,6 +277,7 @@ class Flags:
             launch,
             values(state, "unterminated"),
             "flag_directory" in output and launch.next_start is not None,
+            output.get("launch_url", ""),
         )
 
     @property
@@ -309,7 +320,8 @@ class Flags:
     def value(self, name: str) -> str | None:
         """Return the effective value of a flag; None if nothing sets it. Raises StepFailed if that is unknown."""
         flag, start = self.effective.get(name), self.launch.next_start
-        is_open = UNKNOWN in flag.value if flag else not self._of_process and start and not start.complete
+        is_read = start is None or (start.complete and self.source.query.recognises(start.arguments[0]))
+        is_open = UNKNOWN in flag.value if flag else not (self._of_process or is_read)
         if is_open and start:
             message = f"could not determine --{name} of {self.source.unit} without running {start.place}"
             raise StepFailed(message, "write the value there as plain text, or start the daemon by hand")
@@ -395,8 +407,6 @@ class Flags:
         process, start = self.launch.process, self.launch.next_start
         if process is None:
             return []
-        if self.uses_script and self.source.separate:  # Marathon's start script falls back on /etc/mesos/zk
-            managed |= {"master", "zk"}
         lost = [
             flag.masked_word for name, flag in self._of_process.items() if name not in managed and self._is_lost(flag)
         ]
@@ -409,11 +419,36 @@ class Flags:
         return lost + [text for text in others if not text.startswith(("--", "user ") if is_packaged else "--")]
 
     def _is_lost(self, flag: ConfiguredFlag) -> bool:
-        """Return whether the next start lacks a flag. Another value is no loss, unless it leaves the data behind."""
-        upcoming = self.upcoming.get(flag.name)
-        if upcoming is None or UNKNOWN in upcoming.word:
+        """Return whether the next start lacks a flag. Another value is no loss, unless it leaves the state behind."""
+        upcoming = self._next_value(flag.name)
+        if upcoming is None:
             return True
-        return flag.name == "work_dir" and not self.source.same(flag.name, flag.value, upcoming.value)
+        if flag.name not in _VITAL or self.source.same(flag.name, flag.value, upcoming):
+            return False
+        return _znodes(flag.value).isdisjoint(_znodes(upcoming))  # members may join and leave
+
+    def _next_value(self, name: str) -> str | None:
+        """Return the value of a flag at the next start; None if it has none, or an unknown one."""
+        if flag := self.upcoming.get(name):
+            return None if UNKNOWN in flag.word else flag.value
+        if self.uses_script and self.source.separate and self.mesos_url:  # the fallback of Marathon's start script
+            return {"master": self.mesos_url, "zk": f"{self.mesos_url.rpartition('/')[0]}/marathon"}.get(name)
+        return None
+
+    def require_vital(self, managed: frozenset[str]) -> None:
+        """Raise StepFailed if the next start lacks the work_dir, quorum or a URL of the process, unless `managed`."""
+        vital = (flag for name, flag in self._of_process.items() if name in _VITAL and name not in managed)
+        if missing := [flag.masked_word for flag in vital if self._next_value(flag.name) is None]:
+            place = self.launch.next_start.place if self.launch.next_start else "its unit"
+            message = f"a restart of {self.source.unit} would lose {', '.join(missing)}"
+            raise StepFailed(message, f"write that as plain text in {place}, then run this again")
+
+    def require_same_znode(self, name: str, desired: str) -> None:
+        """Raise StepFailed if a restart would replace the URL in a flag by an unrelated one that is not `desired`."""
+        flag = self._of_process.get(name)
+        if flag and self._is_lost(flag) and _znodes(self._next_value(name) or "").isdisjoint(_znodes(desired)):
+            message = f"a restart of {self.source.unit} would lose {flag.masked_word}"
+            raise StepFailed(message, "apply its chapter first, which writes that flag")
 
     def foreign(self, allowed: frozenset[str]) -> Iterator[ConfiguredFlag]:
         """Yield the flags and variables that are not set by the runbook or the package, and are not `allowed`."""
@@ -523,6 +558,12 @@ class Flags:
         return differences
 
 
+def _znodes(url: str) -> set[tuple[str, str]]:
+    """Return each server of a ZooKeeper URL with the path; nothing for another text."""
+    match = re.fullmatch("zk://(?:.*@)?([^/]+)(.*?)/?", url)
+    return {(server, match[2]) for server in match[1].split(",")} if match else set()
+
+
 def _uses_script(source: FlagSource, launch: Launch) -> bool:
     start = launch.next_start
     return start is None or re.search(f"({source.script})$", start.arguments[0]) is not None
@@ -537,7 +578,7 @@ def _inherited(source: FlagSource, launch: Launch) -> Iterator[ConfiguredFlag]:
     if start := launch.next_start:
         for name, value in start.environment.items():
             yield ConfiguredFlag(name, f"{name}={value}", start.places[name])
-    shell = Shell(launch.files)
+    shell = Shell(launch.files, launch.absent)
     for path in source.defaults if _uses_script(source, launch) else ():
         shell.source(path)
     for name, value in shell.variables.items():

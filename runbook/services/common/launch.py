@@ -12,6 +12,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
+from itertools import dropwhile
 
 from runbook.errors import StepFailed
 from runbook.hashing import sha256
@@ -25,7 +26,9 @@ from runbook.steps.units import PROCESS, assignments, expanded, shown, split_wor
 _SECRET = "|".join(word.replace("_", "[-_]?") for word in SECRET_WORDS)
 _SHELL = re.compile(r"(.*/)?(ba|da)?sh")
 _SHEBANG = re.compile(r"#!.*\b(ba|da)?sh\b")
-_WRAPPERS = 4
+_PREFIXES = ("nice", "ionice", "numactl", "taskset", "chrt", "setsid", "stdbuf")
+"""Programs that run the command after their options, with the same user and environment."""
+_WRAPPERS = 6
 """The number of wrappers that may call each other."""
 
 # A process with MESOS_SANDBOX is a task. Children of a slave have its name until they call exec.
@@ -69,21 +72,33 @@ secrets.
 _PROBE = r"""
 main_of() { systemctl show -p MainPID "$1" 2>/dev/null | sed -n 's/^MainPID=//p'; }
 is_shell() {
-  case $(readlink "/proc/$1/exe" 2>/dev/null) in (*/sh|*/bash|*/dash|*/su|*/runuser) ;; (*) return 1;; esac
+  case $(readlink "/proc/$1/exe" 2>/dev/null) in
+    (*/sh|*/bash|*/bash[\ \;]*|*/dash|*/su|*/sudo|*/runuser) ;; # after an update, the link ends with "(deleted)"
+    (*) return 1;;
+  esac
 }
+is_wrapper() { is_shell "$1" || ! grep -qsxE "$names" "/proc/$1/comm"; }
 is_below() {
   [ "$1" != "$2" ] || return 0
-  set -- "$(sed -n 's/^PPid:[[:space:]]*//p' "/proc/$1/status" 2>/dev/null)" "$2"
-  is_shell "$1" && is_below "$1" "$2"
+  set -- "$(sed -n 's/^PPid:[[:space:]]*//p' "/proc/$1/status" 2>/dev/null)" "$2" "${3:-is_shell}"
+  [ "${1:-0}" != 0 ] && "$3" "$1" && is_below "$@"
 }
 follow() {
   file_text "$1" || return 0
   followed="$followed $1"
   for named in $(awk -v programs="^($programs)\$" '!/^[ \t]*[#;]/ {
-    runs = /^ExecStart *=/ || /(^|[ \t])exec[ \t]/
-    gsub(/[<]/, " cat "); n = split($0, word, /[ \t"\047`();=]+/)
+    line = " "; rest = $0; gsub(/"/, "", rest)
+    while (match(rest, /[$]([{][A-Za-z0-9_]+[}]|[A-Za-z0-9_]+)/)) {
+      key = substr(rest, RSTART, RLENGTH)
+      line = line substr(rest, 1, RSTART - 1); rest = substr(rest, RSTART + RLENGTH)
+      gsub(/[${}]/, "", key); line = line ((key in paths) ? paths[key] : "$")
+    }
+    line = line rest
+    runs = line ~ /^ ExecStart *=/ || line ~ /[ \t](exec|nohup)[ \t]/ || line ~ /^[ \t]*\//
+    gsub(/[<]/, " cat ", line); n = split(line, word, /[ \t\047`();=]+/)
     for (i = 2; i <= n; i++) {
       sub(/^-/, "", word[i])
+      if (word[i] ~ /^\// && index(line, word[i - 1] "=")) paths[word[i - 1]] = word[i]
       if (word[i] !~ /^\/[-A-Za-z0-9_.@*\/]+$/ || word[i] ~ programs) continue
       if (word[i - 1] ~ /^([.]|source|cat|EnvironmentFile)$/ || (runs && word[i - 1] ~ /sh$/)) print word[i]
       else if (runs) print "script:" word[i]
@@ -97,13 +112,13 @@ follow() {
 properties=MainPID,FragmentPath,ExecStart,Environment
 shown=$(systemctl show -p $properties "$name" 2>/dev/null) || exit 0
 main=$(printf '%s\n' "$shown" | sed -n 's/^MainPID=//p'); main=${main:-0}
-pid=${launch_pid:-$main}; owner=$name; followed=
-if [ -n "$names" ] && { [ "$pid" = 0 ] || is_shell "$pid"; }; then
+pid=${launch_pid:-$main}; owner=$name; followed=; fragment=; replaced=
+if [ -n "$names" ] && { [ "$pid" = 0 ] || is_wrapper "$pid"; }; then
   for other in $(daemon_processes "$names" "$word"); do
-    if [ "$pid" = 0 ] || { ! is_shell "$other" && is_below "$other" "$pid"; }; then pid=$other; fi
+    if [ "$pid" = 0 ] || { ! is_shell "$other" && is_below "$other" "$pid" is_wrapper; }; then pid=$other; fi
   done
 fi
-if [ "$pid" != 0 ] && ! is_below "$pid" "$main"; then
+if [ "$pid" != 0 ] && ! is_below "$pid" "$main" true; then
   owner=$(sed -n 's/^[0-9]*:\(name=systemd\)\{0,1\}:.*\/\([^\/]*\)[.]service$/\2/p' "/proc/$pid/cgroup" 2>/dev/null |
     head -n 1)
   if [ -n "$owner" ] && [ "$owner" != "$name" ]; then
@@ -119,13 +134,16 @@ systemctl show-environment 2>/dev/null | while IFS= read -r line; do
 done
 for f in "/etc/systemd/system/$name.service" "/run/systemd/system/$name.service" \
   "$(printf '%s\n' "$shown" | sed -n 's/^FragmentPath=//p')" "/usr/lib/systemd/system/$name.service"; do
-  if [ -e "$f" ]; then echo "launch_fragment=$f"; follow "$f"; break; fi
+  if [ -e "$f" ]; then echo "launch_fragment=$f"; fragment=$f; follow "$f"; break; fi
 done
 for d in /usr/lib/systemd/system /run/systemd/system /etc/systemd/system; do
   for f in "$d/$name.service.d"/*.conf; do
-    if [ -f "$f" ]; then echo "launch_dropin=$f"; follow "$f"; fi
+    [ -f "$f" ] || continue
+    echo "launch_dropin=$f"; follow "$f"
+    ! grep -qsx 'ExecStart= *' "$f" || replaced=$fragment
   done
 done
+may_run() { [ -z "$fragment" ] || grep -qsE "^[^#]*($1)" /dev/null ${followed#" $replaced"}; }
 for f in $further; do follow "$f"; done
 if [ "$pid" != 0 ] && { read -r stat < "/proc/$pid/stat"; } 2>/dev/null; then
   set -- ${stat##*) }; read -r up _ < /proc/uptime
@@ -184,6 +202,8 @@ class Launch:
     unchanged: bool = False
     changed: Mapping[str, float] = field(default_factory=dict, repr=False)
     """When each file last changed, in seconds since 1970."""
+    absent: frozenset[str] = field(default=frozenset(), repr=False)
+    """The paths that the files name, and that do not exist."""
 
     def require_known(self) -> None:
         """Raise StepFailed if the daemon could not be read."""
@@ -237,10 +257,14 @@ class LaunchQuery:
     @property
     def probe(self) -> str:
         """The sh text whose output `read` parses. If `$launch_pid` is set, it is the daemon's process."""
+        return self.probe_with("")
+
+    def probe_with(self, text: str) -> str:
+        """Return `probe` with more sh text. There, `may_run PATTERN` fails if the next start names no such program."""
         given = {"name": self.unit, "names": self.names, "word": self.word, "programs": self.programs or "-"}
         given["further"] = " ".join(self.files)
         variables = "; ".join(f"{name}={quote(value)}" for name, value in given.items())
-        return f"{PROCESS}{DAEMON_PROCESSES}{FILE_TEXTS}(\nset +e; {variables}{_PROBE})\n"
+        return f"{PROCESS}{DAEMON_PROCESSES}{FILE_TEXTS}(\nset +e; {variables}{_PROBE}{text})\n"
 
     def ask(self, hosts: Hosts) -> dict[str, Launch]:
         """Read the daemon on these hosts, by host name. A host that does not answer has a `problem`."""
@@ -267,13 +291,19 @@ class LaunchQuery:
         if process and process.unit and "launch_clock" in output:
             now, uptime, ticks, hertz = map(float, output["launch_clock"].split())
             unchanged = max(changed.values(), default=0) <= now - uptime + ticks / hertz
-        return Launch(self.unit, "", process, self._next_start(state, files), files, unchanged, changed)
+        absent = frozenset(values(state, "launch_absent"))
+        start = self._next_start(state, Shell(files, absent))
+        return Launch(self.unit, "", process, start, files, unchanged, changed, absent)
 
-    def _next_start(self, state: str, files: Mapping[str, str]) -> NextStart | None:
+    def recognises(self, program: str) -> bool:
+        """Return whether a path is the daemon or one of `programs`, and not a launcher that could not be read."""
+        return bool(re.fullmatch(self.programs, program) or re.fullmatch(self.names, program.rpartition("/")[2]))
+
+    def _next_start(self, state: str, shell: Shell) -> NextStart | None:
+        files = shell.files
         service, output = _service(state, files), facts(state)
         if not service.get("ExecStart"):
             return None
-        shell = Shell(files, frozenset(values(state, "launch_absent")))
         shell.export(_variables(state, "launch_manager"), "systemctl set-environment")
         for line, place in service.get("Environment", ()):
             shell.export(assignments([line]), place)
@@ -310,6 +340,8 @@ class LaunchQuery:
                     variable, value = arguments.pop(0).split("=", 1)
                     shell.export({variable: value}, place)
                 command = arguments
+            elif name in _PREFIXES:
+                command = list(dropwhile(lambda word: not (word.startswith("/") or self.recognises(word)), arguments))
             elif _SHELL.fullmatch(program) and len(arguments) > 1 and arguments[0] in ("-c", "-ec"):
                 command = shell.command_of(arguments[1], place, arguments[3:])
             elif _SHELL.fullmatch(program) and arguments and re.fullmatch(self.programs, arguments[0]):

@@ -23,7 +23,10 @@ _PART = re.compile(rf"{_QUOTED}|{_EXPANSION}|\\.|.", re.DOTALL)
 _ASSIGNMENT = re.compile(r"([A-Za-z_]\w*)(\+?)=(.*)", re.DOTALL)
 _REDIRECTION = re.compile(r"[\d&]?[<>]+&?(.*)", re.DOTALL)
 _FILE_TEST = re.compile(r"(?:\[\[?|test) (! )?-[efrs] (\S+)(?: \]\]?)?")
-_NO_DAEMONS = frozenset({"[", "[[", "test", ":", "echo", "exit", "wait", "ulimit", "umask", "cd"})
+_NO_DAEMONS = frozenset(
+    {"[", "[[", "test", ":", "echo", "exit", "wait", "ulimit", "umask", "cd", "sleep", "logger", "rm"}
+)
+_HERE_DOCUMENT = re.compile(r"""(?m)((?<!<)<<-?[ \t]*['"\\]?(\w+)\b.*\n)(?:.*\n)*?\t*\2$""")
 _DEPTH = 5
 
 
@@ -88,6 +91,7 @@ class Shell:
                 continue
             if words[0] in ("for", "while", "until", "case") or "{" in words or words[0].endswith("(){"):
                 blocks.append(None)
+                self._forget(words[1:2] if words[0] == "for" else (), place)
             elif words[0] in ("fi", "done", "esac", "}"):
                 del blocks[-1:]
             else:
@@ -107,6 +111,8 @@ class Shell:
     def _execute(self, words: list[str], place: str, certain: bool, depth: int) -> None:
         if words[0].endswith(")") and "(" not in words[0][1:]:  # a pattern of `case`
             words = words[1:]
+        for variable, default in re.findall(r"\$\{(\w+):?=([^}]*)\}", " ".join(words)):
+            self._assign(f"{variable}=${{{variable}:-{default}}}", place, certain, exports=False)
         name = next((word for word in words if not _ASSIGNMENT.fullmatch(word)), "")
         if name in ("", "export", "readonly", "declare", "local"):
             for word in words:
@@ -114,7 +120,14 @@ class Shell:
             return
         prefix, arguments = words[: words.index(name)], words[words.index(name) + 1 :]
         if name in (".", "source") and arguments:
-            self.source(self._value(arguments[0]), certain, depth)
+            path = self._value(arguments[0])
+            if path not in self.files and path not in self.absent:
+                self._forget_all()
+            self.source(path, certain, depth)
+        elif name == "read" or (name == "unset" and not certain):
+            self._forget([word for word in arguments if word.isidentifier()], place)
+        elif name == "set" and "--" in arguments:
+            self._arguments = [UNKNOWN] * 9
         elif name == "set":
             for sign in re.findall(r"(?:^| )([-+])(?:o allexport|[a-z]*a)", " ".join(arguments)):
                 self._exports_all = sign == "-"
@@ -124,7 +137,8 @@ class Shell:
         elif name == "shift":
             self._arguments = self._arguments[1:] if certain and not arguments else [UNKNOWN]
         elif name == "eval":
-            self.complete, self.command = False, [UNKNOWN]
+            self._forget_all()
+            self.command = [UNKNOWN]
         elif name not in _NO_DAEMONS and (name != "exec" or arguments):
             command = arguments if name == "exec" else [name, *arguments]
             self.command = [part for word in command for part in self._fields(word)] if certain else [UNKNOWN]
@@ -132,13 +146,23 @@ class Shell:
             for word in prefix:
                 self._assign(word, place, certain, exports=True)
 
+    def _forget(self, names: Sequence[str], place: str) -> None:
+        for name in names:
+            self._assign(f"{name}=", place, certain=False, exports=False)
+
+    def _forget_all(self) -> None:
+        """Note that code which was not read may have set any variable."""
+        self.complete, self.variables = False, dict.fromkeys(self.variables, UNKNOWN)
+
     def _assign(self, word: str, place: str, certain: bool, *, exports: bool) -> None:
-        name = word
+        name = word = re.sub(r"""^(["'])(\w+=)""", r"\2\1", word)
         if match := _ASSIGNMENT.fullmatch(word):
             name, appends, text = match.groups()
             value = self._value(text) if certain and not text.startswith("(") else UNKNOWN
             self.variables[name] = (self.variables.get(name, "") if appends else "") + value
             self.places[name] = place
+        elif "$" in word or "`" in word:
+            self._forget_all()
         if exports or self._exports_all:
             self.exported.add(name)
 
@@ -182,7 +206,7 @@ def _commands(text: str) -> Iterator[tuple[str, list[str]]]:
     words: list[str] = []
     operator, is_target = "", False
     uncommented = re.sub(r"(?m)^[ \t]*#.*", "", text)  # a backslash does not continue a comment
-    for token in _TOKEN.findall(uncommented.replace("\\\n", "") + "\n"):
+    for token in _TOKEN.findall(_HERE_DOCUMENT.sub(r"\1", uncommented).replace("\\\n", "") + "\n"):
         if token in ("\n", ";", "&", "|", "&&", "||"):
             if words:
                 yield operator, words

@@ -29,7 +29,7 @@ from runbook.services.common.daemon import ConfiguredDaemon
 from runbook.services.common.daemon_drift import DaemonPaths, StrayDaemons
 from runbook.services.common.deployments import before_interruption
 from runbook.services.common.flag_directory import FlagDirectory
-from runbook.services.common.flags import FlagSource, ForeignFlags
+from runbook.services.common.flags import Flags, FlagSource, ForeignFlags
 from runbook.services.common.protection import AsksForCredentials, UrlVariables, url_file, with_digest
 from runbook.services.marathon import restore_guard, stalls
 from runbook.services.marathon.apps import minor_version
@@ -164,6 +164,8 @@ class MarathonService(ConfiguredDaemon):
     """
 
     only_if_stalled: bool = field(default=False, kw_only=True)
+    urls: tuple[tuple[str, str], ...] = field(default=(), kw_only=True)
+    """The desired value of `master` and `zk`. With another `zk`, Marathon would come back without its apps."""
 
     def compare(self, state: str, pending: frozenset[str]) -> Differences:
         differences = super().compare(state, pending)
@@ -184,6 +186,9 @@ class MarathonService(ConfiguredDaemon):
         if change and starts(change) and "restoring" in facts(state):
             message = f"a restore of Marathon's znodes has not finished: {restore_guard.DROP_IN} blocks its start"
             raise StepFailed(message, restore_guard.HINT)
+        for name, url in self.urls if change and "restart" in change.actions else ():
+            if (f"{CONF}/{name}" if self.flags.directory else DEFAULTS) not in pending:
+                Flags.read(self.flags, state).require_same_znode(name, url)
         return change
 
     def _runs_differently(self, present: Facts, state: str) -> dict[str, tuple[str, str]]:
@@ -219,6 +224,7 @@ def service(site: Site, host: HostParameters, hosts: Hosts | None = None) -> Mar
         package=site.marathon.package,
         allowed_drop_ins=site.marathon.allowed_drop_ins,
         flags=flag_source(site),
+        urls=(("master", site.mesos_zk), ("zk", site.marathon_zk)),
         allowed=frozenset(site.marathon.allowed_flags),
     )
 

@@ -28,6 +28,7 @@ from runbook.remote.step import Step, state_path
 from runbook.services.common.fitting import RefusedSettings, desired_flags, fitted, seen_from
 from runbook.services.common.flags import Flags
 from runbook.services.common.logs import as_extended
+from runbook.services.common.start_script import UNKNOWN
 from runbook.services.common.versions import version_numbers
 from runbook.services.mesos.checks import Registrations
 from runbook.services.mesos.client import MesosSlave, State
@@ -313,6 +314,8 @@ def _forecast(
             host.name, "", restarts, work_dir=work_dir, docker=docker, tasks=lost, executors=executors, flags=read
         )
     lost = None if tasks is None else tasks.get(slave_id)  # a slave that is not listed may still run tasks
+    if _is_computed(flags):
+        stored, known_from = None, ""
     differences = incompatibilities(stored, SlaveInfo.desired(flags, machine)) if stored is not None else []
     next_work_dir = flags.get("work_dir", DEFAULT_WORK_DIR)
     if not same_value("work_dir", work_dir, next_work_dir):
@@ -333,6 +336,11 @@ def _forecast(
         flags=read,
         unit_ends_tasks="executor_in_unit" in current and _kills_cgroup(read),
     )
+
+
+def _is_computed(flags: Mapping[str, str]) -> bool:
+    """Return whether only a run of the slave's wrapper would show its registration."""
+    return any(UNKNOWN in flags.get(name, "") for name in _REGISTERED)
 
 
 def _kills_cgroup(flags: Flags) -> bool:
@@ -357,6 +365,6 @@ def _registration(
     places = {flag.source.rpartition(" in ")[2] for flag in flags.upcoming.values() if flag.name in _REGISTERED}
     changes = (float(current["touched_at"]), *(flags.launch.changed.get(place, 0.0) for place in places))
     files = {name: flag.value for name, flag in flags.upcoming.items()}
-    if max(changes) < float(current["registered_at"]):
+    if max(changes) < float(current["registered_at"]) and not _is_computed(files):
         return replace(SlaveInfo.desired(files, machine), id=slave_id), "its files, older than its registration"
     return None, ""
