@@ -267,6 +267,16 @@ def cells(outcome: CheckOutcome) -> list[str]:
     return list(outcome.table["answer"])
 
 
+def test_a_task_is_asked_at_the_address_in_the_parameters(
+    marathon: tuple[Site, FakeMarathon], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    site, fake = marathon
+    monkeypatch.setattr("runbook.services.marathon.checks.host_names", lambda site: {"127.0.0.77": "node1"})
+    with Loopback(lambda request: [answer(200, "Hello World")]) as app:
+        fake.apps["/hello"]["tasks"] = [task(1, host="127.0.0.77", ports=[app.port])]
+        assert answers(site, "hello", "Hello World").holds
+
+
 def test_every_instance_is_asked_at_its_own_address(marathon: tuple[Site, FakeMarathon]) -> None:
     site, fake = marathon
     with Loopback(lambda request: [b"HTTP/1.0 200 Ok\n\nHello World\n"]) as app:
