@@ -235,7 +235,7 @@ def test_an_apply_keeps_the_settings(before: Inventory, after: Inventory) -> Non
 
 def test_a_second_apply_changes_nothing(workstation: Workstation, after: Inventory, inspector: Inspector) -> None:
     record = workstation.record("again", "rollout", "shop.yml", "--mode", "apply")
-    assert Journal.of(record).statuses.keys() <= {"ok", "skipped"}
+    assert Journal.of(record).statuses.keys() <= {"ok", "skipped", "kept"}  # kept: the units of the other tool
     assert inspector.inventory() == after
 
 
