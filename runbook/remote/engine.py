@@ -86,6 +86,7 @@ class HostRun:
     seconds: how long a script or an upload may take without progress.
     deliveries: the outcomes of relays and uploads for the next wave.
     with_guards: returns a step with the guards that it needs, given the output of its probe.
+    ahead: the changes of later waves whose gates are asked before the next one (`Step.plan_ahead`).
     """
 
     session: SshSession
@@ -95,6 +96,7 @@ class HostRun:
     seconds: float
     deliveries: dict[Upload, Delivery] = field(default_factory=dict)
     with_guards: Callable[[Step, str], Step] | None = field(default=None, kw_only=True)
+    ahead: list[tuple[Step, Change]] = field(default_factory=list, init=False)
     _runs: list[_StepRun] = field(init=False)
     _wave: list[_StepRun] = field(default_factory=list)
     _reconnects: int = 0
@@ -325,11 +327,14 @@ class HostRun:
 
     def _plan(self) -> None:
         """Plan the remaining steps; in apply mode up to the first one whose state a pending change may alter."""
-        self._wave = []
+        self._wave, self.ahead = [], []
         pending: dict[str, Step] = {}
         for run in self._left:
             altered_by = _altered_by(run.step, pending)
             if altered_by is not None and self.mode is Mode.APPLY:
+                for later in self._left[len(self._wave) :]:
+                    if not later.error and (change := later.step.plan_ahead(later.state, frozenset(pending))):
+                        self.ahead.append((later.step, change))
                 break
             error = None
             try:

@@ -170,6 +170,10 @@ class Step(ABC):
         """
         return ()
 
+    def plan_ahead(self, state: str, pending: frozenset[str]) -> Change | None:
+        """Return a change whose gates must be approved before the `pending` paths that this step `reads` change."""
+        return None
+
     def reviewed(self, change: Change) -> Sequence[str]:
         """Return what `change` writes. A reviewed plan approves its gate only if the plan had each of these texts."""
         return change.additions

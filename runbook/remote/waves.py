@@ -71,7 +71,7 @@ class Waves:
                 run.guarded(run.act)
 
         while left := [run for run in runs if not run.finished]:
-            gated = any(change.gates for run in left for _, change in run.changes)
+            gated = any(change.gates for run in left for _, change in run.changes + run.ahead)
             self.ask(left)
             left = [run for run in left if not run.finished]
             alone = bool(conditions) or any(run.preconditions for run in left)
@@ -115,7 +115,7 @@ class Waves:
         return self.targets.stop([run.host for run in selected if run.failed], len(selected))
 
     def _unapproved(self, run: HostRun) -> Iterator[_GatedChange]:
-        gated = () if run.finished else _gated(run.host, run.changes)
+        gated = () if run.finished else _gated(run.host, run.changes + run.ahead)
         return (item for item in gated if item not in self._approved)
 
 

@@ -130,3 +130,32 @@ def test_the_package_of_mesos_is_an_upgrade(simulation: Simulation, own: Own) ->
     simulation.play(Edit("mesos", "1.0.4-2.0.1"))
     assert "gate 'upgrade' was not approved" in str(own(upgrade, approval="").error)
     assert len(changed(own(upgrade, approval="--plan", plan=own(upgrade, mode="plan")))) == 3
+
+
+def test_a_slave_is_not_restarted_with_attributes_that_cost_its_tasks(own: Own) -> None:
+    path = "/etc/mesos-slave/attributes"
+    run = own([File(path, "rack:9\n"), Service(SLAVE, restart_if_newer=(path,))], approval="--yes")
+    assert "attributes" in str(run.error)
+    assert not changed(run)
+
+
+def test_no_setting_is_written_if_the_own_gate_is_refused(own: Own) -> None:
+    path = "/etc/mesos-master/offer_timeout"
+    steps = [File(path, "1mins\n"), Service(MASTER, restart_if_newer=(path,), gate="own-gate")]
+    run = own(steps, approval="")
+    assert "own-gate" in str(run.error)
+    assert not run.judge.changes
+
+
+@pytest.mark.parametrize(("unit", "flag"), [(MASTER, "offer_timeout"), (SLAVE, "gc_delay")])
+def test_the_plan_of_an_own_flag_approves_its_apply(own: Own, unit: str, flag: str) -> None:
+    path = f"/etc/{unit}/{flag}"
+    steps = [File(path, "1mins\n"), Service(unit, restart_if_newer=(path,), gate="own-gate")]
+    run = own(steps, approval="--plan", plan=own(steps, mode="plan"))
+    assert (run.error, len(changed(run))) == (None, 3)
+
+
+def test_a_glob_in_the_name_does_not_hide_an_upgrade_of_zookeeper(own: Own) -> None:
+    run = own([Package("zookeeper*", "3.4.9-1")])
+    assert "cannot tell which package" in str(run.error)
+    assert not changed(run)

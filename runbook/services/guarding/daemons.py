@@ -89,7 +89,7 @@ class _ZooKeeperRules(_Rules):
         return JudgedStep(step, replace(zookeeper.service(self.site, hosts=self.hosts), running=step.running))
 
     def package(self, host: HostParameters, step: Step, name: str, version: str | None) -> Step:
-        return JudgedStep(step, zookeeper.service(self.site, hosts=self.hosts))
+        return JudgedStep(step, zookeeper.service(self.site, hosts=self.hosts), refusal=_unless_plain(name))
 
     def order(self, hosts: Sequence[HostParameters]) -> Sequence[HostParameters]:
         return ensemble_of(self.site, running_members(self.site, self.hosts)).order(hosts)
@@ -174,16 +174,21 @@ class _DockerRules(_Rules):
         shipped = docker.install(self.site, host)
         assert isinstance(shipped, Package)
         software = step.software if isinstance(step, Package) else None
-        refusal = None
-        if name != package_name(name) or set(name) & set("*?["):
-            refusal = f"cannot tell which version of Docker {name} installs", "give the step a plain name and a version"
-        return JudgedStep(step, replace(shipped, name=name, version=version, software=software), REMEMBER, refusal)
+        judge = replace(shipped, name=name, version=version, software=software)
+        return JudgedStep(step, judge, REMEMBER, _unless_plain(name))
 
     def order(self, hosts: Sequence[HostParameters]) -> Sequence[HostParameters]:
         return sorted(hosts, key=lambda host: self._before.daemons[host.name].awaited is None)
 
     def is_back(self, host: HostParameters) -> CheckOutcome:
         return self._before.recovered(self.hosts, host)
+
+
+def _unless_plain(name: str) -> tuple[str, str] | None:
+    """Refuse a package name with a version or a glob: rpm reports it as not installed, which hides an upgrade."""
+    if name == package_name(name) and set(name).isdisjoint("*?["):
+        return None
+    return f"cannot tell which package {name} replaces", "give the step a plain name and a version"
 
 
 def _without_roles(host: HostParameters) -> HostParameters:

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
 from runbook.errors import StepFailed
 from runbook.remote.checks import Precondition
 from runbook.remote.queries import Queries
 from runbook.remote.shell import facts
-from runbook.remote.step import Change, Step, state_path
+from runbook.remote.step import ANYTHING, Change, Step, state_path
+from runbook.services.common.daemon import ConfiguredDaemon
 from runbook.services.versions.routes import UPGRADE
 from runbook.steps import CommandService, Service
 from runbook.steps.services import interrupts
@@ -37,6 +39,10 @@ class JudgedStep(Step):
     def __post_init__(self) -> None:
         if isinstance(self.judge, Service | CommandService):
             self.judge = replace(self.judge, restart_if_newer=(*self.judge.restart_if_newer, _REQUEST))
+        if isinstance(self.judge, ConfiguredDaemon):  # a flag whose file the step watches is not foreign to it
+            files = (path.rpartition("/") for path in self.step.activates)
+            names = {name.removeprefix("?") for parent, _, name in files if parent == self.judge.flags.directory}
+            self.judge = replace(self.judge, allowed=self.judge.allowed | names)
 
     @property
     def label(self) -> str:
@@ -85,6 +91,15 @@ class JudgedStep(Step):
         for position, gate in enumerate(judged.gates):
             change = change.with_gate(gate, "" if position else judged.consequence)
         return change.covering(*judged.covered_gates)
+
+    def plan_ahead(self, state: str, pending: frozenset[str]) -> Change | None:
+        # A setting that is left behind by a refused gate would take effect at the daemon's next crash.
+        if ANYTHING in pending or pending.isdisjoint(self.activates):
+            return None
+        for step, output in ((self, state), (self.step, state.partition(SEPARATOR)[0])):
+            with suppress(StepFailed):  # the pending change may remove the cause; if not, `plan` reports it
+                return step.plan(output, pending)
+        return None
 
     def preconditions(self, host: str, change: Change) -> Sequence[Precondition]:
         of_daemon = self.judge.preconditions(host, self._judged) if self._judged else ()
