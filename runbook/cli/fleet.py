@@ -19,7 +19,6 @@ from runbook.cli.running import given_options
 from runbook.errors import RunbookError, install_hint
 from runbook.paths import upwards
 from runbook.views.terminal import SafeConsole
-from runbook.wording import first
 
 if TYPE_CHECKING:
     from runbook.fleet.history import FleetHistory
@@ -201,7 +200,7 @@ def _run(ctx: click.Context, options: Callable[[], Mapping[str, Any]]) -> None:
     _require_extra()
     from runbook.fleet import FleetRun, run
     from runbook.fleet.order import FleetAccess
-    from runbook.fleet.reviewed import FleetPlan
+    from runbook.fleet.reviewed import FleetPlan, as_rollout
     from runbook.rollout import last_plan
 
     given = _given(ctx)
@@ -218,11 +217,13 @@ def _run(ctx: click.Context, options: Callable[[], Mapping[str, Any]]) -> None:
         end = run.resume(earlier, access, console, given.get("max_errors", ""), given.get("approve_wave", 0))
     else:
         order = _order(ctx, given, options())
-        plan = FleetPlan.of(FleetRun.find(given["plan"], outputs)) if "plan" in given else None
-        if plan and given["plan"] == last_plan.LAST:
-            last_plan.require_own(plan.history.name, plan.history.opened["operator"])
-            sites = first(list(plan.history.states), 10)
-            click.echo(f"--plan last is {plan.history.name}: {sites}", err=True)
+        plan = None
+        if "plan" in given:
+            planned = FleetRun.find(given["plan"], outputs)
+            plan = FleetPlan.of(planned)
+            if given["plan"] == last_plan.LAST:
+                line = last_plan.require_plain(planned.directory, site_named="sites" in given, as_rollout=as_rollout)
+                click.echo(line, err=True)
         end = run.start(given.get("sites", ()), order, FleetAccess(**access), outputs, console, plan)
     _print(end.history, end.directory, as_json="as_json" in given)
     ctx.exit(end.status)

@@ -22,6 +22,7 @@ from runbook.hashing import sha256
 from runbook.records import files, journal, record
 from runbook.records.journal import MALFORMED, Entry, Fault
 from runbook.records.record import REPORT
+from runbook.rollout import last_plan
 from runbook.secrets import redact_data
 
 FORMAT = 1
@@ -58,7 +59,7 @@ class FleetRecord:
         begun = cls(directory)
         begun._journal = record.journal_of(directory)
         fields = {"format": FORMAT, "run": name, **record.origin(), "directory": os.getcwd()}
-        begun.add("run_opened", **fields, order=order, access=access, waves=waves)
+        begun.add("run_opened", **fields, terminal=last_plan.terminal_name(), order=order, access=access, waves=waves)
         for path in (directory, directory.parent):
             files.sync_directory(path)
         return begun

@@ -13,7 +13,15 @@ from runbook.errors import ParameterError, Problem
 from runbook.fleet.history import FleetHistory
 from runbook.fleet.order import FleetOrder, FleetSite, SitePlan, refusal
 from runbook.fleet.reading import FleetRun
+from runbook.records.journal import Entry
 from runbook.rollout.reviewed_plan import AGAIN, FIXED
+
+
+def as_rollout(opened: Entry) -> Entry:
+    """Return the first entry of a run's journal with the fields that `last_plan.require_plain` compares."""
+    options = opened["order"]["options"]
+    sites = " ".join(sorted(site["name"] for wave in opened["waves"] for site in wave))
+    return {**opened, "record": opened["run"], "site": sites, "mode": options.get("mode"), "options": options}
 
 
 @dataclass(frozen=True)

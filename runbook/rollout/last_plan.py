@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
 from datetime import datetime, timedelta
+from functools import partial
 from pathlib import Path
 
 from runbook.errors import COMMAND_LINE, ParameterError, Problem
@@ -12,6 +13,7 @@ from runbook.interactive import operator
 from runbook.paths import open_regular
 from runbook.records import journal, record
 from runbook.records.journal import Entry
+from runbook.wording import first
 
 LAST = "last"
 RECENT = timedelta(days=1)
@@ -25,50 +27,55 @@ def terminal_name() -> str:
     return ""
 
 
-def require_own(name: str, author: str) -> None:
-    """Raise ParameterError unless the operator is the `author` of the last plan, the record `name`."""
-    if author != operator():
-        raise _refusal(f"the last plan was made by {author}, and you are {operator()}", name)
-
-
-def require_plain(directory: Path, *, site_named: bool) -> str:
+def require_plain(directory: Path, *, site_named: bool, as_rollout: Callable[[Entry], Entry] = dict) -> str:
     """Return a line that names the last plan, the verified record in `directory`.
 
-    Raises ParameterError if another operator made it, or if an earlier plan may be meant: one from this terminal while
-    the last is not, or, unless the command names its site, one for another site.
+    `as_rollout` gives the first entry of another kind of journal the fields of a rollout's.
+    Raises ParameterError if another operator made it, or if an earlier plan may be meant: the last is not from this
+    terminal, or, unless the command names its site, there is one for another site.
     """
-    last, name, here = _opening(directory), record.name_of(directory), terminal_name()
-    require_own(name, last["operator"])
-    for other in _unapplied(directory, last):
+    read = partial(_opening, as_rollout=as_rollout)
+    last, name, here = read(directory), record.name_of(directory), terminal_name()
+    if last["operator"] != operator():
+        raise _refusal(f"the last plan was made by {last['operator']}, and you are {operator()}", name)
+    oldest = f"{datetime.fromisoformat(last['time']) - RECENT:%Y%m%dT%H%M%SZ}"
+    recent = (path for path in record.all_of(directory.parent) if path.name >= oldest and path != directory)
+    for other in _unapplied(filter(None, map(read, recent))):
         if not site_named and other["site"] != last["site"]:
-            message = f"the last plan is for {last['site']}, but your plan for {other['site']} was not applied either"
+            message = f"the last plan is for {_sites(last)}, but your plan for {_sites(other)} was not applied either"
             raise _refusal(message, name, other["record"])
         if here and other.get("terminal") == here != last.get("terminal"):
             raise _refusal("the last plan was made elsewhere, after the one on this terminal", name, other["record"])
-    return f"--plan last is {name}: {last['site']} ({last['site_file']}), planned at {last['time']}"
+    if here and last.get("terminal") == "":  # the records of older releases have no such field
+        raise _refusal("the last plan was made without a terminal, as by cron", name)
+    file = f" ({last['site_file']})" if "site_file" in last else ""
+    return f"--plan last is {name}: {_sites(last)}{file}, planned at {last['time']}"
 
 
-def _unapplied(directory: Path, last: Entry) -> Iterator[Entry]:
-    """Yield the first entry of the operator's other recent plans that no apply on their site followed, newest first."""
-    oldest = f"{datetime.fromisoformat(last['time']) - RECENT:%Y%m%dT%H%M%SZ}"
-    recent = (path for path in record.all_of(directory.parent) if path.name >= oldest and path != directory)
-    applied = set()
-    for opening in sorted(filter(None, map(_opening, recent)), key=lambda entry: entry["time"], reverse=True):
+def _unapplied(openings: Iterable[Entry]) -> Iterator[Entry]:
+    """Yield the operator's plans that no apply of the same command on their site followed, newest first."""
+    applied = []
+    for opening in sorted(openings, key=lambda entry: entry["time"], reverse=True):
+        subject = opening["site"], opening["options"].get("operation")  # a nightly backup is an apply too
         if opening["mode"] == "apply":
-            applied.add(opening["site"])
-        elif opening["mode"] == "plan" and opening["operator"] == operator() and opening["site"] not in applied:
+            applied.append(subject)
+        elif opening["mode"] == "plan" and opening["operator"] == operator() and subject not in applied:
             yield opening
 
 
-def _opening(directory: Path) -> Entry:
+def _opening(directory: Path, as_rollout: Callable[[Entry], Entry]) -> Entry:
     """Return the first entry of a command's record; empty if there is none. Such a record can approve nothing."""
     try:
         with open_regular(directory / journal.NAME) as file:
             entries = journal.entries(file.readline())
-    except OSError:
+        opening = as_rollout(entries[0]) if entries else {}
+    except (OSError, *journal.MALFORMED):
         return {}
-    needed = {"record", "site", "mode", "operator", "time", "options"}
-    return entries[0] if entries and needed <= entries[0].keys() else {}
+    return opening if {"record", "site", "mode", "operator", "time", "options"} <= opening.keys() else {}
+
+
+def _sites(opening: Entry) -> str:
+    return first(opening["site"].split(), 10)
 
 
 def _refusal(message: str, *names: str) -> ParameterError:

@@ -56,7 +56,8 @@ def test_a_reviewed_plan_is_applied_in_waves_and_resumed_after_a_failure(home):
     order(home, "b", "fail")
     order(home, "c", "")
     (sites / "c.task1").touch()  # no plan has shown this one
-    failed = home.run("apply", "--plan", plan.directory, "--waves", "1", status=1)
+    failed = home.run("apply", "--plan", "last", "--waves", "1", status=1)
+    assert home.summary(failed)["plan"] == home.summary(plan)["run"]
     assert home.outcomes(failed) == {"a": "changed", "b": "failed", "c": "not started"}
     assert "stopped: 1 site with errors, and --max-errors is 0" in failed.stdout
     assert not (sites / "a.task1").exists()

@@ -14,6 +14,9 @@ from test_approving import Cluster
 
 from runbook.cli import main
 from runbook.errors import ParameterError, RecordError
+from runbook.fleet.order import FleetAccess, FleetOrder, FleetSite
+from runbook.fleet.record import FleetRecord
+from runbook.fleet.reviewed import as_rollout
 from runbook.records import record
 from runbook.records.history import History
 from runbook.remote.modes import Mode
@@ -129,6 +132,8 @@ def test_a_plan_is_bound_to_the_routes(tmp_path: Path, line: str, same_operator:
         (["one plan here", "one apply here", "two plan here"], False, ""),
         (["one plan here ann@elsewhere", "two plan here"], False, ""),
         (["one plan here", "one plan other"], True, "made elsewhere"),
+        (["one plan -"], True, "without a terminal"),
+        (["one plan here", "one backup -", "two plan here"], False, "is for two, but your plan for one"),
     ],
 )
 def test_last_is_refused_if_another_plan_may_be_meant(
@@ -137,9 +142,35 @@ def test_last_is_refused_if_another_plan_may_be_meant(
     monkeypatch.setattr(last_plan, "terminal_name", lambda: "here")
     for second, (site, mode, terminal, *author) in enumerate(map(str.split, records)):
         monkeypatch.setattr(record.journal, "utc_now", lambda now=f"2026-01-01T00:00:0{second}.000Z": now)
-        inputs = {"site_file": "", "options": {}, "terminal": terminal} | ({"operator": author[0]} if author else {})
+        inputs = {"site_file": "", "options": {}, "terminal": terminal.strip("-")}
+        inputs |= {"operator": author[0]} if author else {}
+        inputs |= {"options": {"operation": mode}} if mode == "backup" else {}
         name = f"20260101T00000{second}Z-{site}-000000"
-        last = record.begin(tmp_path / "outputs", site_in(tmp_path, name=site), Mode(mode), name, inputs)
+        last = record.begin(
+            tmp_path / "outputs",
+            site_in(tmp_path, name=site),
+            Mode.PLAN if mode == "plan" else Mode.APPLY,
+            name,
+            inputs,
+        )
         record.release(last)
     with pytest.raises(ParameterError, match=refusal) if refusal else nullcontext():
         assert last.name in last_plan.require_plain(last, site_named=site_named)
+
+
+@pytest.mark.parametrize(
+    ("sites", "terminal", "refusal"),
+    [("ba", "here", ""), ("abc", "here", "is for a, b, c, but your plan for a, b was"), ("ab", "", "made elsewhere")],
+)
+def test_the_last_plan_of_a_fleet_has_the_same_rules(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, sites: str, terminal: str, refusal: str
+) -> None:
+    monkeypatch.setattr(last_plan, "terminal_name", iter(["here", terminal, "here"]).__next__)
+    order = FleetOrder(command="plan", options={"mode": "plan"})
+    for names in ("ab", sites):
+        wave = [FleetSite(name=name, file=name) for name in names]
+        last = FleetRecord.begin(tmp_path, record.new_name("plan"), order, FleetAccess(), [wave])
+        last.close()
+        last.release()
+    with pytest.raises(ParameterError, match=refusal) if refusal else nullcontext():
+        assert ": a, b, planned at" in last_plan.require_plain(last.directory, site_named=False, as_rollout=as_rollout)
