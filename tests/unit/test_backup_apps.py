@@ -215,7 +215,7 @@ def test_an_app_that_gained_a_field_is_deleted_and_created(
     assert backup.manifest.health("apps").holds == {"app /web"}
     apps.put("/web", instances=2, user="nobody")
     (request,) = apps.part().plan(backup).requests
-    assert request.name == "delete-app"
+    assert request.gates == ("delete-app", "change-app")
     assert [row["task"] for row in request.rows] == [item["id"] for item in apps.fake.apps["/web"]["tasks"]]
     assert [text.split()[0] for text in apps.restore(backup)] == ["DELETE", "POST"]
     assert not apps.fake.apps["/web"].get("user")

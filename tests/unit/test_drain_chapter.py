@@ -107,6 +107,8 @@ def test_plan_foresees_the_gates_of_the_apply(cluster: FakeSlaves, journal: Jour
     drain()
     assert [name for name, _ in gates(journal)] == ["drain-slave", "interrupt-tasks", "move-app-data", "change-app"]
     assert gates(journal) == gates(journal, "gate_expected")
+    covers = {entry["name"]: entry.get("covers") for entry in journal if entry["event"] == "gate"}
+    assert (covers["drain-slave"], covers["interrupt-tasks"]) == (None, ["restart-stateful-app", "change-app"])
 
 
 def test_plan_of_several_hosts_knows_that_the_earlier_ones_are_down(journal: Journal) -> None:

@@ -161,8 +161,8 @@ class RestoreRun:
     def _ask(self, plans: Plans) -> bool:
         """Ask at the gates that this run has not passed, or in a plan record them. Return whether there were any."""
         unapproved = [request for request in self._requests(plans) if not request.consequences <= self._approved]
+        self.operation.agree(lambda: unapproved, list)
         for request in unapproved:
-            self.operation.ask(request.name, request.question, request.evidence)
             self._approved |= request.consequences
         return bool(unapproved)
 

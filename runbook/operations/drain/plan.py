@@ -10,7 +10,7 @@ import pandas as pd
 from runbook.operations.drain.placement import Effect, TaskMove, consequences_table, data_at_stake
 from runbook.operations.drain.surplus import Surplus
 from runbook.remote.gate_request import GateRequest
-from runbook.services.marathon.app_data import MOVE_DATA
+from runbook.services.marathon.app_data import MOVE_DATA, RESTART_STATEFUL
 from runbook.services.marathon.apps import App
 from runbook.services.marathon.deployments import CHANGE
 from runbook.wording import plural
@@ -61,16 +61,22 @@ class DrainPlan:
         yield GateRequest(DRAIN, question, evidence)
         if tasks := self.interrupted:
             question = f"end {plural(len(tasks), 'task')} on {self.host} without a running replacement"
-            yield GateRequest(INTERRUPT, "; ".join([question, *data_at_stake(tasks)]), consequences_table(tasks))
+            yield ending_tasks(INTERRUPT, [question], tasks, consequences_table(tasks))
         yield from leaving_data(self.moves)
         yield from (scaling_back(self.host, surplus) for surplus in self.surpluses.values())
+
+
+def ending_tasks(gate: str, clauses: list[str], moves: Iterable[TaskMove], evidence: pd.DataFrame) -> GateRequest:
+    """Return a gate that ends tasks. If one has data, the gate names that, and covers `restart-stateful-app`."""
+    data = data_at_stake(moves)
+    return GateRequest(gate, "; ".join([*clauses, *data]), evidence, (RESTART_STATEFUL,) if data else ())
 
 
 def leaving_data(moves: Iterable[TaskMove]) -> Iterator[GateRequest]:
     """Yield the gate `move-app-data` if the successor of a task can start without its data."""
     if tasks := [move for move in moves if move.leaves_data]:
         question = f"let the successors of {plural(len(tasks), 'task')} start without their data"
-        yield GateRequest(MOVE_DATA, "; ".join([question, *data_at_stake(tasks)]), consequences_table(tasks))
+        yield ending_tasks(MOVE_DATA, [question], tasks, consequences_table(tasks))
 
 
 def scaling_back(host: str, surplus: Surplus) -> GateRequest:

@@ -14,8 +14,8 @@ from ipaddress import ip_address, ip_network
 import pandas as pd
 
 from runbook.errors import NoLeader
-from runbook.operations.drain.placement import DrainForecast, TaskMove, consequences_table, data_at_stake
-from runbook.operations.drain.plan import leaving_data
+from runbook.operations.drain.placement import DrainForecast, TaskMove, consequences_table
+from runbook.operations.drain.plan import ending_tasks, leaving_data
 from runbook.operations.drills.removal import Removals
 from runbook.remote.gate_request import GateRequest
 from runbook.services.common.addresses import ip_of
@@ -199,7 +199,7 @@ class Scenario:
         if self.moves:
             ending = "ends" if self.awaits_removal else "would end"
             clauses += [f"the removal of the slave {ending} {plural(len(self.moves), 'task')}"]
-        return GateRequest(f"drill-{self.drill}", "; ".join([*clauses, *data_at_stake(self.moves)]), self.table())
+        return ending_tasks(f"drill-{self.drill}", clauses, self.moves, self.table())
 
     def requests(self, site: Site) -> list[GateRequest]:
         """Return the gate of the drill, and `move-app-data` if a task can be replaced without its data."""
