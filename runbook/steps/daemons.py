@@ -11,7 +11,8 @@ from runbook.remote.probes import values
 from runbook.remote.step import Step
 from runbook.site import Role, Site
 
-_DOCKER = ("docker", "docker-engine", "docker-ce", "docker-ee", "docker-io", "docker-latest", "moby-engine")
+DOCKER_PACKAGES = ("docker-engine", "docker-ce", "docker-ee", "docker", "docker-latest", "docker-io", "moby-engine")
+"""The usual names of the package with Docker's daemon."""
 
 _NAMES: Mapping[Role, str] = {
     "zookeeper": r"zookeeper(-server)?|.*QuorumPeerMain",
@@ -67,7 +68,7 @@ def roles_of_package(site: Site, spec: str) -> tuple[Role, ...]:
         "mesos_master": mesos,
         "mesos_slave": mesos,
         "marathon": ("marathon", site.marathon.package),
-        "docker": (*_DOCKER, site.docker.package),
+        "docker": (*DOCKER_PACKAGES, site.docker.package),
     }
     bare = package_name(spec)
     return tuple(

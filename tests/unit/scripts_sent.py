@@ -462,6 +462,8 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
         "services.docker.tables.images_table": ask(lambda hosts: docker_tables.images_table(site, hosts)),
         "services.docker.tables.containers_table": ask(lambda hosts: docker_tables.containers_table(hosts, None)),
         "services.marathon.chapter.MarathonChapter.installed": ask_in(MarathonChapter, "installed"),
+        "services.marathon.chapter.MarathonChapter._is_inherited": ask_in(MarathonChapter, "installed"),  # the same
+        "steps.images._are_inherited": registry_steps.image(site).probe,
         "services.marathon.chapter.MarathonChapter.lost_hosts": ask_in(MarathonChapter, "lost_hosts"),
         "services.marathon.recovery.CrashDrill.kill": ask(drill.kill),
         "services.marathon.stalls.journals": ask(stalls.journals),

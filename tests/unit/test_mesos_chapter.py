@@ -48,8 +48,10 @@ def test_only_selected_masters_must_have_the_new_flags(
     working_directory: Path, monkeypatch: pytest.MonkeyPatch, emitted: list[Event]
 ) -> None:
     monkeypatch.setattr(checks.MasterEnsemble, "ask", lambda _: Mock(complete=lambda: CheckOutcome(True, "")))
-    monkeypatch.setattr(MesosMaster, "flags", lambda master: master.name)
-    monkeypatch.setattr(checks, "flag_differences", lambda _, name: [] if name == "node1" else ["cluster differs"])
+    monkeypatch.setattr(MesosMaster, "flags", lambda master: {})
+    monkeypatch.setattr(
+        checks, "flag_differences", lambda _, flags, host: [] if host.name == "node1" else ["cluster differs"]
+    )
     opener(MesosMasters, working_directory)(SITE, "apply").every_master()
     assert claims(emitted) == [
         ("the master runs with the desired flags on node2, node3", False, False),

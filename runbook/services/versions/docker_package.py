@@ -6,9 +6,7 @@ Sources: rpm(8); docker-ce.spec, which obsoletes docker-engine.
 from __future__ import annotations
 
 from runbook.remote.shell import facts, quote
-
-DOCKER_PACKAGES = ("docker-engine", "docker-ce", "docker-ee", "docker", "docker-latest", "docker-io", "moby-engine")
-"""The usual names. A package with another name is found as the owner of the daemon's program."""
+from runbook.steps.daemons import DOCKER_PACKAGES
 
 _PROBE = """\
 docker_package() {{
