@@ -20,7 +20,7 @@ from runbook.remote.shell import Facts, decoded, facts
 from runbook.remote.step import state_path
 from runbook.services.common.daemon import ConfiguredDaemon, PackagedDaemon
 from runbook.services.common.flags import Flags
-from runbook.services.common.machines import Machine, is_numeric, machine_probe, normal
+from runbook.services.common.machines import MachineReport, is_numeric, machine_probe, normal
 from runbook.services.docker import steps as docker
 from runbook.services.marathon import steps as marathon
 from runbook.services.mesos import steps as mesos
@@ -184,9 +184,9 @@ class HostSurvey:
         return self.daemons.get(name, DaemonSurvey())
 
     @cached_property
-    def machine(self) -> Machine:
+    def machine(self) -> MachineReport:
         """The host's identity and addresses, and what the `names` mean on it."""
-        return Machine.read(self.output)
+        return MachineReport.read(self.output)
 
     def has(self, address: str) -> bool:
         """Return whether an address or name that was read on this host means the host itself."""
@@ -331,10 +331,10 @@ def _with_names(report: HostSurvey, host: Hosts) -> HostSurvey | str:
     return replace(report, output=f"{report.output}\n{output.stdout}") if output.ok else output.failure()
 
 
-def machines(hosts: Hosts, names: Iterable[str] = ()) -> dict[str, Machine]:
+def machines(hosts: Hosts, names: Iterable[str] = ()) -> dict[str, MachineReport]:
     """Return the machine that answers at each address, with `names` resolved on it. Silent ones are left out."""
     outputs = hosts.run(machine_probe(names))
-    return {host.address: Machine.read(outputs[host.name].stdout) for host in hosts if outputs[host.name].ok}
+    return {host.address: MachineReport.read(outputs[host.name].stdout) for host in hosts if outputs[host.name].ok}
 
 
 def _daemons(hosts: Hosts, reports: Mapping[str, HostSurvey]) -> dict[str, dict[str, DaemonSurvey]]:

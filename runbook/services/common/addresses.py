@@ -15,7 +15,7 @@ from runbook.remote.login import Login
 from runbook.remote.session import SshSession
 from runbook.remote.shell import Piece
 from runbook.remote.step import Step
-from runbook.services.common.machines import Machine, is_numeric, is_relative, machine_probe
+from runbook.services.common.machines import MachineReport, is_numeric, is_relative, machine_probe
 from runbook.services.common.protection import url_file, with_digest
 from runbook.site import HostParameters, Site
 from runbook.steps import Directory
@@ -25,7 +25,7 @@ CONNECTION_ROLES = frozenset({"zookeeper", "mesos_master", "mesos_slave", "marat
 _RETRY_AFTER = 30.0
 """Seconds for which a silent host is not asked again. Each attempt costs the time limit of a login."""
 
-_machines: dict[tuple[Login, tuple[str, ...]], Machine] = {}
+_machines: dict[tuple[Login, tuple[str, ...]], MachineReport] = {}
 _silent_until: dict[Login, float] = {}
 
 
@@ -64,7 +64,7 @@ def ips_of(hosts: Iterable[HostParameters]) -> dict[str, str]:
     return {host.name: ip_of(host) for host in hosts}
 
 
-def machine_of(host: HostParameters, *names: str) -> Machine | None:
+def machine_of(host: HostParameters, *names: str) -> MachineReport | None:
     """Return what a host reports about itself and `names` (default: its address); None if it does not answer.
 
     The report is kept for the life of the process.
@@ -72,7 +72,7 @@ def machine_of(host: HostParameters, *names: str) -> Machine | None:
     login, names = _login(host), names or (host.address,)
     if (login, names) not in _machines and _silent_until.get(login, 0) <= time.monotonic():
         if output := _resolved_on(host.name, login, names):
-            _machines[login, names] = Machine.read(output)
+            _machines[login, names] = MachineReport.read(output)
         else:
             _silent_until[login] = time.monotonic() + _RETRY_AFTER
     return _machines.get((login, names))
@@ -96,7 +96,7 @@ def _resolved_on(resolver: str, login: Login, names: tuple[str, ...]) -> str | N
     return frame.out if frame else None
 
 
-def _likely_interface(host: HostParameters, machine: Machine) -> str | None:
+def _likely_interface(host: HostParameters, machine: MachineReport) -> str | None:
     """Return the address of a host that maps its own name to none of its interfaces, but to 127.0.1.1 for instance."""
     if len(machine.addresses) == 1:
         return machine.addresses[0]

@@ -29,7 +29,7 @@ resolve() {
 
 
 def machine_probe(names: Iterable[str] = ()) -> str:
-    """Return the sh text whose output `Machine.read` parses. It also resolves `names` on the host."""
+    """Return the sh text whose output `MachineReport.read` parses. It also resolves `names` on the host."""
     valid = (name for name in dict.fromkeys(names) if re.fullmatch(r"\w[\w.-]*", name) and not is_numeric(name))
     return RESOLVE + _REPORT + "".join(f"resolve {quote(name)}\n" for name in valid)
 
@@ -50,7 +50,7 @@ def normal(name: str) -> str:
 
 
 @dataclass(frozen=True)
-class Machine:
+class MachineReport:
     """The report of a machine.
 
     `fingerprint`: a hash of its machine id, boot id and host keys. `addresses`: those at which others may reach it.
@@ -64,7 +64,7 @@ class Machine:
     resolved: Mapping[str, tuple[str, ...]]
 
     @classmethod
-    def read(cls, output: str) -> Machine:
+    def read(cls, output: str) -> MachineReport:
         """Parse the output of `machine_probe`."""
         reported, bridges = facts(output), values(output, "bridge")
         addresses = (ip for ip in dict.fromkeys(values(output, "address")) if not is_relative(ip) and ip not in bridges)

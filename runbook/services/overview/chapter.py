@@ -16,7 +16,7 @@ from runbook.remote.checks import CheckOutcome, check
 from runbook.remote.modes import Mode
 from runbook.remote.probes import values
 from runbook.remote.shell import facts, quote
-from runbook.services.common.machines import Machine, is_numeric, machine_probe
+from runbook.services.common.machines import MachineReport, is_numeric, machine_probe
 from runbook.services.overview import leftovers, preflight
 from runbook.site import Site
 from runbook.views.tables import Table
@@ -125,7 +125,7 @@ class Overview(Chapter):
         )
         for host, output in zip(self.site.hosts, outputs, strict=True):
             if output.ok:
-                machine = Machine.read(output.stdout)
+                machine = MachineReport.read(output.stdout)
                 ip = machine.interface(host.address) or next(iter(machine.resolve(host.address)), host.address)
                 own = ", ".join((*machine.addresses, *machine.bridges))
                 rows.append((host.name, host.address, own, machine.hostname, agreement(ip, machine.addresses)))

@@ -14,11 +14,12 @@ from runbook.remote.probes import LISTENERS, OWN_NAMES, skew, timed, values
 from runbook.remote.routes import open_connection, through_ssh
 from runbook.remote.shell import Facts, facts, quote
 from runbook.remote.step import state_path
-from runbook.services.common.machines import Machine, machine_probe
-from runbook.services.versions import docker_package, review
+from runbook.services.common.machines import MachineReport, machine_probe
+from runbook.services.versions import review
 from runbook.services.zookeeper.process import JAVA
 from runbook.services.zookeeper.report import ENVIRONMENT
 from runbook.site import ROLES, HostParameters, Site
+from runbook.steps import daemons
 from runbook.steps.containers import PUBLISHED
 from runbook.steps.saved import presence_probe
 
@@ -31,7 +32,7 @@ TOOLS = (
 )
 """The programs that the scripts of steps and checks call."""
 (DOCKER_ROOT,) = ROLES["docker"].disk
-DOCKER_PACKAGES = (*docker_package.DOCKER_PACKAGES, "docker-common", "podman-docker")
+DOCKER_PACKAGES = (*daemons.DOCKER_PACKAGES, "docker-common", "podman-docker")
 """Packages with another Docker, which conflict with docker-engine."""
 DOCKER_POLICIES = ("docker-selinux", "container-selinux")
 """SELinux policies of other Docker packages. They conflict with docker-engine-selinux, which docker-engine requires
@@ -58,9 +59,9 @@ class HostReport:
         return facts(self.output.stdout)
 
     @cached_property
-    def machine(self) -> Machine:
+    def machine(self) -> MachineReport:
         """The host's identity and addresses."""
-        return Machine.read(self.output.stdout)
+        return MachineReport.read(self.output.stdout)
 
     def values(self, key: str) -> tuple[str, ...]:
         """Return the values that may occur several times."""

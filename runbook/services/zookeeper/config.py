@@ -19,7 +19,7 @@ from fnmatch import fnmatchcase
 from functools import cached_property
 
 from runbook.remote.shell import quote
-from runbook.services.common.machines import RESOLVE, Machine
+from runbook.services.common.machines import RESOLVE, MachineReport
 from runbook.site import Site
 
 BOM = b"\xef\xbb\xbf".decode("latin-1")
@@ -156,7 +156,7 @@ class ServerLine:
         observer = any((match[4] or "").lower() == "observer" for match in valid)
         return cls(addresses, observer, int(port[1]) if port else None)
 
-    def means(self, desired: str, client_port: int, machine: Machine | None = None) -> bool:
+    def means(self, desired: str, client_port: int, machine: MachineReport | None = None) -> bool:
         """Return whether this line describes the same member as `desired`, even if it is written differently.
 
         `desired` is a value of `server_lines`, and `client_port` the site's port for clients. Two names or
@@ -170,7 +170,7 @@ class ServerLine:
             and self.client_port in (None, client_port)
         )
 
-    def _endpoints(self, machine: Machine | None) -> set[tuple[frozenset[str], int, int | None]]:
+    def _endpoints(self, machine: MachineReport | None) -> set[tuple[frozenset[str], int, int | None]]:
         return {
             (frozenset((machine.resolve(host) if machine else ()) or (host,)), quorum_port, election_port)
             for host, quorum_port, election_port in self.addresses
@@ -185,10 +185,10 @@ class ZooCfg:
     """
 
     text: str
-    machine: Machine | None = field(default=None, repr=False, compare=False)
+    machine: MachineReport | None = field(default=None, repr=False, compare=False)
 
     @classmethod
-    def parse(cls, content: bytes, machine: Machine | None = None) -> ZooCfg:
+    def parse(cls, content: bytes, machine: MachineReport | None = None) -> ZooCfg:
         """Decode the content of a file."""
         return cls(content.decode("latin-1"), machine)
 
@@ -263,14 +263,14 @@ wait
 def names_probe(zoo_cfg: str, desired: Iterable[str]) -> str:
     """Return the sh text that resolves the hosts in a zoo.cfg and in the `desired` lines, unless they are the same.
 
-    It needs SETTING. `Machine.read` parses its output.
+    It needs SETTING. `MachineReport.read` parses its output.
     """
     expected = "\n".join(line.partition(":")[0] for line in desired)
     return f"(\ncfg={quote(zoo_cfg)}; expected={quote(expected)}{RESOLVE}{_NAMES}) 2>/dev/null\n"
 
 
 def member_differences(
-    servers: Mapping[str, str], desired: Mapping[str, str], client_port: int, machine: Machine | None = None
+    servers: Mapping[str, str], desired: Mapping[str, str], client_port: int, machine: MachineReport | None = None
 ) -> dict[str, tuple[str, str]]:
     """Return the members that differ from the desired ones, by name (`server.N`): current and desired line.
 

@@ -12,7 +12,7 @@ from runbook.findings import Finding
 from runbook.remote.hosts import Output
 from runbook.remote.probes import LISTENERS, OWN_NAMES, Listener, listeners, timed, values
 from runbook.remote.shell import facts, quote
-from runbook.services.common.machines import Machine
+from runbook.services.common.machines import MachineReport
 from runbook.services.zookeeper import process
 from runbook.services.zookeeper.config import (
     PROCESS,
@@ -231,7 +231,7 @@ class MemberReport:
     @cached_property
     def zoo_cfg(self) -> ZooCfg:
         """zoo.cfg, with the members of its dynamic file if there is one."""
-        static = ZooCfg.parse(base64.b64decode(self.facts.get("cfg", "")), Machine.read(self.text))
+        static = ZooCfg.parse(base64.b64decode(self.facts.get("cfg", "")), MachineReport.read(self.text))
         dynamic = self.facts.get("dynamic")
         return static.joined(ZooCfg.parse(base64.b64decode(dynamic)) if dynamic is not None else None)
 

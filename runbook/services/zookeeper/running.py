@@ -13,7 +13,7 @@ from runbook.remote.probes import COMMAND_OF, values
 from runbook.remote.shell import facts, quote
 from runbook.remote.step import state_path
 from runbook.services.common.daemon import started_at
-from runbook.services.common.machines import Machine
+from runbook.services.common.machines import MachineReport
 from runbook.services.zookeeper import process
 from runbook.services.zookeeper.checks import Ensemble, EnsembleMember
 from runbook.services.zookeeper.client import four_letter_word
@@ -100,7 +100,7 @@ class RunningMember:
     def parse(cls, output: str) -> RunningMember:
         """Parse the output of `probe`."""
         state = facts(output)
-        config = ZooCfg.parse(base64.b64decode(state.get("cfg", "")), Machine.read(output))
+        config = ZooCfg.parse(base64.b64decode(state.get("cfg", "")), MachineReport.read(output))
         dynamic = ZooCfg.parse(base64.b64decode(state["dynamic"])) if "dynamic" in state else None
         pid, command, started = state.get("pid", ""), state.get("command", ""), started_at(state)
         member = cls(pid, command, config.joined(dynamic), "served" in state, state.get("myid", ""))
@@ -142,7 +142,7 @@ def _read_at(moment: float, output: str) -> ZooCfg | None:
     for line in values(output, "backup"):
         written, replaced, *content = line.split()
         if float(written) <= moment < float(replaced):
-            return ZooCfg.parse(base64.b64decode("".join(content)), Machine.read(output))
+            return ZooCfg.parse(base64.b64decode("".join(content)), MachineReport.read(output))
     return None
 
 

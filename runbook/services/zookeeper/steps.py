@@ -12,7 +12,7 @@ from runbook.remote.diff import Differences
 from runbook.remote.hosts import Hosts
 from runbook.remote.shell import Facts, facts, quote
 from runbook.remote.step import Change, Step
-from runbook.services.common.machines import Machine
+from runbook.services.common.machines import MachineReport
 from runbook.services.zookeeper import boot, process
 from runbook.services.zookeeper.admin_server import AdminServer
 from runbook.services.zookeeper.config import (
@@ -103,7 +103,7 @@ class Settings(EditedFile):
     former: str = ""
     """A line `server.N` that is removed even if it is an observer."""
     admin_server: AdminServer | None = None
-    machine: Machine | None = field(default=None, kw_only=True, repr=False, compare=False)
+    machine: MachineReport | None = field(default=None, kw_only=True, repr=False, compare=False)
 
     @property
     def label(self) -> str:
@@ -126,7 +126,7 @@ fi
         current = self._present(state)
         config = ZooCfg.parse(base64.b64decode(current.get("content", "")).removeprefix(BOM.encode("latin-1")))
         step = replace(
-            self, same_dirs=self._same_dirs(config.values.get("dataDir"), current), machine=Machine.read(state)
+            self, same_dirs=self._same_dirs(config.values.get("dataDir"), current), machine=MachineReport.read(state)
         )
         if self.admin_server:
             step = replace(step, values=(*self.values, *self.admin_server.settings(config, state).items()))
