@@ -256,7 +256,9 @@ FlagName = Annotated[
 DropIn = Annotated[
     str,
     _matching(
-        r"[A-Za-z0-9][A-Za-z0-9_.@-]*\.conf", "the file name of a drop-in", "write, for instance, http-proxy.conf"
+        r"[A-Za-z0-9][A-Za-z0-9_.@-]*\.(conf|service|socket)",
+        "the file name of a drop-in",
+        "write, for instance, http-proxy.conf",
     ),
 ]
 Identifier = Annotated[

@@ -113,7 +113,7 @@ class PackagedUnit(ReportOnlyStep):
     """The unit of a service as shipped in its package, with no drop-ins except the runbook's.
 
     own: the paths of the drop-ins that the runbook writes.
-    allowed: the file names of drop-ins that the parameters accept, such as `proxy.conf`.
+    allowed: the file names of drop-ins and units that the parameters accept, such as `proxy.conf`.
     verify: also compare the package's programs and unit files with their state at installation (`rpm -V`).
     command: a regular expression. A unit file that was edited in place is accepted if its only command is an ExecStart
         that this expression matches, and it sets no environment or user.
@@ -157,13 +157,16 @@ class PackagedUnit(ReportOnlyStep):
             differences["systemd uses an older version of the unit (run `systemctl daemon-reload`)"] = ""
         return differences
 
+    def _is_allowed(self, path: str) -> bool:
+        return path.rpartition("/")[2] in self.allowed
+
     def _unit_file(self, state: str) -> Iterator[tuple[str, str]]:
         if facts(state).get("LoadState") == "masked":
             yield f"{self.unit} is masked (to undo: systemctl unmask {self.unit})", f"+{self.unit} -> /dev/null\n"
             return
         packaged = next(iter(UnitFile.read(state, "packaged")), None)
         for file in UnitFile.read(state, "fragment"):
-            if file.owned or file.path == (packaged and packaged.path):
+            if file.owned or file.path == (packaged and packaged.path) or self._is_allowed(file.path):
                 continue
             if packaged is None:
                 yield f"{file.path} is the unit, and no package contains it", file.added
@@ -174,7 +177,7 @@ class PackagedUnit(ReportOnlyStep):
     def _dropins(self, state: str) -> Iterator[tuple[str, str]]:
         dropins = {file.path: file for file in UnitFile.read(state, "dropin")}
         for path, file in dropins.items():
-            if not file.owned and path not in self.own and path.rpartition("/")[2] not in self.allowed:
+            if not file.owned and path not in self.own and not self._is_allowed(path):
                 yield f"foreign drop-in {path}", file.added
         for file in UnitFile.read(state, "packaged_dropin"):
             if file.path not in dropins:
@@ -188,6 +191,8 @@ class PackagedUnit(ReportOnlyStep):
             if match is None or match[2] or not match[3].startswith(_PROGRAMS):
                 continue
             flags, path = match[1], match[3]
+            if path.endswith((".service", ".socket")) and self._is_allowed(path):
+                continue
             unit = units.get(path)
             if not (flags == "missing" or set(flags) & set("5MDLUG")) or (
                 unit is not None and self.command and _starts_only(unit.text, self.command)

@@ -239,6 +239,19 @@ def test_a_second_apply_changes_nothing(workstation: Workstation, after: Invento
     assert inspector.inventory() == after
 
 
+@pytest.mark.usefixtures("after")
+def test_verify_finds_no_drift_once_the_units_are_allowed(workstation: Workstation) -> None:
+    parameters = yaml.safe_load((workstation.directory / "shop.yml").read_text())
+    units = [f"{name}.service" for name in ("mesos-master", "mesos-slave", "marathon", "docker")]
+    sections = [parameters["mesos"].setdefault(name, {}) for name in ("master", "slave")]
+    sections += [parameters.setdefault(name, {}) for name in ("marathon", "docker")]
+    for section in sections:
+        section["allowed_drop_ins"] = [*section.get("allowed_drop_ins", ()), *units]
+    (workstation.directory / "allowed.yml").write_text(yaml.safe_dump(parameters, sort_keys=False))
+    record = workstation.record("verify", "rollout", "allowed.yml", "--mode", "verify")
+    assert Journal.of(record).statuses.keys() <= {"ok", "skipped"}
+
+
 def test_a_restart_of_zookeeper_and_a_new_registry_keep_everything_else(
     workstation: Workstation, after: Inventory, inspector: Inspector
 ) -> None:

@@ -86,6 +86,12 @@ def test_a_unit_that_shadows_the_packaged_one_is_compared_with_it(node: DriftHos
     assert "-ExecStart=/usr/bin/dockerd -H fd://\n+ExecStart=/usr/bin/dockerd -H tcp://0.0.0.0:2375\n" in change.diff
 
 
+def test_the_unit_of_another_tool_can_be_allowed(node: DriftHost) -> None:
+    node.file("/etc/systemd/system/docker.service", UNIT.replace("fd://", "fd:// --debug"))
+    assert node.plan(PackagedUnit("docker", "docker-engine", allowed=("docker.service",))) is None
+    assert kept(node.plan(PackagedUnit("docker", "docker-engine", allowed=("docker.socket",))))
+
+
 def test_a_masked_unit_is_named_with_the_way_back(node: DriftHost) -> None:
     link = node.root / "etc/systemd/system/docker.service"
     link.parent.mkdir(parents=True)
