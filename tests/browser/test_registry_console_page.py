@@ -258,7 +258,7 @@ def test_a_killed_kernel_leaves_a_session_that_died(
     (process,) = [
         int(path.name)
         for path in Path("/proc").glob("[0-9]*")
-        if path.is_dir() and kernel in _command(path) and "ipykernel" in _command(path)
+        if path.is_dir() and kernel in _command(path) and "kernel_app" in _command(path)
     ]
     killed.append(directory)
     os.kill(process, signal.SIGKILL)

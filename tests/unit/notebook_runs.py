@@ -122,7 +122,7 @@ def kernels_of(directory: Path) -> list[str]:
     for process in Path("/proc").glob("[0-9]*"):
         try:
             command = (process / "cmdline").read_text().replace("\0", " ")
-            if ("ipykernel" in command or "fork_server" in command) and (process / "cwd").readlink() == directory:
+            if ("kernel_app" in command or "fork_server" in command) and (process / "cwd").readlink() == directory:
                 commands.append(command)
         except (FileNotFoundError, ProcessLookupError):  # ended meanwhile
             continue

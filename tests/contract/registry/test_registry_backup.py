@@ -412,7 +412,7 @@ def test_restart_that_failed_after_the_repair_is_still_planned(daemon: Daemon, t
     DAMAGE["cut blob"][0](daemon)
     daemon.restart()
     pulled(daemon)
-    daemon.program("docker", "exit 1")
+    daemon.program("docker", f'[ "$1" != restart ] || exit 1\n{DOCKER}')
     with pytest.raises(StepFailed, match="restart the registry"):
         restored(part(daemon), backup)
     assert daemon.file(digest(OWN)).read_bytes() == OWN
