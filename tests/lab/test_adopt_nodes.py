@@ -30,8 +30,10 @@ def adoption(lab: Lab, site: Site, tmp_path_factory: pytest.TempPathFactory) -> 
 def test_parameters_are_those_of_the_cluster(site: Site, adoption: Adoption) -> None:
     assert adoption.complete
     assert adoption.site.hosts == site.hosts
-    for section in ("zookeeper", "mesos", "syslog", "marathon", "docker", "registry", "registry_web", "open_ports"):
+    for section in ("zookeeper", "syslog", "marathon", "docker", "registry", "registry_web", "open_ports"):
         assert getattr(adoption.site, section) == getattr(site, section)
+    waiver = {"slave": {"allow_cgroup_v2"}}  # the operator's decision, which no host shows
+    assert adoption.site.mesos.model_dump(exclude=waiver) == site.mesos.model_dump(exclude=waiver)
     assert adoption.site.mysql.host == data_host(site).name
     assert site.apps.keys() <= adoption.site.apps.keys()
 

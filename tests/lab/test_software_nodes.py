@@ -73,7 +73,8 @@ def test_a_package_that_no_file_has_any_more_comes_back(node: Node, site: Site, 
     SoftwareBundle.of(backup).unpack(tmp_path / "unpacked")
     bare = alone(site, node, SAMPLE, software=str(tmp_path / "unpacked/software"))
     with Hosts.of(bare, mode="apply") as hosts:
-        step = Package(SAMPLE, "1.0-1", software=bare.saved_software)
+        # The site calls it Docker's package only to have it saved. It does not replace the node's Docker.
+        step = Package(SAMPLE, "1.0-1", software=bare.saved_software, has_guards=True)
         assert [result.status for _ in range(2) for result in hosts.apply([step])] == [Status.CHANGED, Status.OK]
     assert ask(node, DESCRIBE) == before
     assert ask(node, f"rpm -V {SAMPLE} && rpm -q --qf '%{{BUILDHOST}}' {SAMPLE}") == "rebuilt-by-runbook"
