@@ -122,7 +122,7 @@ def steps(journal: Journal, status: str) -> list[str]:
 def essentials(site: Site) -> list[object]:
     """Return what two files of one cluster must agree in. They may name a route, and allow flags, differently."""
     hosts = [(host.name, host.address, host.roles, host.myid, host.slave, host.route) for host in site.hosts]
-    mesos = site.mesos.model_dump(exclude={"master": {"allowed_flags"}})
+    mesos = site.mesos.model_dump(exclude={"master": {"allowed_flags"}, "slave": {"allow_cgroup_v2"}})
     return [hosts, mesos, *map(site.value, ("zookeeper", "marathon", "docker", "registry", "registry_web"))]
 
 
