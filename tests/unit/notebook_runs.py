@@ -122,7 +122,8 @@ def kernels_of(directory: Path) -> list[str]:
     for process in Path("/proc").glob("[0-9]*"):
         try:
             command = (process / "cmdline").read_text().replace("\0", " ")
-            if ("kernel_app" in command or "fork_server" in command) and (process / "cwd").readlink() == directory:
+            is_kernel = any(name in command for name in ("ipykernel", "kernel_app", "fork_server"))
+            if is_kernel and (process / "cwd").readlink() == directory:
                 commands.append(command)
         except (FileNotFoundError, ProcessLookupError):  # ended meanwhile
             continue
