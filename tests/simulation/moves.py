@@ -62,7 +62,7 @@ class Incident:
     | `scale` | somebody scales /web to `number` |
     | `batch` | another framework starts a task on the host |
     | `replace` | the oldest task on the host ends |
-    | `cancel` | somebody cancels by force the deployments that cannot end, which rolls nothing back |
+    | `cancel` | an operator force-cancels the deployments that cannot end, which rolls nothing back |
     | `copy` | the host gets older data of MySQL |
     | `redefine`, `delete` | somebody gives more memory to, or deletes, /web (`number` 0) or /files (1) |
     | `schedule`, `quota` | somebody sets a window for the host, or a quota, of size `number`; 0 removes it |

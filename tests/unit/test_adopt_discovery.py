@@ -1,4 +1,4 @@
-"""`adopt` finds each machine once, however the cluster spells it, and says where the cluster's lists differ."""
+"""`adopt` finds each machine once, however the cluster spells it, and reports where the cluster's lists differ."""
 
 from __future__ import annotations
 

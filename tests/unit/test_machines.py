@@ -48,7 +48,7 @@ def test_no_interface_is_guessed(monkeypatch: pytest.MonkeyPatch) -> None:
     answer(monkeypatch, {"a": f"address={INNER}\naddress={OTHER}\nresolves=a 127.0.1.1"})
     with pytest.raises(EndpointUnreachable, match="resolves to none of its interfaces"):
         addresses.ip_of(Access().site(["a"]).hosts[0])
-    answer(monkeypatch, {"a": f"address={INNER}\naddress={OTHER}\nresolves=a {OTHER}"})  # as the hint says
+    answer(monkeypatch, {"a": f"address={INNER}\naddress={OTHER}\nresolves=a {OTHER}"})  # following the hint
     assert addresses.ip_of(Access().site(["a"]).hosts[0]) == OTHER
 
 

@@ -228,7 +228,7 @@ class AppDefinitions(RestorablePart):
                     failures[item.app.id] = f"not changed, because it depends on {', '.join(stopped)}"
                     continue
                 try:
-                    writers = DataWriters(self.site, planned)  # read anew for each app
+                    writers = DataWriters(self.site, planned)  # read again for each app
                     self._restore_app(replace(planner, writers=writers), images, item, plan.saved)
                 except SILENT:
                     raise

@@ -196,7 +196,7 @@ def _without_roles(host: HostParameters) -> HostParameters:
 
 
 def _service(steps: Sequence[Step], name: str) -> Step:
-    """Return the service among the steps of a chapter. If the chapter refuses the host, its only step says why."""
+    """Return the service among the steps of a chapter. If the chapter refuses the host, its only step has the cause."""
     return next((step for step in steps if isinstance(step, Service) and step.name == name), steps[0])
 
 

@@ -2,7 +2,7 @@
 
 Two definitions share data if they have overlapping writable volumes, and their constraints do not keep them on
 different slaves. Where their tasks run at the moment proves nothing: Marathon may place the next one elsewhere.
-What an agent mounts to watch the host (`is_host_access`) is nobody's data.
+What an agent mounts to watch the host (`is_host_access`) does not count as data.
 
 Sources: Marathon's documentation, 'Constraints' and 'Pods'.
 """
