@@ -37,6 +37,29 @@ class Need(IntEnum):
     REPAIR = 3
 
 
+class Harm(IntEnum):
+    """What can happen if a remark is ignored, from least to worst. The report begins with the worst."""
+
+    NONE = 0
+    BEHAVIOUR = 1
+    OUTAGE = 2
+    EXPOSURE = 3
+    DATA_LOSS = 4
+
+
+class Cause(NamedTuple):
+    """Why remarks are made. The report groups them by it.
+
+    `name`: how a decision accepts it. Decision files store the name, so it never changes.
+    `title`: one short line that is true for every app with such a remark.
+    """
+
+    name: str
+    title: str
+    harm: Harm
+    need: Need = Need.REVIEW
+
+
 class Remark(NamedTuple):
     """The treatment of the value at `location`, and of all that were read below it."""
 
@@ -45,6 +68,11 @@ class Remark(NamedTuple):
     reason: str
     hint: str = ""
     need: Need = Need.NOTHING
+    cause: Cause | None = None
+
+
+def _demand(cause: Cause | Need) -> tuple[Need, Cause | None]:
+    return (cause.need, cause) if isinstance(cause, Cause) else (cause, None)
 
 
 @functools.lru_cache(maxsize=4096)
@@ -186,13 +214,13 @@ class Cursor:
         if self.value is not None:
             self.ledger.add(Remark(self.location, Treatment.MAPPED, how))
 
-    def approximated(self, reason: str, hint: str, need: Need = Need.NOTHING) -> None:
+    def approximated(self, reason: str, hint: str, cause: Cause | Need = Need.NOTHING) -> None:
         """Note that the target does something similar."""
-        self.ledger.add(Remark(self.location, Treatment.APPROXIMATED, reason, hint, need))
+        self.ledger.add(Remark(self.location, Treatment.APPROXIMATED, reason, hint, *_demand(cause)))
 
-    def refused(self, reason: str, hint: str, need: Need = Need.REVIEW) -> None:
+    def refused(self, reason: str, hint: str, cause: Cause | Need = Need.REVIEW) -> None:
         """Note that the value is not exported."""
-        self.ledger.add(Remark(self.location, Treatment.REFUSED, reason, hint, need))
+        self.ledger.add(Remark(self.location, Treatment.REFUSED, reason, hint, *_demand(cause)))
 
     def invalid(self, reason: str) -> None:
         """Block the app for a value that Marathon would not accept either."""

@@ -43,6 +43,15 @@ class DataMove:
     destination: str
 
 
+@dataclass(frozen=True)
+class AddressChange:
+    """How clients reached an app, and how they reach it after the export. `new` is empty if nothing succeeds `old`."""
+
+    kind: str
+    old: str
+    new: str
+
+
 @dataclass(eq=False)
 class PlannedApp:
     """A workload with its name in the target. `images` are those of its containers; `after`, its dependencies."""
@@ -55,6 +64,7 @@ class PlannedApp:
     images: list[str]
     after: dict[PlannedApp, Cursor] = field(default_factory=dict)
     moves: list[DataMove] = field(default_factory=list)
+    addresses: list[AddressChange] = field(default_factory=list)
     is_written: bool = field(init=False)
 
     def __post_init__(self) -> None:
