@@ -13,6 +13,7 @@ from runbook.outcomes import Outcome, is_omitted, of_event
 from runbook.records import attempts, closing, record
 from runbook.records.history import ChapterHistory, History, SectionHistory
 from runbook.remote.modes import Mode
+from runbook.rollout.loaded import route_hashes
 from runbook.rollout.notebooks import APP_FILE, Notebook, further_sources, hashes, notebooks_in, operations_in, sources
 from runbook.rollout.scope import Completed, Scope
 from runbook.site import Site
@@ -20,6 +21,7 @@ from runbook.wording import first
 
 UPTIME = "echo $(( $(cut -d . -f 1 /proc/uptime) - $(cut -d ' ' -f 22 /proc/1/stat) / $(getconf CLK_TCK) ))"
 """Prints the seconds since process 1 started. In a container, /proc/uptime alone gives the uptime of the machine."""
+_ROUTES = "ssh.config"
 
 
 @dataclass(frozen=True)
@@ -41,8 +43,8 @@ class Resumption:
     def of(cls, directory: Path, site_file: Path, notebooks: Path, *, accept_changes: bool = False) -> Self:
         """Return the earlier attempts of the record in `directory`.
 
-        Raises ParameterError if a parameter file or a notebook changed since, unless `accept_changes` is set, and
-        RecordError if the record cannot be continued (`closing.resumable`).
+        Raises ParameterError if a parameter file, a notebook or the route to a host changed since, unless
+        `accept_changes` is set, and RecordError if the record cannot be continued (`closing.resumable`).
         """
         history = closing.resumable(directory)
         recorded = history.inputs["sources"]
@@ -65,6 +67,12 @@ class Resumption:
                 Problem(paths.get(name, notebooks / name), 0, "", message if name in present else "missing", hint)
                 for name in changed
             )
+        if site and not changed and _leads_elsewhere(site, history):
+            if not accept_changes:
+                message = f"the routes to the hosts changed since {record.name_of(directory)} began"
+                hint = "restore them, or add --accept-changes to continue with them; all sections then run again"
+                raise ParameterError([Problem(site_file, 0, _ROUTES, message, hint)])
+            changed = (_ROUTES,)
         return cls(
             directory, history, changed, _rebooted(Site.load(site_file), history), closing.overtaken(directory, history)
         )
@@ -134,6 +142,12 @@ class Resumption:
 def scope_of(history: History) -> Scope:
     """Return the scope with which a rollout was started."""
     return Scope.of_options({name: value for name, value in history.inputs["options"].items() if value})
+
+
+def _leads_elsewhere(site: Site, history: History) -> bool:
+    """Return whether connections may reach other machines than those on which sections were completed."""
+    recorded = history.inputs.get("route_hashes")
+    return recorded is not None and recorded["destinations"] != route_hashes(site)["destinations"]
 
 
 def _rebooted(site: Site, history: History) -> tuple[str, ...]:

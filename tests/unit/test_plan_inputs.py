@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import nullcontext
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -20,7 +21,7 @@ from runbook.fleet.reviewed import as_rollout
 from runbook.records import record
 from runbook.records.history import History
 from runbook.remote.modes import Mode
-from runbook.rollout import last_plan, loaded
+from runbook.rollout import last_plan, loaded, resuming
 from runbook.rollout.notebooks import Notebook, further_sources
 from runbook.rollout.reviewed_plan import ReviewedPlan
 from runbook.rollout.supervision import Terms
@@ -70,6 +71,21 @@ def test_the_last_plan_is_applied_unless_a_template_changed(cluster: Cluster) ->
     applied = CliRunner().invoke(main, command)
     assert (applied.exit_code, cluster.things) == (0, [])
     assert f"--plan last is {plan.directory.name}" in applied.stderr
+
+
+def test_a_resumed_rollout_is_bound_to_the_routes(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(resuming, "_rebooted", lambda site, history: ())
+    write(cluster.directory / "config")
+    write(cluster.site, f"name: one\n{HOSTS}ssh: {{config: config}}\n")
+    cluster.write("raise RuntimeError")
+    failed = cluster.run("--mode", "plan")
+    resumption = partial(resuming.Resumption.of, failed.directory, cluster.site, cluster.directory / "notebooks")
+    write(cluster.directory / "config", "User someone-else")
+    assert resumption().notes == []
+    write(cluster.directory / "config", "Port 2222")
+    with pytest.raises(ParameterError, match="routes to the hosts changed"):
+        resumption()
+    assert resumption(accept_changes=True).notes == ["ssh.config changed: all sections run again"]
 
 
 def test_further_sources_have_software_and_own_files_but_no_secret(tmp_path: Path) -> None:
