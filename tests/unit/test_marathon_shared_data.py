@@ -46,7 +46,8 @@ def app(name: str, path: str = "/opt/db", rule: str = HERE, mode: str = "RW", **
 
 @pytest.fixture
 def cluster(monkeypatch: pytest.MonkeyPatch) -> Iterator[Cluster]:
-    monkeypatch.setattr(shared_data, "host_names", lambda site: {**site.names, "node1.example": "node1"})
+    others = {"node1.example": "node1", "127.0.0.2": "node2", "127.0.0.3": "node3"}
+    monkeypatch.setattr(shared_data, "host_names", lambda site: {**site.names, **others})
     with marathon_site() as running:
         yield running
 
@@ -82,6 +83,8 @@ def timing_out(marathon: Marathon) -> None:
         ({}, {"rule": ""}, True),
         ({}, {"rule": "hostname CLUSTER node1.example"}, True),
         ({}, {"rule": "hostname CLUSTER 127.0.0.2"}, False),
+        ({}, {"rule": "hostname CLUSTER unexplained.example"}, True),
+        ({"rule": "hostname CLUSTER db"}, {"rule": "hostname CLUSTER db.example"}, True),
         ({"rule": ""}, {"rule": "hostname CLUSTER 127.0.0.2"}, True),
         ({}, {"rule": "hostname LIKE 127.0.0.[12]"}, True),
         ({}, {"rule": "hostname LIKE 127.0.0.."}, True),
@@ -196,6 +199,14 @@ def test_patterns_are_matched_with_the_name_of_mysqls_slave(cluster: Cluster, mo
     monkeypatch.setattr(shared_data, "registered_hostname", lambda site, host: "node1.example")
     site = extended(cluster[0], MYSQL)
     assert planned(DeployedApp(site, app("/new", rule="hostname UNLIKE node1.*"))).gate is None
+    with pytest.raises(StepFailed, match="where MySQL"):
+        planned(DeployedApp(site, app("/new", rule="hostname LIKE node[12].example")))
+
+
+def test_no_pattern_excludes_a_slave_whose_name_is_unknown(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(shared_data, "registered_hostname", lambda site, host: None)
+    site = extended(cluster[0], MYSQL)
+    assert planned(DeployedApp(site, app("/new", rule="hostname CLUSTER 127.0.0.2"))).gate is None
     with pytest.raises(StepFailed, match="where MySQL"):
         planned(DeployedApp(site, app("/new", rule="hostname LIKE node[12].example")))
 

@@ -34,12 +34,14 @@ class _Writer:
     """An app or pod with one of its volumes, or None for unknown ones.
 
     `runs`: it is not suspended or only planned.
+    `is_slave_named`: its constraints have the name under which its slave is registered, so patterns can be matched.
     """
 
     name: str
     volume: DataVolume | None
     constraints: Sequence[_Constraint]
     runs: bool = False
+    is_slave_named: bool = True
 
 
 class DataWriters:
@@ -83,6 +85,8 @@ class DataWriters:
             return False
         if not volume.is_per_host or volume.driver:  # it may be the same data on every host
             return True
+        if not other.is_slave_named:
+            constraints = [rule for rule in constraints if _listed_values(rule)]
         return _can_all_hold([*constraints, *other.constraints], self._names)
 
     def _refuse_mysql(self, name: str, volume: DataVolume, other: _Writer) -> None:
@@ -91,7 +95,7 @@ class DataWriters:
         if other.name == self._mysql and self._has_databases(other.volume):
             raise StepFailed(
                 f"{name} would write to {volume}, where MySQL ({other.name}) has its data in {other.volume}",
-                "give the app another directory, mount it read-only, or tie the app to another host",
+                "give the app another directory, mount it read-only, or tie the app to another host of the parameters",
             )
         if name == self._mysql and other.runs and self._has_databases(volume):
             raise StepFailed(
@@ -125,8 +129,8 @@ class DataWriters:
         mysql, slaves = self._site.mysql, self._site.having("mesos_slave")
         if mysql.image in self._site.images and slaves and _overlap(volume, self._mysql_volume):
             host = next((host for host in slaves if host.name == mysql.host), slaves[0])
-            hostname = registered_hostname(self._site, host.name) or host.address
-            yield _Writer(self._mysql, self._mysql_volume, _on(hostname))
+            hostname = registered_hostname(self._site, host.name)
+            yield _Writer(self._mysql, self._mysql_volume, _on(hostname or host.address), is_slave_named=bool(hostname))
 
 
 def _listed(listing: AppListing) -> Iterator[_Writer]:
@@ -195,7 +199,8 @@ def _allows(constraint: _Constraint, candidate: str, names: Mapping[str, str]) -
     if values := _listed_values(constraint):
         if candidate in values or field != "hostname":
             return candidate in values
-        return names.get(candidate, candidate) in {names.get(value, value) for value in values}
+        host, allowed = names.get(candidate), {names.get(value) for value in values}
+        return host is None or None in allowed or host in allowed  # a name that nothing explains may mean any host
     if operator not in ("LIKE", "UNLIKE"):
         return True
     try:
