@@ -48,7 +48,9 @@ def read_app(reader: DefinitionReader, id: str, hosts: list[str]) -> Deployable:
     container.readiness = [probe for at in app["readinessChecks"].each() for probe in _readiness(reader, at, container)]
     container.mounts = _mounts(reader, app["container"]["volumes"])
     container.downloads = _downloads(reader)
-    container.in_sandbox = not container.image.value or (not container.by_docker and bool(container.downloads))
+    container.working_directory = (
+        reading.SANDBOX if not container.image.value or (not container.by_docker and bool(container.downloads)) else ""
+    )
     labels = reader.labels(app["labels"])
     container.environment = {
         **reading.provided(container, id, app["version"].text(), labels),

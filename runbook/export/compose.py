@@ -11,9 +11,11 @@ import shlex
 from dataclasses import dataclass, field
 from typing import Any
 
+from runbook.export import compose_network
+from runbook.export.fetching import fetch_script
 from runbook.export.ledger import Cursor, Need
 from runbook.export.model import SANDBOX, Executable, HealthProbe, MountedVolume, OfInstance, Pieces, SecretKey
-from runbook.export.plan import VIP, ExportPlan, PlannedApp, dns_label, fetch_script, has_data, unused, user_of
+from runbook.export.plan import ExportPlan, PlannedApp, dns_label, has_data, unused, user_of
 from runbook.export.yaml_text import documents
 
 Json = dict[str, Any]
@@ -70,7 +72,7 @@ class ProjectBuilder:
     def build(self) -> Json:
         """Return the services with their volumes and secrets. The containers of a pod share the first one's network."""
         app, workload = self.app, self.app.workload
-        shared, network = self._shared(), self._network()
+        shared, network = self._shared(), compose_network.settings(app, self.published)
         services: dict[str, Json] = {}
         for container, image in zip(workload.containers, app.images, strict=True):
             name = unused(dns_label(f"{app.name}-{container.name}"), self.names) if services else app.name
@@ -106,8 +108,6 @@ class ProjectBuilder:
                 label.at.refused("the name is reserved", "rename the label")
                 continue
             labels[name] = _escaped(label.into("labels"))
-            if name.startswith("HAPROXY_"):
-                label.at.approximated("no load balancer reads the label", "put a proxy in front", Need.REVIEW)
         seconds = workload.stop_seconds.into("stop_grace_period")
         return {
             "restart": "unless-stopped",
@@ -116,30 +116,6 @@ class ProjectBuilder:
             "labels": labels,
         }
 
-    def _network(self) -> Json:
-        """Publish each port at its fixed number or its service port; else at a random one, as Mesos did."""
-        on_host_network, ports, aliases = self.app.on_host_network, dict[str, None](), dict[str, None]()
-        for port in self.app.workload.ports:
-            wanted = port.on_host or port.service
-            claimed = {(wanted, protocol) for protocol in port.protocols} if wanted else set()
-            if wanted and (self.app.workload.instances.value > 1 or not self.published.isdisjoint(claimed)):
-                reason = f"only one container can have port {wanted} of the host; a random one is published"
-                port.at.approximated(reason, "put a proxy in front", Need.REVIEW)
-                wanted = 0
-            self.published |= claimed if wanted else set()
-            ports |= {f"{f'{wanted}:' if wanted else ''}{port.number}/{protocol}": None for protocol in port.protocols}
-            port.at.mapped("ports")
-            for name, label in port.labels.items():
-                address = label.value.rpartition(":")[0]
-                if VIP.fullmatch(name) and not re.fullmatch("[0-9.]*", address) and not on_host_network:
-                    aliases[alias := dns_label(address)] = None
-                    label.at.approximated(f"the address becomes {alias}:{port.number}", "change it in the clients")
-                else:
-                    label.at.refused("a port has no labels and no address", "use the name of the service")
-        if on_host_network:
-            return {"network_mode": "host"}
-        return {"ports": list(ports) or None, "networks": {"default": {"aliases": list(aliases)}} if aliases else None}
-
     def _service(self, container: Executable, sandbox: Json) -> Json:
         entrypoint = container.entrypoint.into("entrypoint") if container.entrypoint else []
         arguments = container.arguments.into("command") if container.arguments else []
@@ -147,7 +123,7 @@ class ProjectBuilder:
             "pull_policy": "always" if container.always_pull.into("pull_policy") else None,
             "entrypoint": [self._text(word) for word in entrypoint] or None,
             "command": [self._text(word) for word in arguments] or None,
-            "working_dir": SANDBOX if container.in_sandbox else None,
+            "working_dir": _escaped(container.working_directory) or None,
             "user": _escaped(user_of(container)) or None,
             "tty": container.tty.into("tty") or None,
             "privileged": (container.privileged and container.privileged.into("privileged")) or None,
@@ -206,6 +182,8 @@ class ProjectBuilder:
             if variable.at is not None:
                 variable.at.mapped("environment")
             value = variable.value
+            if value is OfInstance.ADDRESS:
+                value = compose_network.host(self.app)
             environment[name] = self.app.name if isinstance(value, OfInstance) else self._text((value,))
         return environment
 

@@ -10,9 +10,10 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from runbook.export.decisions import Decisions
+from runbook.export.fetching import fetch_script
 from runbook.export.ledger import Cursor, Need
 from runbook.export.model import SANDBOX, Executable, HealthProbe, MountedVolume, OfInstance, Pieces, SecretKey
-from runbook.export.plan import PlannedApp, dns_label, fetch_script, has_data, unused, user_of
+from runbook.export.plan import PlannedApp, dns_label, has_data, unused, user_of
 
 Json = dict[str, Any]
 
@@ -69,7 +70,7 @@ class PodBuilder:
             "imagePullPolicy": "Always" if container.always_pull.into("imagePullPolicy") else "IfNotPresent",
             "command": [_expanded(word) for word in entrypoint] or None,
             "args": [_expanded(word) for word in arguments] or None,
-            "workingDir": SANDBOX if container.in_sandbox else None,
+            "workingDir": container.working_directory or None,
             "tty": container.tty.into("tty") or None,
             "ports": self._container_ports(container) or None,
             "env": self._environment(container, [*entrypoint, *arguments, *(one.command for one in container.health)]),

@@ -119,11 +119,22 @@ class PlacementRule:
     at: Cursor
 
 
+@dataclass(frozen=True)
+class ImageFacts:
+    """The WORKDIR, USER, EXPOSE and VOLUME of an image."""
+
+    working_directory: str = ""
+    user: str = ""
+    ports: tuple[tuple[int, str], ...] = ()
+    volumes: tuple[str, ...] = ()
+
+
 @dataclass
 class Executable:
     """One container. `entrypoint` replaces that of the image; `arguments` replace its command.
 
-    `in_sandbox`: whether it starts there. `by_docker`: whether Docker ran it, and not Mesos' own containerizer.
+    `working_directory`: empty if that of the image applies. `facts`: those of its image, if a site told them.
+    `by_docker`: whether Docker ran it, and not Mesos' own containerizer.
     `options`: those of `docker run`.
     """
 
@@ -139,7 +150,8 @@ class Executable:
     limits: dict[str, Sourced[float | None]]
     privileged: Sourced[bool] | None = None
     by_docker: bool = False
-    in_sandbox: bool = False
+    working_directory: str = ""
+    facts: ImageFacts | None = None
     entrypoint: Sourced[list[Pieces]] | None = None
     arguments: Sourced[list[Pieces]] | None = None
     environment: dict[str, EnvVariable] = field(default_factory=dict)

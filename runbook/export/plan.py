@@ -6,7 +6,6 @@ import graphlib
 import hashlib
 import posixpath
 import re
-import shlex
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -16,7 +15,7 @@ from runbook.export import literals
 from runbook.export.apps import read_app
 from runbook.export.decisions import FILE, IMAGE, LONGEST_NAME, AppDecisions, Decisions
 from runbook.export.ledger import Cursor, Need
-from runbook.export.model import SANDBOX, Deployable, Executable, FetchedFile, MountedVolume, SecretKey, Sourced
+from runbook.export.model import Deployable, Executable, MountedVolume, Sourced
 from runbook.export.pods import read_pod
 from runbook.export.reading import DefinitionReader
 from runbook.export.sources import SourceContent, SourceItem
@@ -27,11 +26,6 @@ VIP = re.compile(r"(?i:vip)(?:_?[0-9]+)?")
 """The name of a port's label that gives it a virtual address in DC/OS."""
 
 _OF_THE_SYSTEM = re.compile(r"/|/(?:proc|sys|dev|run|var/run|etc/localtime|etc/timezone)(?:/.*)?")
-_ARCHIVES = {
-    "tar -xf": (".tar", ".tgz", ".tar.gz", ".tbz2", ".tar.bz2", ".txz", ".tar.xz"),
-    "unzip -oq": (".zip",),
-    "gzip -df": (".gz",),
-}
 
 
 @dataclass(frozen=True)
@@ -173,20 +167,6 @@ def unused(name: str, taken: set[str]) -> str:
 def has_data(mount: MountedVolume) -> bool:
     """Whether a path on the host may hold data, unlike a socket or a device."""
     return mount.kind == "host" and not _OF_THE_SYSTEM.fullmatch(mount.source)
-
-
-def fetch_script(downloads: Sequence[FetchedFile]) -> str:
-    """Return the shell script that fills the sandbox as Mesos' fetcher does. A secret URL is in its variable."""
-    lines = ["set -e", f"cd {SANDBOX}"]
-    for download in downloads:
-        uri, file = download.uri, shlex.quote(f"./{download.file}")
-        if directory := posixpath.dirname(download.file):
-            lines.append(f"mkdir -p {shlex.quote(f'./{directory}')}")
-        lines.append(f"wget -q -O {file} " + (f'"${uri.key}"' if isinstance(uri, SecretKey) else shlex.quote(uri)))
-        unpack = next((command for command, ends in _ARCHIVES.items() if download.file.endswith(ends)), None)
-        if download.executable or (download.extract and unpack):
-            lines.append(f"{'chmod +x' if download.executable else unpack} {file}")
-    return "\n".join([*lines, "chmod -R a+rwX .\n"])  # the app may run as any user
 
 
 def user_of(container: Executable) -> str:

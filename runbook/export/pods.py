@@ -78,7 +78,7 @@ def _container(reader: DefinitionReader, at: Cursor, on_host_network: bool, take
         limits=reading.limits(at["resourceLimits"]),
         downloads=[download for item in at["artifacts"].each() for download in reader.download(item)],
     )
-    container.in_sandbox = not container.image.value or bool(container.downloads)
+    container.working_directory = reading.SANDBOX if not container.image.value or bool(container.downloads) else ""
     command, overrides = at["exec"]["command"], at["exec"]["overrideEntrypoint"].flag()
     at["exec"]["overrideEntrypoint"].mapped("whether the entrypoint of the image is kept")
     if command["shell"]:
