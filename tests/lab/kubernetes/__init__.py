@@ -1,0 +1,1 @@
+"""A real Kubernetes on the engine and the network of the lab."""
