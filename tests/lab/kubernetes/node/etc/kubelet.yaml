@@ -6,7 +6,6 @@ resolvConf: ""
 failSwapOn: false
 failCgroupV1: false
 featureGates:
-  KubeletInUserNamespace: true  # go on without /dev/kmsg, and if limits and settings of the kernel cannot be changed
   KubeletCrashLoopBackOffMax: true
 crashLoopBackOff: {maxContainerRestartPeriod: 10s}
 # The disk is the machine's, and a removed image cannot be pulled again.
