@@ -43,19 +43,33 @@ _Prefix = Annotated[str, _like(r"[\w.-]+(:\d+)?(/[a-z0-9._-]+)*", "a registry", 
 _Label = Annotated[str, _like(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?", "a DNS label", "shop-2")]
 _Domain = Annotated[str, _like(r"(?=.{1,63}$)[a-z0-9]+([.-]+[a-z0-9]+)*", "a DNS name", "worker-1.example.org")]
 _Name = Annotated[str, _like(rf"(?=.{{1,{LONGEST_NAME}}}$)[a-z][a-z0-9]*(-[a-z0-9]+)*", "a short DNS label", "shop-2")]
+_Directory = Annotated[str, _like(r"/[^\x00-\x1f]*", "an absolute path", "/srv/app")]
+_OldText = Annotated[str, _like(r"[^\x00]*[^\x00\s][^\x00]*", "a text to replace", "db.marathon.mesos")]
+_NewText = Annotated[str, _like(r"[^\x00]*", "a text without NUL", "db")]
+_Port = Annotated[int, Field(strict=True, ge=1, le=65535)]
 
 
-class AppDecisions(Parameters):
+class CommonDecisions(Parameters):
+    """The decisions that can apply to all apps. `_TEMPLATE` describes them."""
+
+    host_network: bool | None = None
+    service_type: Literal["ClusterIP", "NodePort", "LoadBalancer"] | None = None
+    replace: dict[_OldText, _NewText] = Field(default_factory=dict)
+    plain: tuple[str, ...] = ()
+    secret: tuple[str, ...] = ()
+    accept: tuple[str, ...] = ()
+
+
+class AppDecisions(CommonDecisions):
     """The decisions for one app. `_TEMPLATE` describes them."""
 
     name: _Name | None = None
     image: _Image | None = None
-    host_network: bool | None = None
-    service_type: Literal["ClusterIP", "NodePort", "LoadBalancer"] | None = None
+    ingress: bool | None = None
+    working_directory: _Directory | None = None
+    ports: tuple[_Port, ...] | None = None
+    may_be_empty: tuple[str, ...] = ()
     skip: bool = False
-    plain: tuple[str, ...] = ()
-    secret: tuple[str, ...] = ()
-    accept: tuple[str, ...] = ()
 
 
 _UNDECIDED = AppDecisions()
@@ -73,11 +87,25 @@ class Decisions(Parameters):
     ingress_class: _Domain | None = None
     pull_secret: _Domain | None = None
     nodes: dict[str, _Domain] = Field(default_factory=dict)
+    all_apps: CommonDecisions = CommonDecisions()
     apps: dict[str, AppDecisions | None] = Field(default_factory=dict)
 
-    def of(self, id: str) -> AppDecisions:
-        """Return the decisions for an app."""
+    def own(self, id: str) -> AppDecisions:
+        """Return the decisions that are written under the id of an app."""
         return self.apps.get(id) or _UNDECIDED
+
+    def of(self, id: str) -> AppDecisions:
+        """Return the decisions for an app: those for all apps and its own, which take precedence."""
+        own, common = self.own(id), self.all_apps
+        merged = {
+            "host_network": common.host_network if own.host_network is None else own.host_network,
+            "service_type": own.service_type or common.service_type,
+            "replace": {**common.replace, **own.replace},
+            "plain": (*own.plain, *(name for name in common.plain if name not in own.secret)),
+            "secret": (*own.secret, *(name for name in common.secret if name not in own.plain)),
+            "accept": (*own.accept, *common.accept),
+        }
+        return own.model_copy(update=merged)
 
     def namespace_of(self, id: str) -> str | None:
         """Return the namespace of the app itself or of its innermost group that has one, else the general one."""
@@ -117,7 +145,10 @@ def _refuse_idle(decisions: Decisions, file: ParameterFile, target: str, apps: C
         if id not in apps:
             unknown(("apps", id), "app", id)
     places: list[Location] = [(key,) for key in _OF_KUBERNETES if getattr(decisions, key, None)]
-    places += [("apps", id, "service_type") for id in decisions.apps if decisions.of(id).service_type]
+    places += [("apps", id, "service_type") for id in decisions.apps if decisions.own(id).service_type]
+    places += [("apps", id, "ingress") for id in decisions.apps if decisions.own(id).ingress is not None]
+    if decisions.all_apps.service_type:
+        places.append(("all_apps", "service_type"))
     for place in places if target == "compose" else ():
         file.refuse(place, "has no effect on Compose", "remove it")
 

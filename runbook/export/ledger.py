@@ -7,6 +7,7 @@ as unknown wherever it stands, and so is one that a reader took and a writer for
 from __future__ import annotations
 
 import functools
+import operator
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from enum import IntEnum
@@ -131,6 +132,8 @@ class Ledger:
     def _unknown(self, leaf: Location) -> Remark:
         """Return the remark on the outermost field above `leaf` that no reader asked for."""
         place = next((leaf[:end] for end in range(1, len(leaf)) if leaf[:end] not in self.asked), leaf)
+        if place and functools.reduce(operator.getitem, place, self.data) in (None, [], {}):
+            return Remark(place, Treatment.MAPPED, "not set")
         known = [str(other[-1]) for other in self.asked if other[:-1] == place[:-1] and other != place]
         hint = (place and did_you_mean(str(place[-1]), sorted(known))) or "check whether the app relies on it"
         return Remark(place, Treatment.UNKNOWN, "not a known field at this place; not exported", hint, Need.REVIEW)
@@ -198,11 +201,12 @@ class Cursor:
         return int(value)
 
     def choice(self, default: str, *others: str) -> str:
-        """Read one of some words."""
-        if (word := self.text(default)) != default and word not in others:
+        """Read one of some words, in any case as Marathon does (`enum.liquid`). Return it as it is spelled here."""
+        words = {word.lower(): word for word in (default, *others)}
+        given = self.text(default).lower()
+        if given not in words:
             self.invalid(f"expected one of {', '.join((default, *others))}")
-            return default
-        return word
+        return words.get(given, default)
 
     def whole(self) -> Cursor:
         """Read everything below this place, for a remark that holds whatever it contains."""
