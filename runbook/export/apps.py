@@ -8,19 +8,22 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Literal
 
-from runbook.export import reading
-from runbook.export.ledger import Cursor, Need
+from runbook.export import app_ports, reading, unmatched
+from runbook.export.causes import (
+    CHECK,
+    NEEDS_MESOS,
+)
+from runbook.export.ledger import Cursor
 from runbook.export.model import (
-    AppPort,
     Deployable,
-    EnvVariable,
     Executable,
     FetchedFile,
     HealthProbe,
     MountedVolume,
     Sourced,
 )
-from runbook.export.reading import DefinitionReader, without_equivalent
+from runbook.export.reading import DefinitionReader
+from runbook.export.unmatched import without_equivalent
 
 _STATE = (
     *("version", "versionInfo", "deployments", "tasks", "tasksStaged", "tasksRunning", "tasksHealthy"),
@@ -42,25 +45,22 @@ def read_app(reader: DefinitionReader, id: str, hosts: list[str]) -> Deployable:
     """Return the workload of an app whose tasks ran on `hosts`."""
     app = reader.root
     container = _container(reader)
-    network = _network(reader)
-    container.ports = _ports(reader, network.value)
+    network = app_ports.network(reader)
+    container.ports = app_ports.read(reader, network, container)
     container.health = [probe for item in app["healthChecks"].each() for probe in _health(reader, item, container)]
     container.readiness = [probe for at in app["readinessChecks"].each() for probe in _readiness(reader, at, container)]
     container.mounts = _mounts(reader, app["container"]["volumes"])
     container.downloads = _downloads(reader)
-    container.working_directory = (
-        reading.SANDBOX if not container.image.value or (not container.by_docker and bool(container.downloads)) else ""
-    )
     labels = reader.labels(app["labels"])
     container.environment = {
         **reading.provided(container, id, app["version"].text(), labels),
-        **_port_variables(container.ports),
+        **app_ports.variables(container.ports),
         **reader.variables(app["env"]),
     }
     _command(reader, container)
     _options(reader, container)
-    _rest(app)
     is_resident = any(mount.kind in ("persistent", "external") for mount in container.mounts)
+    _rest(reader, is_resident)
     return Deployable(
         id=Sourced(id, app["id"].whole()),
         instances=Sourced(app["instances"].integer(1, 1_000_000), app["instances"]),
@@ -73,6 +73,8 @@ def read_app(reader: DefinitionReader, id: str, hosts: list[str]) -> Deployable:
         dependencies=[Sourced(item.text(), item) for item in app["dependencies"].each()],
         secrets=list(reader.secrets.values()),
         hosts=hosts,
+        secret_labels={name: at for name, at in reader.root["labels"].pairs() if name not in labels},
+        is_isolated=str(app["container"]["docker"]["network"].value).upper() == "NONE",
     )
 
 
@@ -95,6 +97,7 @@ def _container(reader: DefinitionReader) -> Executable:
         limits=reading.limits(app["resourceLimits"]),
         privileged=Sourced(docker["privileged"].flag(), docker["privileged"]),
         by_docker=by_docker,
+        facts=reader.images.get(image),
     )
 
 
@@ -110,80 +113,7 @@ def _command(reader: DefinitionReader, container: Executable) -> None:
     elif args:
         container.entrypoint = reader.argv(args)
     elif not container.image.value:
-        cmd.refused("the app has no cmd, no args and no image", "correct the definition", Need.REPAIR)
-
-
-def _network(reader: DefinitionReader) -> Sourced[bool]:
-    app = reader.root
-    mode, network = app["container"]["docker"]["network"], reader.on_host_network(app["networks"])
-    if app["ipAddress"]:
-        for name in ("groups", "labels", "networkName"):
-            app["ipAddress"][name].whole()
-        app["ipAddress"].approximated("all apps share one network", "restrict the traffic if this network did")
-    if mode:
-        app["networks"].mapped("the same as container.docker.network")
-        if (word := mode.choice("HOST", "BRIDGE", "USER", "NONE")) == "NONE":
-            mode.refused("the container gets a network", "deny its traffic in the target")
-        return Sourced(word == "HOST", mode)
-    return replace(network, value=False) if app["ipAddress"] else network
-
-
-def _ports(reader: DefinitionReader, on_host_network: bool) -> list[AppPort]:
-    """Read the one list of ports that has an effect. Marathon's answers repeat its service ports in the others."""
-    app = reader.root
-    mappings = [app["container"]["portMappings"], app["container"]["docker"]["portMappings"]]
-    discovery, definitions, numbers = app["ipAddress"]["discovery"]["ports"], app["portDefinitions"], app["ports"]
-    candidates = [definitions, numbers] if on_host_network else [*mappings, discovery]
-    chosen = next((at for at in candidates if at), None)
-    is_fixed = app["requirePorts"].flag()
-    app["requirePorts"].mapped("whether the ports are opened on the host")
-    ports = []
-    for at in chosen.each() if chosen else ():
-        if chosen is discovery:
-            ports.append(reader.port(at, at["number"].integer(0, _PORT), 0, 0))
-        elif on_host_network:
-            port = (at if chosen is numbers else at["port"]).integer(0, _PORT)
-            number, on_host = port if is_fixed or port > 1023 else 0, port if is_fixed else 0
-            plain = AppPort(number, ("tcp",), "", on_host, port, {}, at)
-            ports.append(plain if chosen is numbers else reader.port(at, number, on_host, port))
-        else:
-            inner, on_host, service = (at[f"{name}Port"].integer(0, _PORT) for name in ("container", "host", "service"))
-            ports.append(reader.port(at, inner or on_host, on_host, service))
-    if on_host_network and definitions.value is None and numbers.value is None:
-        ports.append(AppPort(0, ("tcp",), "", 0, 0, {}, definitions))  # Marathon's default is one port
-    for at in (*mappings, discovery, definitions, numbers):
-        if at and at is not chosen and _repeats(at, ports):
-            at.whole().mapped("repeats the service ports")
-        elif at and at is not chosen:
-            at.whole().refused("has no effect in the app's network mode", "remove it, or correct the mode")
-    return reading.numbered(ports)
-
-
-def _repeats(at: Cursor, ports: list[AppPort]) -> bool:
-    """Whether a list has nothing but numbers of service ports, as Marathon derives them."""
-    items = at.value if isinstance(at.value, list) else [None]
-    names = {"", "default", *(port.name for port in ports)}
-    return all(
-        isinstance(item, int)
-        or (
-            isinstance(item, dict)
-            and item.keys() <= {"port", "protocol", "name", "labels"}
-            and str(item.get("name") or "") in names
-            and not item.get("labels")
-        )
-        for item in items
-    )
-
-
-def _port_variables(ports: list[AppPort]) -> dict[str, EnvVariable]:
-    """Marathon gives the ports on the host. Here $HOST is the instance itself, so they are those of the process."""
-    values = {"PORT": ports[0].number, "PORTS": ",".join(str(port.number) for port in ports)} if ports else {}
-    for index, port in enumerate(ports):
-        is_mapping = "portMappings" in port.at.location
-        declared = (port.number if is_mapping else port.service) or None
-        names = [f"_{name}" for name in (declared, reading.variable_name(port.name)) if name]
-        values |= {f"PORT{suffix}": port.number for suffix in (index, *names)}
-    return {name: EnvVariable(str(value)) for name, value in values.items()}
+        cmd.refused("the app has no cmd, no args and no image", "correct the definition", NEEDS_MESOS)
 
 
 def _health(reader: DefinitionReader, at: Cursor, container: Executable) -> list[HealthProbe]:
@@ -207,7 +137,7 @@ def _readiness(reader: DefinitionReader, at: Cursor, container: Executable) -> l
         at[other].whole()
     number = next((port.number for port in container.ports if port.name == name), 0)
     if not number or not reader.is_public(at["path"], path):
-        at.refused("the check names no port of the app, or has a secret", "write the check by hand")
+        at.refused("the check names no port of the app, or has a secret", "write the check by hand", CHECK)
         return []
     return [HealthProbe(kind, number, path, (), interval, timeout, at)]
 
@@ -219,7 +149,7 @@ def _mounts(reader: DefinitionReader, at: Cursor) -> list[MountedVolume]:
     for mount in mounts:
         if mount.kind == "sandbox" and any(reading.in_sandbox(mount.source).startswith(f"{path}/") for path in volumes):
             reason = "a directory inside a persistent volume is not exported as such: its data would be lost"
-            mount.at.refused(reason, "mount the whole volume in the definition", Need.REPAIR)
+            mount.at.refused(reason, "mount the whole volume in the definition", NEEDS_MESOS)
     return [
         replace(volume, path=mount.path, read_only=mount.read_only, at=mount.at)
         if mount.kind == "sandbox" and (volume := volumes.get(reading.in_sandbox(mount.source)))
@@ -234,7 +164,7 @@ def _mount(reader: DefinitionReader, at: Cursor) -> list[MountedVolume]:
     if not inner or path == "/":
         at.invalid("expected a containerPath below /")
     elif persistent:
-        reading.disk_choice(persistent)
+        unmatched.disk_choice(persistent)
         return [MountedVolume("persistent", inner, path, read_only, at, math.ceil(persistent["size"].number()))]
     elif external:
         for name in ("provider", "options"):
@@ -280,23 +210,23 @@ def _options(reader: DefinitionReader, container: Executable) -> None:
         elif key == "entrypoint" and value and container.entrypoint is None:
             container.entrypoint = Sourced([(value,)], at)
         else:
-            container.options.append(Sourced((key, value), at))
+            container.options.append(Sourced((key, reader.rewriter.public(at, value)), at))
 
 
-def _rest(app: Cursor) -> None:
+def _rest(reader: DefinitionReader, is_resident: bool) -> None:
     """Account for the fields that the model has no place for."""
+    app = reader.root
     container = app["container"]
-    reading.state(app, *_STATE)
-    reading.role(app["role"])
+    unmatched.state(app, *_STATE)
+    unmatched.role(app["role"])
     backoff = {"seconds": app["backoffSeconds"], "factor": app["backoffFactor"], "most": app["maxLaunchDelaySeconds"]}
-    reading.scheduling(app, app["acceptedResourceRoles"], backoff)
+    unmatched.scheduling(app, app["acceptedResourceRoles"], backoff, is_resident=is_resident)
     hint = "run the program without its executor"
-    without_equivalent(app["executor"], "a custom executor needs Mesos", hint, "", "//cmd", need=Need.REPAIR)
-    without_equivalent(container["appc"], "an image of AppC", "build an OCI image", need=Need.REPAIR)
+    without_equivalent(app["executor"], "a custom executor needs Mesos", hint, "", "//cmd", cause=NEEDS_MESOS)
+    without_equivalent(container["appc"], "an image of AppC", "build an OCI image", cause=NEEDS_MESOS)
     without_equivalent(app["storeUrls"], "there is no artifact store", "serve the files over HTTP, and use fetch")
     without_equivalent(app["check"], "a check whose result only Marathon's API shows", "use a health check")
     without_equivalent(container["linuxInfo"], "seccomp and IPC settings of Mesos", "set them in the target")
     for name in ("credential", "pullConfig"):
-        without_equivalent(container["docker"][name], "the login to a registry", reading.LOGIN_HINT)
-    reason, hint = "the target keeps a volume until it is deleted", "delete volumes that are no longer needed"
-    without_equivalent(app["residency"], reason, hint, need=Need.NOTHING)
+        reader.login(container["docker"][name])
+    app["residency"].whole().mapped("the target keeps a volume until it is deleted")

@@ -6,22 +6,28 @@ Sources: marathon-lb's `Longhelp.md`; Traefik 1.7, "Marathon Provider"; DC/OS, "
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
 from typing import Any
 
+from runbook.export import addresses
+from runbook.export.balancers import Frontend
+from runbook.export.causes import (
+    ADDRESS,
+    BALANCER,
+    EXPOSURE,
+)
 from runbook.export.decisions import Decisions
-from runbook.export.ledger import Need
-from runbook.export.model import AppPort, Sourced
-from runbook.export.plan import VIP, PlannedApp, dns_label, unused
+from runbook.export.ledger import Cause, Harm
+from runbook.export.model import AppPort, VirtualAddress
+from runbook.export.plan import PlannedApp, dns_label, unused
 
 Json = dict[str, Any]
 
 LABEL = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9_.-]{0,61}[A-Za-z0-9])?")
 """A label's value, or its name without a prefix."""
 
-_HOST = re.compile(r"(?=.{1,253}$)(?![0-9.]+$)(?:\*\.)?[a-z0-9]+(?:(?:\.|-+)[a-z0-9]+)*")
-_PATH = re.compile(r"/|(?:/(?!\.\.?(?:/|$))[\w.~-]+)+/?", re.ASCII)
-_OF_BALANCER = ("HAPROXY_", "traefik.")
+HELD_BACK = Cause("ingress", "An Ingress is held back, because it could make the app public", Harm.OUTAGE)
+
+_Services = dict[str, dict[tuple[int, str], AppPort]]
 
 
 def selector(app: PlannedApp) -> dict[str, str]:
@@ -38,30 +44,24 @@ def metadata(app: PlannedApp) -> Json:
 
 def objects(app: PlannedApp, decisions: Decisions, taken: set[str]) -> list[Json]:
     """Return the Services and the Ingress of an app. `taken` has the names of all Services in its namespace."""
-    labels = {name: label for name, label in app.workload.labels.items() if name.startswith(_OF_BALANCER)}
-    services: dict[str, dict[tuple[int, str], AppPort]] = {}
-    rules: list[Json] = []
-    for index, port in enumerate(app.workload.ports):
-        number = port.service or port.number
-        if (label := labels.get(f"HAPROXY_{index}_PORT")) and _port(label.value):
-            number = int(labels.pop(f"HAPROXY_{index}_PORT").into("the port of the Service"))
-        if not _offer(services.setdefault(app.name, {}), number, port):
-            port.at.refused(f"another port of the app has the number {number} in the Service", "add it by hand")
-            continue
-        port.at.mapped("a port of the container and of the Service")
-        backend = {"service": {"name": app.name, "port": {"number": number}}}
-        rules += [
-            {"host": host, "http": {"paths": [{"path": path, "pathType": "Prefix", "backend": backend}]}}
-            for host, path in _routes(labels, index)
-        ]
-    for port in app.workload.ports:
-        for name, label in port.labels.items():
-            if VIP.fullmatch(name):
-                _add_virtual_address(app, label, port, services, taken)
-            else:
-                label.at.refused("a port has no labels", "annotate the Service if a program reads it")
-    _account_for_rest(app, labels, bool(rules))
+    services: _Services = {}
+    offered = []
+    for port in app.workload.offered_ports:
+        number = _number(app, port)
+        if _offer(services.setdefault(app.name, {}), number, port):
+            offered.append((port, number))
+        else:
+            port.at.refused(
+                f"another port of the app has the number {number} in the Service", "add it by hand", ADDRESS
+            )
+    addresses.note_ports(app, _host(app, app.name), offered)
+    for port in app.workload.offered_ports:
+        for address in port.virtual:
+            _add_virtual_address(app, address, port, services, taken)
+    _report_reach(app)
     result = [_service(app, name, ports) for name, ports in services.items()]
+    ports = [port for port, _ in offered]
+    rules = [rule for front in app.balancing.frontends if front.port in ports for rule in _rules(app, front)]
     if rules:
         spec = {"ingressClassName": decisions.ingress_class, "rules": rules}
         result.append(
@@ -70,8 +70,12 @@ def objects(app: PlannedApp, decisions: Decisions, taken: set[str]) -> list[Json
     return result
 
 
-def _port(text: str) -> int:
-    return int(text) if re.fullmatch("[0-9]{1,5}", text) and int(text) < 65_536 else 0
+def _number(app: PlannedApp, port: AppPort) -> int:
+    return app.balancing.number_of(port) or port.number
+
+
+def _host(app: PlannedApp, service: str) -> str:
+    return f"{service}.{app.namespace}" if app.namespace else service
 
 
 def _offer(ports: dict[tuple[int, str], AppPort], number: int, port: AppPort) -> bool:
@@ -79,58 +83,68 @@ def _offer(ports: dict[tuple[int, str], AppPort], number: int, port: AppPort) ->
     return all(ports.setdefault((number, protocol), port).number == port.number for protocol in port.protocols)
 
 
-def _routes(labels: dict[str, Sourced[str]], index: int) -> Iterator[tuple[str | None, str]]:
-    """Yield the hosts and paths that lead to a port, and remove the labels that were used."""
-    host_label, path_label = f"HAPROXY_{index}_VHOST", f"HAPROXY_{index}_PATH"
-    hosts, path = _hosts(labels.get(host_label)), labels[path_label].value if path_label in labels else "/"
-    if _PATH.fullmatch(path) and (hosts or (path_label in labels and host_label not in labels)):
-        for name in labels.keys() & {host_label, path_label}:
-            labels.pop(name).at.mapped("a rule of the Ingress")
-        yield from ((host, path) for host in hosts) if hosts else [(None, path)]
-    chosen, rule = labels.get("traefik.portIndex"), labels.get("traefik.frontend.rule")
-    is_chosen = (chosen.value if chosen else "0") == str(index)
-    if is_chosen and rule and rule.value.startswith("Host:") and (hosts := _hosts(rule, "Host:")):
-        for name in labels.keys() & {"traefik.portIndex", "traefik.frontend.rule"}:
-            labels.pop(name).at.mapped("a rule of the Ingress")
-        yield from ((host, "/") for host in hosts)
-
-
-def _hosts(label: Sourced[str] | None, prefix: str = "") -> list[str]:
-    names = [name.strip().lower() for name in label.value.removeprefix(prefix).split(",")] if label else []
-    return names if all(map(_HOST.fullmatch, names)) else []
+def _rules(app: PlannedApp, front: Frontend) -> list[Json]:
+    """Return the rules of the Ingress for a port. Undecided, there are none unless it was open to all."""
+    decided = app.decided.ingress
+    is_written = not (front.doubt or front.guards) if decided is None else decided
+    for host, path in front.routes:
+        route = host + path.rstrip("/")
+        addresses.note(app, "virtual host", route, f"{route} at the ingress controller" if is_written else "")
+    if not front.routes or decided is False:
+        return []
+    if front.doubt and not is_written:
+        reason = f"{front.doubt}; the Ingress is held back, because it may make the app public"
+        front.at.approximated(reason, "check who can reach `ingress_class`, and decide `ingress`", HELD_BACK)
+    for at in front.guards:
+        if is_written:
+            reason = "the Ingress lacks this setting, and makes the app public without it"
+            at.refused(reason, "add it in an overlay before you apply the files", EXPOSURE)
+        else:
+            reason = "the Ingress is held back: it would make the app public without this setting"
+            at.refused(reason, "prepare the setting in an overlay, and decide `ingress`", HELD_BACK)
+    backend = {"service": {"name": app.name, "port": {"number": _number(app, front.port)}}}
+    return [
+        {"host": host, "http": {"paths": [{"path": path, "pathType": "Prefix", "backend": backend}]}}
+        for host, path in (front.routes if is_written else ())
+    ]
 
 
 def _add_virtual_address(
-    app: PlannedApp,
-    label: Sourced[str],
-    port: AppPort,
-    services: dict[str, dict[tuple[int, str], AppPort]],
-    taken: set[str],
+    app: PlannedApp, address: VirtualAddress, port: AppPort, services: _Services, taken: set[str]
 ) -> None:
-    address, _, number = label.value.rpartition(":")
-    is_named = not re.fullmatch(r"[0-9.]*", address)
-    name = dns_label(address) if is_named else app.name
-    if not _port(number) or (name in taken and name not in services):
-        label.at.refused("not NAME:PORT, or another app has a Service of this name", "write the Service by hand")
-    elif not _offer(services.setdefault(name, {}), int(number), port):
-        label.at.refused(f"port {number} of the Service {name} is taken", "write the Service by hand")
+    name = dns_label(address.name) if address.name else app.name
+    is_foreign = name in taken and name not in services
+    if is_foreign or not _offer(services.setdefault(name, {}), address.number, port):
+        reason = f"the Service {name}, or its port {address.number}, leads elsewhere"
+        address.at.refused(reason, "write the Service by hand", ADDRESS)
+        addresses.note_virtual(app, address, "")
     else:
         taken.add(name)
-        label.at.approximated(f"the address becomes {name}:{number}", "change it in the clients")
+        addresses.note_virtual(app, address, f"{_host(app, name)}:{address.number}")
 
 
-def _account_for_rest(app: PlannedApp, labels: dict[str, Sourced[str]], has_ingress: bool) -> None:
-    for name, label in labels.items():
-        if name != "HAPROXY_GROUP":
-            label.at.refused("a setting of the load balancer; only an annotation remains", "configure the ingress")
-        elif has_ingress and label.value != "external":
-            reason = "only the load balancers of this group served the app; the class of the Ingress may be public"
-            label.at.approximated(reason, "check who can reach it, and set its class in an overlay", Need.REVIEW)
-        elif has_ingress or app.decided.service_type:
-            label.at.mapped("the Ingress, or the type of the Service")
-        else:
-            reason = "the load balancer offered the service ports; the Service is reachable only inside the cluster"
-            label.at.approximated(reason, "decide the app's `service_type`", Need.REVIEW)
+def _report_reach(app: PlannedApp) -> None:
+    """Remark on all that changes who reaches the app, except the rules of the Ingress."""
+    workload, decided = app.workload, app.decided
+    if workload.is_isolated:
+        reason = "the container had no network, and a pod has one"
+        workload.on_host_network.at.refused(reason, "deny its traffic with a NetworkPolicy", EXPOSURE)
+    for at in app.balancing.unusable if decided.ingress is not False else ():
+        reason = "the labels name no host, path and listening port that an Ingress can have"
+        at.refused(reason, "write the Ingress by hand, or decide `ingress: false`", BALANCER)
+    for front in app.balancing.frontends:
+        if not front.routes and not decided.service_type:
+            reason = f"the load balancer offered port {_number(app, front.port)}; now only the cluster reaches it"
+            front.at.approximated(reason, "decide the app's `service_type`", BALANCER)
+        for at in front.tuning if front.routes else (*front.tuning, *front.guards):
+            at.refused("a setting of the load balancer that is not exported", "set it in its successor", BALANCER)
+    for port in workload.offered_ports:
+        if decided.service_type in ("NodePort", "LoadBalancer") and app.balancing.is_restricted(port):
+            reason = f"the load balancer restricted this port; a Service of the type {decided.service_type} does not"
+            port.at.approximated(reason, "restrict or remove the port in an overlay", EXPOSURE)
+        if decided.host_network and port.is_assigned:
+            reason = f"all instances need port {port.number} of their node, also old and new ones during an upgrade"
+            port.at.approximated(reason, "provide more nodes than instances, or remove `host_network`", ADDRESS)
 
 
 def _service(app: PlannedApp, name: str, ports: dict[tuple[int, str], AppPort]) -> Json:

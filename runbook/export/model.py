@@ -5,9 +5,10 @@ Each part has the place `at` from which it was read. A writer notes there what b
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import Enum
-from typing import Generic, Literal, TypeVar
+from typing import Any, Generic, Literal, TypeVar
 
 from runbook.export.ledger import Cursor
 
@@ -47,6 +48,7 @@ class OfInstance(Enum):
 
     ADDRESS = "address"
     NAME = "name"
+    NODE = "node"
 
 
 @dataclass(frozen=True)
@@ -58,6 +60,30 @@ class EnvVariable:
 
 
 @dataclass(frozen=True)
+class AppText:
+    """A command, value or URI, or a part of one, which may name addresses."""
+
+    value: str = field(repr=False)
+    at: Cursor = field(repr=False)
+    is_secret: bool = False
+
+    @property
+    def is_check(self) -> bool:
+        """Whether it belongs to a health check."""
+        return not {"healthChecks", "healthCheck"}.isdisjoint(self.at.location)
+
+
+@dataclass(frozen=True)
+class VirtualAddress:
+    """A VIP of DC/OS. Clients called `host`. `name` is empty if that is an IP address."""
+
+    name: str
+    host: str
+    number: int
+    at: Cursor
+
+
+@dataclass(frozen=True, eq=False)
 class AppPort:
     """A port. The process listens on `number`; `on_host` and `service` are 0 unless the definition fixes them."""
 
@@ -66,8 +92,36 @@ class AppPort:
     name: str
     on_host: int
     service: int
-    labels: dict[str, Sourced[str]]
+    virtual: tuple[VirtualAddress, ...]
     at: Cursor
+    of_host: bool = False
+    """It was on the network of the host."""
+    is_published: bool = True
+    """It was reachable at the address of the host."""
+    is_assigned: bool = False
+    """Mesos chose the number on which the process listened, and now the export does."""
+    is_declared: bool = True
+    is_idle: bool = False
+    """Nothing listens on it: only its variables remain."""
+
+    @property
+    def old_number(self) -> int:
+        """The number at which clients reached an instance directly; 0 if it was random."""
+        is_direct = self.of_host or not self.is_published
+        return self.number if is_direct and not self.is_assigned else self.on_host
+
+
+@dataclass(frozen=True)
+class TaskSockets:
+    """The ports that Mesos `assigned` to a running task, and those of the host on which it listens."""
+
+    assigned: tuple[int, ...]
+    reachable: frozenset[tuple[int, str]]
+    on_loopback: frozenset[int] = frozenset()
+
+    def listens_on(self, index: int) -> bool:
+        """Whether it listens on the assigned port with this index."""
+        return index < len(self.assigned) and any(number == self.assigned[index] for number, _ in self.reachable)
 
 
 @dataclass(frozen=True)
@@ -128,6 +182,14 @@ class ImageFacts:
     ports: tuple[tuple[int, str], ...] = ()
     volumes: tuple[str, ...] = ()
 
+    @classmethod
+    def of(cls, config: Mapping[str, Any]) -> ImageFacts:
+        """Read the object `config` of an image's configuration (opencontainers/image-spec, `config.md`)."""
+        exposed = (str(name).partition("/") for name in config.get("ExposedPorts") or ())
+        ports = sorted((int(number), protocol or "tcp") for number, _, protocol in exposed if number.isdecimal())
+        volumes = sorted(config.get("Volumes") or ())
+        return cls(config.get("WorkingDir") or "", config.get("User") or "", tuple(ports), tuple(volumes))
+
 
 @dataclass
 class Executable:
@@ -181,6 +243,22 @@ class Deployable:
     dependencies: list[Sourced[str]]
     secrets: list[SecretKey]
     hosts: list[str]
+    texts: list[AppText] = field(default_factory=list)
+    replaced: set[str] = field(default_factory=set)
+    """The keys of the decision `replace` that had an effect."""
+    examined: set[str] = field(default_factory=set)
+    """The fields on which the decisions `plain` and `secret` can have an effect."""
+    secret_labels: dict[str, Cursor] = field(default_factory=dict)
+    """The labels that are left out of `labels`."""
+    networks: dict[str, Cursor] = field(default_factory=dict)
+    """The named networks that it joined."""
+    is_isolated: bool = False
+    """It had no network."""
+
+    @property
+    def offered_ports(self) -> list[AppPort]:
+        """The ports to which clients are led."""
+        return [port for port in self.ports if not port.is_idle]
 
     @property
     def ports(self) -> list[AppPort]:

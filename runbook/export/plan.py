@@ -2,28 +2,41 @@
 
 from __future__ import annotations
 
+import functools
 import graphlib
 import hashlib
 import posixpath
 import re
-from collections.abc import Collection, Iterable, Sequence
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from runbook.errors import ParameterError, Problem
-from runbook.export import literals
+from runbook.export import balancers, images, literals, mentions
 from runbook.export.apps import read_app
-from runbook.export.decisions import FILE, IMAGE, LONGEST_NAME, AppDecisions, Decisions
-from runbook.export.ledger import Cursor, Need
-from runbook.export.model import Deployable, Executable, MountedVolume, Sourced
+from runbook.export.causes import (
+    BALANCER,
+    DATA,
+    DETAIL,
+    EXPOSURE,
+)
+from runbook.export.decisions import FILE, LONGEST_NAME, AppDecisions, CommonDecisions, Decisions
+from runbook.export.ledger import Cause, Cursor, Harm, Need
+from runbook.export.listening import PortFinder
+from runbook.export.model import (
+    Deployable,
+    Executable,
+    MountedVolume,
+    Sourced,
+)
 from runbook.export.pods import read_pod
 from runbook.export.reading import DefinitionReader
 from runbook.export.sources import SourceContent, SourceItem
 from runbook.site.app_files import resolved
 from runbook.site.errors import did_you_mean
 
-VIP = re.compile(r"(?i:vip)(?:_?[0-9]+)?")
-"""The name of a port's label that gives it a virtual address in DC/OS."""
+DEPENDENCY = Cause("dependency", "A dependency is not exported", Harm.OUTAGE)
 
 _OF_THE_SYSTEM = re.compile(r"/|/(?:proc|sys|dev|run|var/run|etc/localtime|etc/timezone)(?:/.*)?")
 
@@ -35,6 +48,7 @@ class DataMove:
     hosts: tuple[str, ...]
     path: str
     destination: str
+    commands: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True)
@@ -59,9 +73,15 @@ class PlannedApp:
     after: dict[PlannedApp, Cursor] = field(default_factory=dict)
     moves: list[DataMove] = field(default_factory=list)
     addresses: list[AddressChange] = field(default_factory=list)
+    all_names: Collection[str] = ()
+    """The names of all apps of the export."""
+    has_service_names: bool = True
+    """Whether it is on the network in which the names of services resolve."""
     is_written: bool = field(init=False)
+    balancing: balancers.Balancing = field(init=False)
 
     def __post_init__(self) -> None:
+        self.balancing = balancers.read(self.workload)
         self.is_written = self.item.root.ledger.need < Need.DECISION
 
     @property
@@ -79,15 +99,10 @@ class PlannedApp:
     def on_host_network(self) -> bool:
         """Whether it gets the network of the host. Notes what becomes of the old network mode."""
         network, decided = self.workload.on_host_network, self.decided.host_network
-        may_listen_anywhere = any(one.by_docker and not one.entrypoint for one in self.workload.containers)
-        if decided is None and network.value and may_listen_anywhere:
-            reason = "the app used the network of its host, and gets its own: only its declared ports are reachable"
-            network.at.approximated(reason, "decide `host_network`", Need.REVIEW)
-        elif bool(decided) == network.value:
-            network.at.mapped("the network of the host" if decided else "a network address for each instance")
-        else:
-            reason = "the app gets the network of its host" if decided else "the app gets a network address of its own"
-            network.at.approximated(reason, "declare every port on which it listens, or decide `host_network`")
+        if decided and not network.value:
+            reason = "the app gets the network of its host: every port on which it listens is open there"
+            network.at.approximated(reason, "check the firewall of the host", EXPOSURE)
+        network.at.mapped("the network of the host" if decided else "a network address for each instance")
         return bool(decided)
 
     def move(self, mount: MountedVolume, destination: str) -> None:
@@ -98,10 +113,12 @@ class PlannedApp:
             path = f"volumes/roles/*/{volume} in the work directory of the slave"
         elif mount.kind == "external":
             hosts, path = ("external storage",), f"the volume {mount.source}"
-        if (move := DataMove(hosts, path, destination)) not in self.moves:
-            self.moves.append(move)
+        move = DataMove(hosts, path, destination)
+        if move in self.moves:
+            return
+        self.moves.append(move)
         reason = f"the data is not moved: {path} on {', '.join(hosts) or 'the hosts that ran the app'}"
-        mount.at.approximated(reason, f"stop the app, and copy it to {destination}", Need.REVIEW)
+        mount.at.approximated(reason, f"stop the app, and copy it to {destination}", DATA)
 
 
 @dataclass
@@ -112,36 +129,66 @@ class ExportPlan:
     decisions: Decisions
     content: SourceContent
 
+    @functools.cached_property
+    def old_hosts(self) -> set[str]:
+        """The hosts and virtual addresses of the old cluster."""
+        virtual = {address.host for app in self.apps for port in app.workload.ports for address in port.virtual}
+        return self.content.old_hosts | virtual | {host for app in self.apps for host in app.data_hosts}
+
 
 def plan(content: SourceContent, decisions: Decisions) -> ExportPlan:
-    """Read all definitions that are not skipped. Raises ParameterError if two get the same name."""
+    """Read all definitions that are not skipped.
+
+    Raises ParameterError if two get the same name, or if a decision has no effect.
+    """
     secrets = {value for item in content.workloads for value in literals.named_secrets(item.root.ledger.data)}
-    apps = []
+    apps, host_ports = [], set[int]()
     for item in content.workloads:
         if (decided := decisions.of(item.id)).skip:
-            item.root.ledger.root.whole().refused("left out by decision", "remove `skip` to export it", Need.NOTHING)
+            item.root.ledger.root.whole().refused("left out by decision", "remove `skip` to export it", DETAIL)
             continue
-        workload = read_workload(item, decisions, content, secrets)
-        images = [_image(container, decided, decisions, content) for container in workload.containers]
+        workload = read_workload(item, decisions, content, secrets, host_ports)
+        for container in workload.containers:
+            images.apply_settings(container, decided)
+        references = [images.reference(container, decided, decisions, content) for container in workload.containers]
         name = decided.name or dns_label(item.id)
-        apps.append(PlannedApp(item, workload, name, decisions.namespace_of(item.id), decided, images))
+        apps.append(PlannedApp(item, workload, name, decisions.namespace_of(item.id), decided, references))
     _refuse_collisions(apps)
     _link(apps, content)
-    return ExportPlan(_in_order(apps), decisions, content)
+    _refuse_idle(apps, decisions)
+    result = ExportPlan(_in_order(apps), decisions, content)
+    names = {app.name for app in apps}
+    for app in apps:
+        app.all_names = names
+        mentions.report_old_cluster(app.workload, result.old_hosts)
+        mentions.provide_node_address(app.workload)
+        if not app.decided.host_network:
+            mentions.report_node_services(app.workload)
+    _report_networks(apps)
+    _report_shared_routes(apps)
+    return result
 
 
 def read_workload(
-    item: SourceItem, decisions: Decisions, content: SourceContent, secrets: Collection[str]
+    item: SourceItem,
+    decisions: Decisions,
+    content: SourceContent,
+    secrets: Collection[str],
+    host_ports: set[int] | None = None,
 ) -> Deployable:
-    """Read an app or a pod. `secrets`: the secret values of all apps.
-
-    Raises ParameterError if `plain` or `secret` names a field on which it has no effect.
-    """
-    reader = DefinitionReader(item.root, decisions.of(item.id), secrets, content.old_hosts)
+    """Read an app or a pod. `secrets`: the secret values of all apps. `host_ports`: those that are taken."""
+    decided = decisions.of(item.id)
+    taken = host_ports if decided.host_network and host_ports is not None else set()
+    finder = PortFinder(decided.ports, content.sockets.get(item.id, ()), decided.host_network, taken)
+    reader = DefinitionReader(item.root, decided, secrets, finder, content.images, bool(decisions.pull_secret))
     workload = (read_pod if item.kind == "pod" else read_app)(reader, item.id, item.hosts)
-    for name in sorted({*reader.decided.plain, *reader.decided.secret} - reader.examined):
-        hint = did_you_mean(name, sorted(reader.examined)) or "name a variable, label, command, argument or URI"
-        raise ParameterError([Problem(Path(FILE), 0, f"apps.{item.id}", f"{name} is no text that may be secret", hint)])
+    workload.texts = reader.rewriter.texts
+    workload.replaced = reader.rewriter.used
+    workload.examined = reader.examined
+    workload.networks = reader.networks
+    for port in workload.ports:
+        if port.is_declared:
+            port.at.mapped("only its variables: nothing listens on it" if port.is_idle else "a port")
     return workload
 
 
@@ -173,33 +220,9 @@ def user_of(container: Executable) -> str:
     """Return the user that Mesos applied: none inside a container of Docker (`src/docker/docker.cpp` of 0.28)."""
     if container.by_docker and container.user.value:
         reason = "not applied: Mesos 0.28 does not apply it inside a Docker container either"
-        container.user.at.approximated(reason, "set the user in the image, or with the Docker parameter `user`")
+        container.user.at.approximated(reason, "set the user in the image, or with the Docker parameter `user`", DETAIL)
         return ""
     return container.user.into("the user of the container")
-
-
-def _image(container: Executable, decided: AppDecisions, decisions: Decisions, content: SourceContent) -> str:
-    old, at = container.image.value, container.image.at
-    if decided.image:
-        at.mapped("replaced by decision")
-        return decided.image
-    if not old:
-        reason = "the app ran directly on a slave, without an image"
-        if decisions.base_image:
-            at.approximated(f"{reason}; it gets the base image", "check that the image has all that the app calls")
-        else:
-            at.refused(reason, "decide `base_image`, or the app's `image`", Need.DECISION)
-        return decisions.base_image or ""
-    if not IMAGE.fullmatch(old):
-        at.refused("not a valid reference to an image", "decide the app's `image`", Need.DECISION)
-        return ""
-    digest = content.digests.get(old)
-    moved = max((prefix for prefix in decisions.registries if old.startswith(f"{prefix}/")), key=len, default=None)
-    if moved is None and re.split("[:/]", old)[0] in content.old_hosts and "/" in old:
-        at.approximated("the image is in the registry of the old cluster", "decide `registries`", Need.REVIEW)
-    at.mapped("the image, by its digest" if digest else "the image, as it is named")
-    new = old if moved is None else decisions.registries[moved] + old.removeprefix(moved)
-    return f"{new}@{digest}" if digest else new
 
 
 def _refuse_collisions(apps: Iterable[PlannedApp]) -> None:
@@ -211,6 +234,54 @@ def _refuse_collisions(apps: Iterable[PlannedApp]) -> None:
             problems.append(Problem(app.item.origin.file, app.item.origin.line, "", message, hint))
     if problems:
         raise ParameterError(problems)
+
+
+def _refuse_idle(apps: Sequence[PlannedApp], decisions: Decisions) -> None:
+    """Raise ParameterError for each decision that changes nothing in the apps for which it stands."""
+    problems = list(_idle_texts("all_apps", decisions.all_apps, [app.workload for app in apps]))
+    for app in apps:
+        place, ingress = f"apps.{app.item.id}", app.decided.ingress
+        problems += _idle_texts(place, decisions.own(app.item.id), [app.workload])
+        has_routes = any(front.routes for front in app.balancing.frontends)
+        closes_remark = ingress is False and app.balancing.unusable
+        if ingress is not None and not has_routes and not closes_remark:
+            message = "no label names a virtual host for an enabled port"
+            problems.append(Problem(Path(FILE), 0, f"{place}.ingress", message, "remove it"))
+    if problems:
+        raise ParameterError(problems)
+
+
+def _idle_texts(place: str, decided: CommonDecisions, workloads: Sequence[Deployable]) -> Iterator[Problem]:
+    examined = {name for workload in workloads for name in workload.examined}
+    for name in sorted({*decided.plain, *decided.secret} - examined):
+        hint = did_you_mean(name, sorted(examined)) or "name a variable, label, command, argument or URI"
+        yield Problem(Path(FILE), 0, place, f"{name} is no text that may be secret", hint)
+    for old in sorted(decided.replace.keys() - {old for workload in workloads for old in workload.replaced}):
+        message = f"{old} occurs in no command, argument, variable, label or URI"
+        hint = "write the whole name, or remove it; nothing is replaced inside a secret"
+        yield Problem(Path(FILE), 0, f"{place}.replace", message, hint)
+
+
+def _report_networks(apps: Sequence[PlannedApp]) -> None:
+    """Remark on each named network that kept other apps out. Every task of DC/OS reaches the network `dcos`."""
+    members = Counter(name for app in apps for name in app.workload.networks)
+    for app in apps:
+        for name, at in app.workload.networks.items():
+            if name != "dcos":
+                cause = EXPOSURE if members[name] < len(apps) else DETAIL
+                at.approximated("all apps share one network", "restrict the traffic if this network did", cause)
+
+
+def _report_shared_routes(apps: Sequence[PlannedApp]) -> None:
+    """Remark on apps with the same virtual host and path, such as the two of a blue-green deployment."""
+    first: dict[tuple[str, str], PlannedApp] = {}
+    for app in apps:
+        for front in app.balancing.frontends if app.decided.ingress is not False else ():
+            for route in front.routes:
+                other = first.setdefault(route, app)
+                if other is not app:
+                    reason = f"{other.item.id} has the same virtual host and path; only one app gets the requests"
+                    front.at.approximated(reason, "`skip` one of them", BALANCER)
 
 
 def _link(apps: Sequence[PlannedApp], content: SourceContent) -> None:
@@ -229,7 +300,9 @@ def _link(apps: Sequence[PlannedApp], content: SourceContent) -> None:
             keys = (resolved(dependency.value, base.lstrip("/")) for base in (posixpath.dirname(id), id))
             needed = next((below[f"/{key}"] for key in keys if key and f"/{key}" in below), [])
             if not needed or not all(other.is_written for other in needed):
-                dependency.at.refused("an app that it names is not exported", "export that app too, or start it first")
+                dependency.at.refused(
+                    "an app that it names is not exported", "export that app too, or start it first", DEPENDENCY
+                )
             dependency.at.mapped("the order of the apps")
             for app in below.get(id, ()):
                 app.after |= {other: dependency.at for other in needed if other.is_written and other is not app}
@@ -241,4 +314,6 @@ def _in_order(apps: Sequence[PlannedApp]) -> list[PlannedApp]:
             return list(graphlib.TopologicalSorter({app: app.after for app in apps}).static_order())
         except graphlib.CycleError as error:
             needed, app, *_ = error.args[1]
-            app.after.pop(needed).refused(f"closes a circle with {needed.item.id}", "remove one of the dependencies")
+            app.after.pop(needed).refused(
+                f"closes a circle with {needed.item.id}", "remove one of the dependencies", DEPENDENCY
+            )

@@ -6,10 +6,25 @@ import math
 import shlex
 from dataclasses import replace
 
-from runbook.export import reading
-from runbook.export.ledger import Cursor, Need
-from runbook.export.model import Deployable, EnvVariable, Executable, HealthProbe, MountedVolume, Pieces, Sourced
-from runbook.export.reading import DefinitionReader, without_equivalent
+from runbook.export import reading, unmatched
+from runbook.export.causes import (
+    DETAIL,
+    NEEDS_MESOS,
+)
+from runbook.export.ledger import Cursor
+from runbook.export.listening import variables_in
+from runbook.export.model import (
+    AppPort,
+    Deployable,
+    EnvVariable,
+    Executable,
+    HealthProbe,
+    MountedVolume,
+    Pieces,
+    Sourced,
+)
+from runbook.export.reading import DefinitionReader
+from runbook.export.unmatched import without_equivalent
 
 
 def read_pod(reader: DefinitionReader, id: str, hosts: list[str]) -> Deployable:
@@ -21,7 +36,7 @@ def read_pod(reader: DefinitionReader, id: str, hosts: list[str]) -> Deployable:
     volumes = {at["name"].text(): _volume(reader, at) for at in pod["volumes"].each()}
     containers: list[Executable] = []
     for at in pod["containers"].each():
-        container = _container(reader, at, network.value, [port.number for one in containers for port in one.ports])
+        container = _container(reader, at, network.value)
         container.mounts = [mount for item in at["volumeMounts"].each() for mount in _mount(item, volumes)]
         container.environment = {
             **reading.provided(container, id, pod["version"].text(), labels),
@@ -31,7 +46,8 @@ def read_pod(reader: DefinitionReader, id: str, hosts: list[str]) -> Deployable:
         }
         containers.append(container)
     if not containers:
-        pod["containers"].refused("the pod has no container", "correct the definition", Need.REPAIR)
+        pod["containers"].refused("the pod has no container", "correct the definition", NEEDS_MESOS)
+    _settle_ports(reader, containers, network)
     _add_endpoints(containers)
     _rest(pod)
     periods = [at["lifecycle"]["killGracePeriodSeconds"] for at in pod["containers"].each()]
@@ -51,17 +67,18 @@ def read_pod(reader: DefinitionReader, id: str, hosts: list[str]) -> Deployable:
         dependencies=[],
         secrets=list(reader.secrets.values()),
         hosts=hosts,
+        secret_labels={name: at for name, at in reader.root["labels"].pairs() if name not in labels},
     )
 
 
-def _container(reader: DefinitionReader, at: Cursor, on_host_network: bool, taken: list[int]) -> Executable:
+def _container(reader: DefinitionReader, at: Cursor, on_host_network: bool) -> Executable:
     image, resources, user = at["image"], at["resources"], at["user"] or reader.root["user"]
     reader.root["user"].whole().mapped("the default of the containers")
     if image["kind"].choice("DOCKER", "APPC") == "APPC":
-        image["kind"].refused("an image of AppC", "build an OCI image", Need.REPAIR)
+        image["kind"].refused("an image of AppC", "build an OCI image", NEEDS_MESOS)
     image["kind"].mapped("a container")
     at["name"].mapped("the name of the container")
-    without_equivalent(image["pullConfig"], "the login to a registry", reading.LOGIN_HINT)
+    reader.login(image["pullConfig"])
     without_equivalent(at["labels"], "containers have no labels of their own", "move them to the pod")
     without_equivalent(at["check"], "a check whose result only Marathon's API shows", "use a health check")
     without_equivalent(at["linuxInfo"], "seccomp and IPC settings of Mesos", "set them in the target")
@@ -76,9 +93,9 @@ def _container(reader: DefinitionReader, at: Cursor, on_host_network: bool, take
         tty=Sourced(at["tty"].flag(), at["tty"]),
         always_pull=Sourced(image["forcePull"].flag(), image["forcePull"]),
         limits=reading.limits(at["resourceLimits"]),
+        facts=reader.images.get(image["id"].text()),
         downloads=[download for item in at["artifacts"].each() for download in reader.download(item)],
     )
-    container.working_directory = reading.SANDBOX if not container.image.value or bool(container.downloads) else ""
     command, overrides = at["exec"]["command"], at["exec"]["overrideEntrypoint"].flag()
     at["exec"]["overrideEntrypoint"].mapped("whether the entrypoint of the image is kept")
     if command["shell"]:
@@ -88,13 +105,31 @@ def _container(reader: DefinitionReader, at: Cursor, on_host_network: bool, take
         container.entrypoint = reader.argv(command["argv"])
     elif command["argv"]:
         container.arguments = reader.argv(command["argv"])
-    ports = []
     for item in at["endpoints"].each():
         inner, on_host = item["containerPort"].integer(0, 65_535), item["hostPort"].integer(0, 65_535)
-        ports.append(reader.port(item, on_host if on_host_network else inner or on_host, on_host, 0))
-    container.ports = reading.numbered(ports, taken)
-    container.health = _health(reader, at["healthCheck"], container) if at["healthCheck"] else []
+        port = reader.port(item, on_host if on_host_network else inner or on_host, on_host, 0)
+        is_published = on_host_network or bool(item["hostPort"])
+        container.ports.append(replace(port, of_host=on_host_network, is_published=is_published))
     return container
+
+
+def _settle_ports(reader: DefinitionReader, containers: list[Executable], network: Sourced[bool]) -> None:
+    """Give the endpoints their numbers, and then read the health checks, which need them."""
+    places, named = reader.root["containers"].each(), variables_in(reader.root)
+    checked = {at["healthCheck"][kind]["endpoint"].text() for at in places for kind in ("http", "tcp")} - {""}
+    ports = [port for container in containers for port in container.ports]
+    followed = {index for index, port in enumerate(ports) if port.name in checked or named.intersection(_names(port))}
+    ports = reader.finder.settle(ports, followed, (), network, None)
+    if network.value and not all(container.ports and container.entrypoint for container in containers):
+        reader.finder.report_undeclared(network.at)
+    for at, container in zip(places, containers, strict=True):
+        count = len(ports) if container is containers[-1] else len(container.ports)
+        container.ports, ports = ports[:count], ports[count:]
+        container.health = _health(reader, at["healthCheck"], container) if at["healthCheck"] else []
+
+
+def _names(port: AppPort) -> list[str]:
+    return [f"{prefix}_{reading.variable_name(port.name)}" for prefix in ("ENDPOINT", "EP_HOST", "EP_CONTAINER")]
 
 
 def _health(reader: DefinitionReader, at: Cursor, container: Executable) -> list[HealthProbe]:
@@ -116,7 +151,7 @@ def _volume(reader: DefinitionReader, at: Cursor) -> MountedVolume:
     name = at["name"].text()
     at.mapped("a volume, where a container mounts it")
     if at["persistent"]:
-        reading.disk_choice(at["persistent"])
+        unmatched.disk_choice(at["persistent"])
         return MountedVolume("persistent", name, "", False, at, math.ceil(at["persistent"]["size"].number()))
     if at["secret"]:
         return MountedVolume("secret", reader.stored_secret(at["secret"], name).key, "", True, at)
@@ -136,10 +171,11 @@ def _mount(at: Cursor, volumes: dict[str, MountedVolume]) -> list[MountedVolume]
 def _add_endpoints(containers: list[Executable]) -> None:
     """Give every container the variables of all endpoints."""
     variables = {
-        f"{prefix}_{reading.variable_name(port.name)}": EnvVariable(str(port.number))
+        name: EnvVariable(str(port.number))
         for container in containers
         for port in container.ports
-        for prefix in ("ENDPOINT", "EP_HOST", "EP_CONTAINER")
+        if port.is_declared
+        for name in _names(port)
     }
     for container in containers:
         container.environment = variables | container.environment
@@ -149,10 +185,11 @@ def _rest(pod: Cursor) -> None:
     """Account for the fields that the model has no place for."""
     scheduling, backoff = pod["scheduling"], pod["scheduling"]["backoff"]
     delays = {"seconds": backoff["backoff"], "factor": backoff["backoffFactor"], "most": backoff["maxLaunchDelay"]}
-    reading.scheduling(scheduling, scheduling["placement"]["acceptedResourceRoles"], delays)
-    reading.state(pod, "version")
-    reading.role(pod["role"])
+    is_resident = any(volume["persistent"] for volume in pod["volumes"].each())
+    unmatched.scheduling(scheduling, scheduling["placement"]["acceptedResourceRoles"], delays, is_resident=is_resident)
+    unmatched.state(pod, "version")
+    unmatched.role(pod["role"])
     pod["executorResources"].whole().mapped("there is no executor to reserve them for")
-    without_equivalent(pod["scaling"]["maxInstances"], "there is no upper limit", "use a quota", need=Need.NOTHING)
+    without_equivalent(pod["scaling"]["maxInstances"], "there is no upper limit", "use a quota", cause=DETAIL)
     without_equivalent(pod["linuxInfo"], "seccomp and IPC settings of Mesos", "set them in the target")
     without_equivalent(pod["legacySharedCgroups"], "each container has its own limits", "check the limits", False)

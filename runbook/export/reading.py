@@ -9,13 +9,22 @@ from __future__ import annotations
 import itertools
 import posixpath
 import re
-from collections.abc import Collection, Sequence
-from dataclasses import dataclass, field, replace
-from typing import Any, Literal
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Literal
 
 from runbook.export import literals
+from runbook.export.balancers import port_number
+from runbook.export.causes import (
+    ADDRESS,
+    CHECK,
+    NO_EQUIVALENT,
+    OLD_CLUSTER,
+)
 from runbook.export.decisions import IMAGE, AppDecisions
-from runbook.export.ledger import Cursor, Need
+from runbook.export.ledger import Cause, Cursor, Harm, Need
+from runbook.export.listening import PortFinder
+from runbook.export.mentions import TextRewriter
 from runbook.export.model import (
     SANDBOX,
     AppPort,
@@ -23,20 +32,21 @@ from runbook.export.model import (
     Executable,
     FetchedFile,
     HealthProbe,
+    ImageFacts,
     OfInstance,
     Pieces,
     PlacementRule,
     SecretKey,
     Sourced,
+    VirtualAddress,
 )
+from runbook.export.unmatched import network_policy
 
-FIRST_PORT = 8080
-"""Ports that Mesos chose at random get fixed numbers from this one on."""
-LOGIN_HINT = "decide `pull_secret` for Kubernetes; for Compose, run `docker login`"
+SECRET = Cause("secret", "A literal secret became a reference", Harm.NONE, Need.NOTHING)
+NOT_FETCHED = Cause("not-fetched", "A file is not fetched", Harm.OUTAGE)
+LOGIN = Cause("registry-login", "The image needs a login to its registry", Harm.OUTAGE)
 
-_OLD_NAME = re.compile(r"(?<![\w.-])(?:[\w-]+\.)+(?:mesos|thisdcos\.directory)(?![\w-]|\.\w)|/opt/mesosphere\b")
-_HOST = re.compile(r"[\w-]+(?:\.[\w-]+)*")
-_OF_MESOS = re.compile(r"\$\{?((?:MESOS|LIBPROCESS)_(?!SANDBOX\b|TASK_ID\b)\w+)")
+_VIP = re.compile(r"(?i:vip)(?:_?[0-9]+)?")
 _URI = re.compile(r"(?:https?|ftp)://[^\s/<>{}]+(/[^\s?#]*)?(?:[?#]\S*)?")
 _OPERATORS = ("UNIQUE", "CLUSTER", "GROUP_BY", "LIKE", "UNLIKE", "MAX_PER", "IS")
 _OTHER_PROTOCOLS = ("udp", "udp,tcp", "tcp,udp")
@@ -47,18 +57,23 @@ _DAY = 86_400
 class DefinitionReader:
     """Reads the parts of one definition, and collects its secrets.
 
-    `all_secrets`: the secret values of all apps. `old_hosts`: the names and addresses of the old cluster.
+    `all_secrets`: the secret values of all apps. `images`: what is known of images, by reference.
+    `has_login`: whether `pull_secret` is decided.
     """
 
     root: Cursor
     decided: AppDecisions
     all_secrets: Collection[str]
-    old_hosts: Collection[str]
+    finder: PortFinder
+    images: Mapping[str, ImageFacts]
+    has_login: bool
+    networks: dict[str, Cursor] = field(default_factory=dict)
     secrets: dict[str, SecretKey] = field(default_factory=dict)
     examined: set[str] = field(default_factory=set)
     """The fields that were searched for secrets, if the decisions name any."""
 
     def __post_init__(self) -> None:
+        self.rewriter = TextRewriter(self.decided.replace)
         self._own = {value for value in literals.named_secrets(self.root.value) if len(value) >= 6}
         self._sources = {name: item["source"].text() for name, item in self.root["secrets"].pairs()}
         self.root["secrets"].mapped("the list of secrets to create, as far as the app uses them")
@@ -71,9 +86,13 @@ class DefinitionReader:
         pieces: list[str | SecretKey] = []
         for number, (start, end) in enumerate(self._secrets_in(at, text, earlier=earlier), 1):
             what = "the value of" if (start, end) == (0, len(text)) else f"characters {start + 1} to {end} of"
-            pieces += [text[done:start], self._literal(at, f"SECRET_{at.name}_{number}".upper(), f"{what} {at.name}")]
+            self.rewriter.secret(at, text[start:end])
+            pieces += [
+                self.rewriter.public(at, text[done:start]),
+                self._literal(at, f"SECRET_{at.name}_{number}".upper(), f"{what} {at.name}"),
+            ]
             done = end
-        return (*pieces, text[done:])
+        return (*pieces, self.rewriter.public(at, text[done:]))
 
     def shell(self, at: Cursor) -> Sourced[list[Pieces]]:
         """Read a command for the shell."""
@@ -88,7 +107,9 @@ class DefinitionReader:
     def is_public(self, at: Cursor, text: str, name: str = "") -> bool:
         """Whether a text may be written. One with a secret is refused: its place cannot refer to a secret."""
         if found := self._secrets_in(at, text, name):
-            at.refused("contains a secret, which cannot be referenced here", f"set it by hand; {_plain(at)}")
+            at.refused(
+                "contains a secret, which cannot be referenced here", f"set it by hand; {_plain(at)}", NO_EQUIVALENT
+            )
         return not found
 
     def stored_secret(self, at: Cursor, key: str) -> SecretKey:
@@ -99,7 +120,6 @@ class DefinitionReader:
     def _secrets_in(
         self, at: Cursor, text: str, name: str = "", earlier: Sequence[str] | None = None
     ) -> list[literals.Span]:
-        self._report_old_names(at, text)
         if self.decided.plain or self.decided.secret:
             self.examined.add(at.name)
             if at.name in (*self.decided.plain, *self.decided.secret):
@@ -109,7 +129,7 @@ class DefinitionReader:
         return literals.spans(text, self._own, self.all_secrets, earlier)
 
     def _literal(self, at: Cursor, key: str, content: str) -> SecretKey:
-        at.approximated("a literal secret, replaced by a reference", f"create the secret; {_plain(at)}")
+        at.approximated("a literal secret, replaced by a reference", f"create the secret; {_plain(at)}", SECRET)
         return self._key(key, content)
 
     def _key(self, name: str, content: str) -> SecretKey:
@@ -117,15 +137,6 @@ class DefinitionReader:
         names = itertools.chain([name], (f"{name}_{number}" for number in itertools.count(2)))
         key = next(key for key in names if key.upper() not in self.secrets)
         return self.secrets.setdefault(key.upper(), SecretKey(key, content))
-
-    def _report_old_names(self, at: Cursor, text: str) -> None:
-        names = {*_OLD_NAME.findall(text), *(word for word in _HOST.findall(text) if word in self.old_hosts)}
-        names |= {f"${name}" for name in _OF_MESOS.findall(text)}
-        if "zk://" in text and "/mesos" in text:
-            names.add("the ZooKeeper of Mesos")
-        if names:
-            reason = f"refers to the old cluster: {', '.join(sorted(names - self._own))}"
-            at.approximated(reason, "replace it by its successor before the old cluster is switched off", Need.REVIEW)
 
     # parts
 
@@ -142,24 +153,40 @@ class DefinitionReader:
     def variable(self, name: str, text: str, at: Cursor) -> EnvVariable:
         """Return a variable. If its value contains a secret, all of the value becomes one."""
         if self._secrets_in(at, text, name):
+            self.rewriter.secret(at, text)
             return EnvVariable(self._literal(at, name, f"the value of {at.name}"), at)
-        return EnvVariable(text, at)
+        return EnvVariable(self.rewriter.public(at, text), at)
 
     def labels(self, at: Cursor) -> dict[str, Sourced[str]]:
         """Read labels, except those with secrets."""
         labels = {name: Sourced(item.word(), item) for name, item in at.pairs()}
         if (framework := labels.get("DCOS_PACKAGE_FRAMEWORK_NAME")) is not None:
-            framework.at.approximated("the app is a Mesos framework", "replace it: it needs Mesos", Need.REVIEW)
-        return {name: label for name, label in labels.items() if self.is_public(label.at, label.value, name)}
+            framework.at.approximated("the app is a Mesos framework", "replace it: it needs Mesos", OLD_CLUSTER)
+        return {
+            name: Sourced(self.rewriter.public(label.at, label.value), label.at)
+            for name, label in labels.items()
+            if self.is_public(label.at, label.value, name)
+        }
 
     def port(self, at: Cursor, number: int, on_host: int, service: int) -> AppPort:
         """Read the protocol, name and labels of a port."""
         protocol = at["protocol"]
-        words = protocol.each() if isinstance(protocol.value, list) else [protocol]
-        named = {name for word in words for name in word.choice("tcp", *_OTHER_PROTOCOLS).split(",")}
+        if isinstance(protocol.value, list):  # a pod may name any protocol, such as http
+            named = {"udp" if word.text().lower() == "udp" else "tcp" for word in protocol.each()}
+        else:
+            named = set(protocol.choice("tcp", *_OTHER_PROTOCOLS).split(","))
         at["networkNames"].whole().mapped("the one network of the target")
-        labels = self.labels(at["labels"])
-        return AppPort(number, tuple(sorted(named or {"tcp"})), at["name"].text(), on_host, service, labels, at)
+        virtual = tuple(address for name, label in at["labels"].pairs() for address in _virtual(name, label))
+        protocols = tuple(sorted(named or {"tcp"}))
+        return AppPort(number, protocols, at["name"].text(), on_host, service, virtual, at, is_assigned=not number)
+
+    def login(self, at: Cursor) -> None:
+        """Account for the login to a registry."""
+        if at and self.has_login:
+            at.whole().mapped("replaced by `pull_secret`")
+        elif at:
+            hint = "decide `pull_secret` for Kubernetes; for Compose, run `docker login`"
+            at.whole().refused("the login to a registry", hint, LOGIN)
 
     def probe(
         self, at: Cursor, kind: Literal["http", "https", "tcp", "command"], port: int, path: Cursor, command: Pieces
@@ -169,12 +196,13 @@ class DefinitionReader:
         grace, delay = at["gracePeriodSeconds"].integer(300, 365 * _DAY), at["delaySeconds"].integer(0, _DAY)
         failures, url = at["maxConsecutiveFailures"].integer(3, 10_000), "/" + path.text().removeprefix("/")
         if kind != "command" and not port:
-            at.refused("the check names no port of the app", "correct the port of the check")
+            at.refused("the check names no port of the app", "correct the port of the check", CHECK)
         elif kind == "command" and not any(command):
-            at.refused("the check has no command", "correct the check")
+            at.refused("the check has no command", "correct the check", CHECK)
         elif not self.is_public(path, url):
-            at.refused("the path of the check contains a secret", "write the check by hand")
+            at.refused("the path of the check contains a secret", "write the check by hand", CHECK)
         else:
+            url = self.rewriter.public(path, url)
             return [HealthProbe(kind, port, url, command, interval or 1, timeout or 1, at, grace, failures, delay)]
         return []
 
@@ -184,22 +212,29 @@ class DefinitionReader:
         if isinstance(at.value, dict):
             where, file = at["uri"], at[destination].text() or at["outputFile"].text()
             extract, executable = at["extract"].flag(True), at["executable"].flag()
-            if at["cache"].flag():
-                at["cache"].approximated("the file is fetched at every start", "put large files into the image")
+            at["cache"].flag()
+            at["cache"].mapped("the file is fetched at every start")
         uri = where.text()
         match = _URI.fullmatch(uri)
         file = posixpath.normpath(file or posixpath.basename(match[1] or "" if match else "") or "index.html")
         if re.search(r"(?:docker\.tar\.gz|\.dockercfg)$", uri):
-            at.refused("the login to a registry", LOGIN_HINT)
+            self.login(at)
         elif not match:
-            at.refused("not a valid URL of HTTP or FTP", "serve the file over HTTP, or put it into the image")
+            at.refused(
+                "not a valid URL of HTTP or FTP", "serve the file over HTTP, or put it into the image", NOT_FETCHED
+            )
         elif file.startswith(("/", "..")):
-            at.refused("the destination is outside the sandbox", "name a relative path")
+            at.refused("the destination is outside the sandbox", "name a relative path", NOT_FETCHED)
         elif (secret := self._secrets_in(where, uri)) and literals.spans(file, self._own, self.all_secrets):
-            at.refused("the name of the file contains a secret", f"name it with {destination}; {_plain(where)}")
-        else:
-            source = self._literal(where, f"SECRET_{at.name}".upper(), f"the value of {where.name}") if secret else uri
+            at.refused(
+                "the name of the file contains a secret", f"name it with {destination}; {_plain(where)}", NOT_FETCHED
+            )
+        elif secret:
+            self.rewriter.secret(where, uri)
+            source = self._literal(where, f"SECRET_{at.name}".upper(), f"the value of {where.name}")
             return [FetchedFile(source, file, extract and not executable, executable, at)]
+        else:
+            return [FetchedFile(self.rewriter.public(where, uri), file, extract and not executable, executable, at)]
         return []
 
     def constraints(self, at: Cursor) -> list[PlacementRule]:
@@ -221,9 +256,29 @@ class DefinitionReader:
         modes = []
         for network in at.each():
             modes.append(network["mode"].choice("container", "container/bridge", "host"))
-            if network["name"].text() or network["labels"].whole():
-                network.approximated("all apps share one network", "restrict the traffic if this network did")
+            self.join(network["name"])
+            network_policy(network["labels"])
         return Sourced(not modes or "host" in modes, at)
+
+    def join(self, at: Cursor) -> None:
+        """Read the name of a network."""
+        if at.text():
+            self.networks[at.text()] = at
+
+
+def _virtual(name: str, at: Cursor) -> list[VirtualAddress]:
+    """Read a label of a port. DC/OS drops the slashes from the name of a virtual address."""
+    address, _, number = at.word().rpartition(":")
+    if not _VIP.fullmatch(name):
+        at.refused("a port has no labels", "check whether a program reads it from Mesos", NO_EQUIVALENT)
+    elif not port_number(number) or not re.fullmatch(r"[\w./-]+", address, re.ASCII):
+        at.refused("not NAME:PORT or ADDRESS:PORT", "correct the label", ADDRESS)
+    elif re.fullmatch("[0-9.]+", address):
+        return [VirtualAddress("", address, int(number), at)]
+    else:
+        host = f"{address.replace('/', '')}.marathon.l4lb.thisdcos.directory"
+        return [VirtualAddress(address, host, int(number), at)]
+    return []
 
 
 def _plain(at: Cursor) -> str:
@@ -239,55 +294,9 @@ def limits(at: Cursor) -> dict[str, Sourced[float | None]]:
     }
 
 
-def numbered(ports: Sequence[AppPort], taken: Collection[int] = ()) -> list[AppPort]:
-    """Give a number to each port that has none."""
-    used = {*taken, *(port.number for port in ports)}
-    free = (number for number in itertools.count(FIRST_PORT) if number not in used)
-    return [port if port.number else replace(port, number=next(free)) for port in ports]
-
-
 def in_sandbox(path: str) -> str:
     """Return the absolute path of a volume: a relative one is in the sandbox."""
     return posixpath.normpath(posixpath.join(SANDBOX, path))
-
-
-def state(at: Cursor, *names: str) -> None:
-    """Account for the fields that Marathon adds to its answers."""
-    for name in names:
-        if at[name]:
-            at[name].whole().mapped("state of the old cluster, no part of the definition")
-
-
-def without_equivalent(at: Cursor, reason: str, hint: str, *defaults: Any, need: Need = Need.REVIEW) -> None:
-    """Account for a field that no target has. It loses nothing if it has one of Marathon's `defaults`."""
-    if at and at.whole().value in defaults:
-        at.mapped("Marathon's default; that of the target applies")
-    elif at:
-        at.refused(reason, hint, need)
-
-
-def scheduling(at: Cursor, roles: Cursor, backoff: dict[str, Cursor]) -> None:
-    """Account for the settings of Marathon's scheduler. `backoff` has the fields `seconds`, `factor` and `most`."""
-    for name, defaults in {"seconds": (1,), "factor": (1.15,), "most": (300, 3600)}.items():
-        reason, hint = "the delay between restarts cannot be set", "expect the delays of the target"
-        without_equivalent(backoff[name], reason, hint, *defaults, need=Need.NOTHING)
-    without_equivalent(roles, "there are no roles of resources", "use labels and taints of nodes", ["*"])
-    reason, hint = "the target chooses which instance ends first", "check that the app does not rely on the order"
-    without_equivalent(at["killSelection"], reason, hint, "YOUNGEST_FIRST", need=Need.NOTHING)
-    usual = [{"inactiveAfterSeconds": wait, "expungeAfterSeconds": 2 * wait} for wait in (0, 300)]
-    reason, hint = "the target decides when a node is lost", "on Kubernetes, set tolerationSeconds if it matters"
-    without_equivalent(at["unreachableStrategy"], reason, hint, *usual, need=Need.NOTHING)
-
-
-def role(at: Cursor) -> None:
-    """Account for the Mesos role of an app or a pod."""
-    without_equivalent(at, "there are no roles", "use a namespace with a quota", "*", "slave_public")
-
-
-def disk_choice(persistent: Cursor) -> None:
-    """Account for the fields with which a persistent volume chooses its disk."""
-    for name in ("type", "maxSize", "profileName", "constraints"):
-        without_equivalent(persistent[name], "the disk cannot be chosen so", "use a storage class or driver", "root")
 
 
 def upgrade(at: Cursor, default: float = 1) -> Sourced[tuple[float, float]]:

@@ -12,9 +12,14 @@ from pathlib import Path
 from typing import Any, Literal
 
 from runbook.errors import COMMAND_LINE, ParameterError, Problem, RunbookError
+from runbook.export import survey
+from runbook.export.causes import (
+    NEEDS_MESOS,
+)
 from runbook.export.directory import LIST
-from runbook.export.ledger import Cursor, Ledger, Need, dotted
-from runbook.export.reading import state, without_equivalent
+from runbook.export.ledger import Cursor, Ledger, dotted
+from runbook.export.model import ImageFacts, TaskSockets
+from runbook.export.unmatched import state, without_equivalent
 from runbook.site import Site, json_source, yaml_source
 from runbook.site.app_files import paths_of, resolved
 from runbook.site.limits import LARGEST_JSON_FILE
@@ -51,6 +56,11 @@ class SourceContent:
     digests: dict[str, str] = field(default_factory=dict)
     notes: list[str] = field(default_factory=list)
     is_live: bool = False
+    images: dict[str, ImageFacts] = field(default_factory=dict)
+    """What the site shows of images, by reference."""
+    sockets: dict[str, list[TaskSockets]] = field(default_factory=dict)
+    """The ports of the running tasks, by the id of their app."""
+    site: Site | None = None
 
     @property
     def workloads(self) -> list[SourceItem]:
@@ -86,7 +96,7 @@ class SourceContent:
     def _add_workload(self, data: Any, file: ParameterFile, place: Location, group: str | None) -> None:
         root, origin = Ledger(data).root, file.problem(place, "", "")
         if not isinstance(data, dict) or "id" not in data:
-            root.whole().refused("no app, pod or group: it has no id", "leave it out", Need.REPAIR)
+            root.whole().refused("no app, pod or group: it has no id", "leave it out", NEEDS_MESOS)
             self.items.append(SourceItem("unusable", "", origin, root))
             return
         if isinstance(data.get("spec"), dict):  # the status of a pod
@@ -119,7 +129,7 @@ def _id(root: Cursor, group: str | None, *, is_group: bool = False) -> str | Non
         reason, hint = "not a valid id", APP_ID_HINT
     else:
         return f"/{key}"
-    root.whole().refused(reason, hint, Need.REPAIR)
+    root.whole().refused(reason, hint, NEEDS_MESOS)
     return None
 
 
@@ -210,13 +220,13 @@ def _of_backup(path: Path, identities: Sequence[Path]) -> SourceContent:
 
 
 def of_site(site: Site) -> SourceContent:
-    """Return what the Marathon of a site runs. Sends only GET and HEAD. Raises ParameterError and ServiceError."""
+    """Return what the Marathon of a site runs. Changes nothing. Raises ParameterError and ServiceError."""
     from runbook.services.marathon.client import Marathon
 
     if not site.having("marathon"):
         raise ParameterError([Problem(site.file, 0, "hosts", "no host has the role marathon", _EXAMPLE)])
     site.missing_secrets()  # resolves all secrets, so that they are recognised in the definitions
-    content = SourceContent(is_live=True)
+    content = SourceContent(is_live=True, site=site)
     with Marathon.of(site) as marathon:
         apps, pods, groups, tasks = marathon.apps(), marathon.pods(), marathon.group_dependencies(), marathon.tasks()
     of_app: dict[str, list[Any]] = {}
@@ -226,7 +236,13 @@ def of_site(site: Site) -> SourceContent:
     _add_cluster(content, Path(site.name), definitions, groups, {})
     content.old_hosts.update(name for host in site.hosts for name in (host.name, host.address))
     checked(content, site.file)
-    for subject, ask in {"the attributes of the slaves": _ask_mesos, "the digests of images": _ask_registry}.items():
+    questions = {
+        "the attributes of the slaves": _ask_mesos,
+        "the ports of the tasks": _ask_slaves,
+        "the digests of images": _ask_registry,
+        "the settings of images": _ask_image_settings,
+    }
+    for subject, ask in questions.items():
         try:
             ask(site, content)
         except RunbookError as error:
@@ -271,6 +287,52 @@ def _ask_registry(site: Site, content: SourceContent) -> None:
                     content.digests[image] = found
                 else:
                     content.notes.append(f"the registry does not have {image}")
+
+
+def _ask_image_settings(site: Site, content: SourceContent) -> None:
+    """The registry overrules the slaves: it has the image that the target will pull."""
+    from runbook.services.registry.client import Registry
+
+    prefix = f"{site.registry_address}/"
+    images = {image for item in content.workloads for image in _images(item.root.value) if image.startswith(prefix)}
+    digests = {image: image.partition("@")[2] for image in images if "@" in image} | content.digests
+    if not digests:
+        return
+    with Registry.of(site) as registry:
+
+        def ask(image: str) -> str:
+            repository = re.split("[:@]", image.removeprefix(prefix))[0]
+            try:
+                config = registry.image_config(repository, registry.cached_manifest(repository, digests[image]))
+            except RunbookError as error:
+                return f"the settings of {image} are unknown: {error.message}"
+            content.images[image] = ImageFacts.of(config.settings)
+            return ""
+
+        content.notes += filter(None, registry.map(ask, sorted(digests)))
+
+
+def _ask_slaves(site: Site, content: SourceContent) -> None:
+    from runbook.remote.hosts import Hosts
+
+    running = [(item, task) for item in content.workloads for task in _current_tasks(item.root.value)]
+    if not running:
+        return
+    with Hosts.of(site, "mesos_slave") as hosts:
+        result = survey.ask(hosts)
+    content.notes += result.failures
+    for item, task in running:
+        if task["id"] in result.sockets:
+            content.sockets.setdefault(item.id, []).append(result.of_task(task["id"], task.get("ports") or ()))
+        if task["id"] in result.images:
+            content.images |= dict.fromkeys(_images(item.root.value), result.images[task["id"]])
+
+
+def _current_tasks(app: dict[str, Any]) -> list[dict[str, Any]]:
+    """Return the started tasks that run this definition, and not an earlier one."""
+    changed = (app.get("versionInfo") or {}).get("lastConfigChangeAt", "")
+    started = [task for task in app.get("tasks", ()) if task.get("id") and task.get("startedAt")]
+    return [task for task in started if task.get("version", "") >= changed]
 
 
 def _images(definition: dict[str, Any]) -> list[str]:

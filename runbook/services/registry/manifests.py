@@ -158,6 +158,8 @@ class ImageConfig:
     os: str | None = None
     commands: tuple[str, ...] = ()
     history: tuple[BuildStep, ...] = field(default=(), kw_only=True, compare=False)
+    settings: _Json = field(default_factory=dict, kw_only=True, compare=False)
+    """WorkingDir, User, ExposedPorts and Volumes, as far as the image has them."""
 
     @classmethod
     def parse(cls, raw: bytes) -> ImageConfig:
@@ -186,7 +188,12 @@ class ImageConfig:
     def _of(cls, content: _Json, history: tuple[BuildStep, ...]) -> ImageConfig:
         commands = tuple(step.created_by for step in history if not step.empty)
         created = _time(content.get("created"))
-        return cls(created, content.get("architecture"), content.get("os"), commands, history=history)
+        config = content["config"] if isinstance(content.get("config"), dict) else {}
+        kinds = {"WorkingDir": str, "User": str, "ExposedPorts": dict, "Volumes": dict}
+        settings = {name: config[name] for name, kind in kinds.items() if isinstance(config.get(name), kind)}
+        return cls(
+            created, content.get("architecture"), content.get("os"), commands, history=history, settings=settings
+        )
 
 
 def manifest_tree(manifest: Manifest, read: Callable[[str, str], Manifest]) -> list[Manifest]:

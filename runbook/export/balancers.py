@@ -1,0 +1,164 @@
+"""What marathon-lb and Traefik 1 did for an app, by its labels. A label that is not known may restrict access.
+
+Sources: marathon-lb's `marathon_lb.py` and `config.py`; Traefik 1.7, `docs/configuration/backends/marathon.md`.
+"""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass, field
+
+from runbook.export.ledger import Cursor
+from runbook.export.model import AppPort, Deployable, Sourced
+
+_HOST = re.compile(r"(?=.{1,253}$)(?![0-9.]+$)(?:\*\.)?[a-z0-9]+(?:(?:\.|-+)[a-z0-9]+)*")
+_PATH = re.compile(r"/|(?:/(?!\.\.?(?:/|$))[\w.~-]+)+/?", re.ASCII)
+_TRUE = ("true", "t", "yes", "y")
+_BOOKKEEPING = ("HAPROXY_DEPLOYMENT_", "HAPROXY_APP_ID")
+_FLAGS = ("STICKY", "REDIRECT_TO_HTTPS", "USE_HSTS")
+_DEFAULTS = {
+    "BALANCE": ("roundrobin",),
+    "BIND_ADDR": ("*", "0.0.0.0"),
+    "BACKEND_WEIGHT": ("0",),
+    "protocol": ("http",),
+    "backend.loadbalancer.method": ("wrr",),
+    "backend.loadbalancer.sticky": ("false",),
+    "backend.loadbalancer.stickiness": ("false",),
+    "frontend.passHostHeader": ("true",),
+    "frontend.entryPoints": ("http", "http,https", "https,http"),
+}
+_TUNING = re.compile(
+    r"STICKY|BALANCE|MODE|USE_HSTS|BACKEND_(?:WEIGHT|STICKY_OPTIONS|\w*HEALTHCHECK\w*)"
+    r"|protocol|weight|backend(?:\..*)?|frontend\.(?:priority|passHostHeader)"
+)
+"""Settings that have no bearing on who may send which request."""
+
+_Labels = dict[str, Sourced[str]]
+
+
+@dataclass
+class Frontend:
+    """One port as a load balancer offered it.
+
+    `at`: the label that offered it. `number`: its port on the balancer, if known. `routes`: hosts and paths.
+    `doubt`: why it may not have been public. `guards`: settings that may restrict access. `tuning`: other settings.
+    """
+
+    port: AppPort
+    at: Cursor
+    number: int = 0
+    routes: list[tuple[str, str]] = field(default_factory=list)
+    doubt: str = ""
+    guards: list[Cursor] = field(default_factory=list)
+    tuning: list[Cursor] = field(default_factory=list)
+
+
+@dataclass
+class Balancing:
+    """The `frontends` of an app, its `disabled` ports, and the labels with a route that is `unusable`."""
+
+    frontends: list[Frontend] = field(default_factory=list)
+    disabled: list[AppPort] = field(default_factory=list)
+    unusable: list[Cursor] = field(default_factory=list)
+
+    def number_of(self, port: AppPort) -> int:
+        """Return the service port, which a label may replace; 0 if it is unknown."""
+        return next((front.number for front in self.frontends if front.port is port and front.number), port.service)
+
+    def is_restricted(self, port: AppPort) -> bool:
+        """Whether the load balancer kept some or all clients from a port."""
+        return port in self.disabled or any(front.guards for front in self.frontends if front.port is port)
+
+
+def port_number(text: str) -> int:
+    """Return the number of a port, or 0 if the text is none."""
+    return int(text) if re.fullmatch("[0-9]{1,5}", text) and int(text) < 65_536 else 0
+
+
+def read(workload: Deployable) -> Balancing:
+    """Return what the labels of a workload ask for. Those without an effect appear nowhere in the result."""
+    labels = {**workload.labels, **{name: Sourced("(secret)", at) for name, at in workload.secret_labels.items()}}
+    result = Balancing()
+    ports = [port for port in workload.ports if port.is_declared]
+    for index, port in enumerate(ports):
+        _of_haproxy(port, _take(labels, f"HAPROXY_{index}_"), labels.get("HAPROXY_GROUP"), result)
+    _of_traefik(workload.ports, _take(labels, "traefik."), result)
+    for name, label in labels.items():
+        if name.startswith("HAPROXY_") and name != "HAPROXY_GROUP" and not name.startswith(_BOOKKEEPING):
+            result.unusable.append(label.at)
+    result.unusable += [front.at for front in result.frontends if front.port.is_idle]
+    result.frontends = [front for front in result.frontends if not front.port.is_idle]
+    return result
+
+
+def _take(labels: _Labels, prefix: str) -> _Labels:
+    return {name.removeprefix(prefix): labels.pop(name) for name in list(labels) if name.startswith(prefix)}
+
+
+def _of_haproxy(port: AppPort, labels: _Labels, app_group: Sourced[str] | None, result: Balancing) -> None:
+    enabled, group = labels.pop("ENABLED", None), labels.pop("GROUP", app_group)
+    hosts, path, number = labels.pop("VHOST", None), labels.pop("PATH", None), labels.pop("PORT", None)
+    if enabled and enabled.value.lower() not in _TRUE:
+        result.disabled.append(port)
+        return
+    offer = group or hosts or number or next(iter(labels.values()), None)
+    if offer is None:
+        return
+    front = Frontend(port, offer.at, (port_number(number.value) if number else 0) or port.service)
+    if number and not port_number(number.value):
+        result.unusable.append(number.at)
+    if hosts and hosts.value:  # without a host, the path has no effect
+        front.routes = _routes(hosts.value, path.value.split() if path else [])
+        if not front.routes:
+            result.unusable.append(hosts.at)
+    if group is None:
+        front.doubt = "without HAPROXY_GROUP, only a load balancer for all groups served the app"
+    elif "external" not in group.value.split(","):
+        front.doubt = "only the load balancers of this group served the app"
+    elif hosts and "*" in hosts.value:
+        front.doubt = "marathon-lb took the * of a virtual host literally"
+    if "MODE" in labels and (labels["MODE"].value == "http" or not hosts):
+        del labels["MODE"]
+    _add(front, labels, result)
+
+
+def _of_traefik(ports: list[AppPort], labels: _Labels, result: Balancing) -> None:
+    if not labels:
+        return
+    offer = labels.get("frontend.rule") or labels.get("enable") or next(iter(labels.values()))
+    enabled, rule = labels.pop("enable", None), labels.pop("frontend.rule", None)
+    if enabled and enabled.value.lower() not in ("true", "t", "1"):
+        return
+    number, index = labels.pop("port", None), labels.pop("portIndex", None)
+    if number:
+        chosen = [port for port in ports if number.value in (str(port.number), str(port.on_host))]
+    else:
+        chosen = [port for at, port in enumerate(ports) if str(at) == (index.value if index else "0")]
+    routes = _of_rule(rule.value) if rule else []  # without a rule, the host is in Traefik's own configuration
+    if chosen and routes:
+        _add(Frontend(chosen[0], offer.at, routes=routes), labels, result)
+    else:
+        result.unusable.append(offer.at)
+
+
+def _of_rule(rule: str) -> list[tuple[str, str]]:
+    """Return the routes of a rule; none if an Ingress cannot express all its conditions."""
+    match = re.fullmatch(r"\s*Host:([^;*]+)(?:;\s*PathPrefix:([^;]+))?", rule)
+    return _routes(match[1], (match[2] or "/").split(",")) if match else []
+
+
+def _routes(hosts: str, paths: list[str]) -> list[tuple[str, str]]:
+    routes = [(host.strip().lower(), path.strip()) for host in hosts.split(",") for path in paths or ["/"]]
+    return routes if all(_HOST.fullmatch(host) and _PATH.fullmatch(path) for host, path in routes) else []
+
+
+def _add(front: Frontend, settings: _Labels, result: Balancing) -> None:
+    for name, label in settings.items():
+        value = label.value.lower()
+        if value in _DEFAULTS.get(name, ()) or (name in _FLAGS and value not in _TRUE):
+            continue
+        if _TUNING.fullmatch(name):
+            front.tuning.append(label.at)
+        else:
+            front.guards.append(label.at)
+    result.frontends.append(front)

@@ -1,0 +1,95 @@
+"""The image of a container, and what its WORKDIR, USER and VOLUME mean after the export.
+
+Mesos' own containerizer starts a task in the image's WORKDIR, or without one in the sandbox, and ignores the image's
+USER. Source: Mesos' `src/slave/containerizer/mesos/isolators/docker/runtime.cpp`.
+"""
+
+from __future__ import annotations
+
+import re
+
+from runbook.export.causes import DATA, DETAIL, NO_EQUIVALENT, OLD_CLUSTER
+from runbook.export.decisions import IMAGE, AppDecisions, Decisions
+from runbook.export.ledger import Cause, Harm, Need
+from runbook.export.model import SANDBOX, Executable
+from runbook.export.sources import SourceContent
+
+NO_IMAGE = Cause("no-image", "The app has no usable image", Harm.OUTAGE, Need.DECISION)
+DIRECTORY = Cause("working-directory", "The app may start in another directory, and miss its files", Harm.DATA_LOSS)
+
+_CHANGES_DIRECTORY = re.compile(r"""\s*cd\s+["']?(?:/|\$\{?MESOS_SANDBOX\b)""")
+
+
+def apply_settings(container: Executable, decided: AppDecisions) -> None:
+    """Set the working directory, and remark on what the image changes or leaves unknown."""
+    container.working_directory = _working_directory(container, decided)
+    _report_user(container)
+    mounted = [f"{mount.path}/" for mount in container.mounts]
+    for path in container.facts.volumes if container.facts else ():
+        if f"{path.rstrip('/')}/" not in mounted:
+            reason = f"the image has the VOLUME {path}, which the app does not mount: its data ends with the task"
+            container.image.at.approximated(reason, "copy what you need before you stop the app", DATA)
+    if decided.image:
+        container.facts = None  # they are those of the old image
+
+
+def _working_directory(container: Executable, decided: AppDecisions) -> str:
+    if decided.working_directory:
+        for option in [option for option in container.options if option.value[0] in ("workdir", "w")]:
+            option.at.mapped("replaced by decision")
+            container.options.remove(option)
+        return decided.working_directory
+    if not container.image.value:
+        return SANDBOX
+    if container.by_docker:
+        return ""
+    if container.facts:
+        return "" if container.facts.working_directory else SANDBOX
+    uses_sandbox = container.downloads or any(mount.path.startswith(f"{SANDBOX}/") for mount in container.mounts)
+    command = str(container.entrypoint.value[-1][0]) if container.entrypoint and container.entrypoint.value else ""
+    if not _CHANGES_DIRECTORY.match(command):
+        now = "the sandbox" if uses_sandbox else "that WORKDIR, or else in /"
+        reason = (
+            f"Mesos started it in the image's WORKDIR, which is unknown, or else in the sandbox; it starts in {now}"
+        )
+        hint = f"decide `working_directory`: the WORKDIR of the image, or {SANDBOX} if it has none"
+        container.image.at.approximated(reason, hint, DIRECTORY)
+    return SANDBOX if uses_sandbox else ""
+
+
+def _report_user(container: Executable) -> None:
+    if container.by_docker or container.user.value or not container.image.value:
+        return
+    hint = "check that this user may write the app's files, or set `user` in the definition"
+    if container.facts is None:
+        container.image.at.approximated("if the image has a USER, it now applies; Mesos ignored it", hint, DETAIL)
+    elif container.facts.user not in ("", "root", "0"):
+        reason = f"the image's USER {container.facts.user} now applies; Mesos ignored it"
+        container.image.at.approximated(reason, hint, NO_EQUIVALENT)
+
+
+def reference(container: Executable, decided: AppDecisions, decisions: Decisions, content: SourceContent) -> str:
+    """Return the image in the target; an empty text if it must be decided."""
+    old, at = container.image.value, container.image.at
+    if decided.image:
+        at.mapped("replaced by decision")
+        return decided.image
+    if not old:
+        reason = "the app ran directly on a slave, without an image"
+        if decisions.base_image:
+            at.approximated(
+                f"{reason}; it gets the base image", "check that the image has all that the app calls", DETAIL
+            )
+        else:
+            at.refused(reason, "decide `base_image`, or the app's `image`", NO_IMAGE)
+        return decisions.base_image or ""
+    if not IMAGE.fullmatch(old):
+        at.refused("not a valid reference to an image", "decide the app's `image`", NO_IMAGE)
+        return ""
+    digest = content.digests.get(old)
+    moved = max((prefix for prefix in decisions.registries if old.startswith(f"{prefix}/")), key=len, default=None)
+    if moved is None and re.split("[:/]", old)[0] in content.old_hosts and "/" in old:
+        at.approximated("the image is in the registry of the old cluster", "decide `registries`", OLD_CLUSTER)
+    at.mapped("the image, by its digest" if digest else "the image, as it is named")
+    new = old if moved is None else decisions.registries[moved] + old.removeprefix(moved)
+    return f"{new}@{digest}" if digest else new

@@ -1,0 +1,121 @@
+"""Addresses in the texts of an app: apply the decision `replace`, and report those that would lead nowhere."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field
+
+from runbook.export.causes import OLD_CLUSTER
+from runbook.export.ledger import Cause, Cursor, Harm
+from runbook.export.model import AppText, Deployable, EnvVariable, OfInstance
+
+NODE_SERVICE = Cause("node-service", "$HOST or localhost no longer leads to the node", Harm.OUTAGE)
+NODE_VARIABLE = "NODE_ADDRESS"
+
+_START = r"(?:(?<![\w.-])|(?<=:-))"  # the second is for ${NAME:-default}
+_END = r"(?![\w-]|\.\w)"
+_ADDRESS = re.compile(r"(\w[\w-]*(?:\.[\w-]+)*)(:[0-9]+)?")
+_OLD_DOMAINS = (".mesos", ".thisdcos.directory")
+_OF_MESOS = re.compile(r"\$\{?((?:MESOS|LIBPROCESS)_(?!SANDBOX\b|TASK_ID\b)\w+)")
+_PORT = r"""["']?(?::| (?=[0-9]{2,5}\b))["']?(?P<port>[0-9]{1,5}\b|\$\{?\w+\}?)"""
+_OF_HOST = re.compile(rf"\$(?:HOST|\{{HOST\}}){_PORT}")
+_LOOPBACK = re.compile(rf"{_START}(?:localhost|127\.0\.0\.1|\[::1\]){_END}(?:{_PORT})?")
+_DOCKER_BRIDGE = re.compile(rf"{_START}172\.17\.(?:0|42)\.1{_END}")
+_NODE_HINT = (
+    f"in a command, `replace` the host by ${NODE_VARIABLE}, the address of the node; "
+    "elsewhere by the name of a service; or decide `host_network`"
+)
+
+
+@dataclass
+class TextRewriter:
+    """Applies the `replacements` of one app. Collects its `texts`, and the replacements that were `used`."""
+
+    replacements: Mapping[str, str]
+    texts: list[AppText] = field(default_factory=list)
+    used: set[str] = field(default_factory=set)
+
+    def public(self, at: Cursor, text: str) -> str:
+        """Return a text with whole names replaced. The longest name wins, and no result is replaced again."""
+        present = [old for old in self.replacements if old in text]
+        if present:
+            pattern = "|".join(map(_whole, sorted(present, key=len, reverse=True)))
+            self.used.update(re.findall(pattern, text))
+            text = re.sub(pattern, lambda match: self.replacements[match[0]], text)
+        self.texts.append(AppText(text, at))
+        return text
+
+    def secret(self, at: Cursor, text: str) -> None:
+        """Note a text that becomes a secret. The export does not write it, and so cannot replace anything in it."""
+        self.texts.append(AppText(text, at, is_secret=True))
+
+
+def _whole(name: str) -> str:
+    start = _START if re.match(r"\w", name) else ""
+    end = _END if re.search(r"\w\Z", name) else ""
+    return start + re.escape(name) + end
+
+
+def old_addresses(text: str, old_hosts: Collection[str]) -> list[tuple[str, str]]:
+    """Return the hosts of the old cluster in a text, each with `:PORT` or an empty text."""
+    pairs = _ADDRESS.findall(text)
+    return [(host, port) for host, port in pairs if host in old_hosts or host.lower().endswith(_OLD_DOMAINS)]
+
+
+def uses(text: str, variable: str) -> bool:
+    """Whether a text refers to a variable of the environment."""
+    return variable in re.findall(r"\$\{?(\w+)", text)
+
+
+def report_old_cluster(workload: Deployable, old_hosts: Collection[str]) -> None:
+    """Remark on each text that names a host, variable or directory of the old cluster."""
+    for text in workload.texts:
+        names = {host for host, _ in old_addresses(text.value, old_hosts)}
+        names |= {f"${name}" for name in _OF_MESOS.findall(text.value)}
+        if "/opt/mesosphere" in text.value:
+            names.add("/opt/mesosphere")
+        if "zk://" in text.value and "/mesos" in text.value:
+            names.add("the ZooKeeper of Mesos")
+        if names and text.is_secret:
+            reason = "the secret refers to the old cluster"
+            text.at.approximated(reason, "put the successor into the secret when you create it", OLD_CLUSTER)
+        elif names:
+            reason = f"refers to the old cluster: {', '.join(sorted(names))}"
+            text.at.approximated(reason, "`replace` it by its successor", OLD_CLUSTER)
+
+
+def provide_node_address(workload: Deployable) -> None:
+    """Set $NODE_ADDRESS if a text refers to it."""
+    for text in workload.texts:
+        if not uses(text.value, NODE_VARIABLE):
+            continue
+        for container in workload.containers:
+            container.environment.setdefault(NODE_VARIABLE, EnvVariable(OfInstance.NODE))
+        if not text.is_check and text.at.location[-1] not in ("cmd", "shell"):
+            reason = f"only a shell expands ${NODE_VARIABLE}"
+            text.at.approximated(reason, "check that the program passes this text to one", NODE_SERVICE)
+
+
+def report_node_services(workload: Deployable) -> None:
+    """Remark on each text that reached another program on the slave. For an app that gets a network of its own."""
+    own = {str(port.number) for port in workload.ports}
+    variables = {name: item.value for one in workload.containers for name, item in one.environment.items()}
+    for text in workload.texts:
+        if str(text.at.location[-1]).lower() == "no_proxy":
+            continue
+        is_fetched = not {"uris", "fetch", "artifacts"}.isdisjoint(text.at.location)  # by the slave, in any mode
+        matches = list(_OF_HOST.finditer(text.value)) if variables.get("HOST") is OfInstance.ADDRESS else []
+        if workload.on_host_network.value or is_fetched:
+            matches += _LOOPBACK.finditer(text.value)
+        foreign = set(_DOCKER_BRIDGE.findall(text.value))
+        for match in matches:
+            port = match["port"] or ""
+            # A port that the export chose may by chance have the number of another program's.
+            by_chance = any(other.is_assigned and str(other.number) == port for other in workload.ports)
+            is_own = variables.get(port.strip("${}"), port) in own and not by_chance
+            if is_fetched or not (is_own or (text.is_check and not port)):
+                foreign.add(match[0])
+        if foreign:
+            subject = "an address in the secret" if text.is_secret else ", ".join(sorted(foreign))
+            text.at.approximated(f"{subject} led to the slave, and does not lead to the node", _NODE_HINT, NODE_SERVICE)

@@ -1,0 +1,59 @@
+"""Fields that no target has. Marathon's defaults, which its answers spell out, make no remark."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from runbook.export.causes import (
+    DETAIL,
+    EXPOSURE,
+    NO_EQUIVALENT,
+)
+from runbook.export.ledger import Cause, Cursor
+
+
+def state(at: Cursor, *names: str) -> None:
+    """Account for the fields that Marathon adds to its answers."""
+    for name in names:
+        if at[name]:
+            at[name].whole().mapped("state of the old cluster, no part of the definition")
+
+
+def without_equivalent(at: Cursor, reason: str, hint: str, *defaults: Any, cause: Cause = NO_EQUIVALENT) -> None:
+    """Account for a field that no target has. It loses nothing if it has one of Marathon's `defaults`."""
+    if at and at.whole().value in defaults:
+        at.mapped("Marathon's default; that of the target applies")
+    elif at:
+        at.refused(reason, hint, cause)
+
+
+def scheduling(at: Cursor, roles: Cursor, backoff: dict[str, Cursor], *, is_resident: bool) -> None:
+    """Account for the settings of Marathon's scheduler. `backoff` has the fields `seconds`, `factor` and `most`."""
+    for name, defaults in {"seconds": (1,), "factor": (1.15,), "most": (300, 3600)}.items():
+        reason, hint = "the delay between restarts cannot be set", "expect the delays of the target"
+        without_equivalent(backoff[name], reason, hint, *defaults, cause=DETAIL)
+    anywhere = ["*"], ["*", "slave_public"], ["slave_public", "*"]
+    without_equivalent(roles, "there are no roles of resources", "use labels and taints of nodes", *anywhere)
+    reason, hint = "the target chooses which instance ends first", "check that the app does not rely on the order"
+    without_equivalent(at["killSelection"], reason, hint, "YOUNGEST_FIRST", "YoungestFirst", cause=DETAIL)
+    usual = [{"inactiveAfterSeconds": wait, "expungeAfterSeconds": 2 * wait} for wait in (0, 300)]
+    reason, hint = "the target decides when a node is lost", "on Kubernetes, set tolerationSeconds if it matters"
+    without_equivalent(
+        at["unreachableStrategy"], reason, hint, "disabled" if is_resident else None, *usual, cause=DETAIL
+    )
+
+
+def role(at: Cursor) -> None:
+    """Account for the Mesos role of an app or a pod."""
+    without_equivalent(at, "there are no roles", "use a namespace with a quota", "*", "slave_public")
+
+
+def disk_choice(persistent: Cursor) -> None:
+    """Account for the fields with which a persistent volume chooses its disk."""
+    for name in ("type", "maxSize", "profileName", "constraints"):
+        without_equivalent(persistent[name], "the disk cannot be chosen so", "use a storage class or driver", "root")
+
+
+def network_policy(at: Cursor) -> None:
+    """Account for the groups or labels by which the plugin of a network may have restricted traffic."""
+    without_equivalent(at, "all apps share one network", "restrict the traffic if this setting did", cause=EXPOSURE)
