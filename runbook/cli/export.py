@@ -96,7 +96,8 @@ def compare(
 ) -> None:
     """Probe old and new side by side, with the health checks of each app and with given paths.
 
-    Exit status 3 means that a probe differs, or fails on both sides. Certificates are not verified.
+    Exit status 3 means that a probe differs or fails on both sides, or that none of an app's health checks could be
+    run and no --path is given. Certificates are not verified.
     """
     from rich.table import Table
     from rich.text import Text
@@ -111,7 +112,10 @@ def compare(
         table.add_row(*map(Text, (pair.app, pair.probe, pair.old, pair.new, pair.outcome)))
     print_table(table)
     same, left_out = (sum(pair.outcome == outcome for pair in pairs) for outcome in ("same", "not evaluated"))
-    apps = f"{len({pair.app for pair in pairs})} of {len(content.workloads)} apps compared"
+    uncompared = probes.uncompared(pairs)
+    apps = f"{len({pair.app for pair in pairs}) - len(uncompared)} of {len(content.workloads)} apps compared"
     echo(f"{apps}: {same} of {len(pairs)} probes the same, {left_out} not evaluated")
-    if same + left_out < len(pairs):
+    for app in uncompared:
+        echo(f"{app} was not compared: none of its health checks could be run; add --path, or run them yourself")
+    if uncompared or same + left_out < len(pairs):
         raise click.exceptions.Exit(3)

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import ipaddress
 import re
 import warnings
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Literal
 
 from urllib3.exceptions import InsecureRequestWarning
@@ -18,6 +19,8 @@ from runbook.export.plan import read_workload
 from runbook.export.sources import SourceContent, SourceItem
 from runbook.remote.routes import open_connection
 from runbook.services.common.http import Endpoint, Timeouts
+from runbook.services.mesos.host_names import host_names
+from runbook.site import Site
 from runbook.site.errors import did_you_mean
 
 _ASSIGNMENT = re.compile(r"([^:=]+)(?::([0-9]{1,3}))?=(?:(https?)://)?([\w.-]+|\[[0-9a-fA-F:]+\]):([0-9]{1,5})/?")
@@ -49,13 +52,14 @@ class ProbeAnswer:
 
 @dataclass(frozen=True)
 class ProbePair:
-    """One probe of both sides."""
+    """One probe of both sides. `is_fallback`: a mere connection to a port that no check and no path asks."""
 
     app: str
     probe: str
     old: str
     new: str
     outcome: Literal["same", "differs", "both fail", "not evaluated"]
+    is_fallback: bool = False
 
 
 def compare(
@@ -67,6 +71,8 @@ def compare(
     is a site. A health check must succeed on both sides; a path must give the same status, and with `bodies` the same
     body. Raises ParameterError before any probe.
     """
+    if not new:
+        raise _wrong("--new", "no app is named", "write /web=192.0.2.1:80")
     items = {item.id: item for item in content.workloads}
     news, olds = _addresses("--new", new, items), _addresses("--old", old, items)
     workloads = {id: read_workload(items[id], Decisions(), content, ()) for id, _ in news}
@@ -79,7 +85,7 @@ def compare(
         if index >= max(1, len(workloads[id].ports)):
             raise _wrong("--new", f"{id} has no port {index}", "count its ports from 0")
         if (id, index) not in olds:
-            olds[id, index] = _of_task(items[id], index, content.is_live)
+            olds[id, index] = _of_task(items[id], index, content)
         if (olds[id, index].host.lower(), olds[id, index].port) == (news[id, index].host.lower(), news[id, index].port):
             raise _wrong("--new", f"port {index} of {id} has the same address on both sides", "name the new side")
     for id, workload in workloads.items():
@@ -94,6 +100,12 @@ def compare(
 
     with warnings.catch_warnings(action="ignore", category=InsecureRequestWarning):
         return [pair for pairs in run_concurrently(probe, sorted(workloads)) for pair in pairs]
+
+
+def uncompared(pairs: Sequence[ProbePair]) -> list[str]:
+    """Return the apps that have health checks, but for which neither a check nor a path was evaluated."""
+    evaluated = {pair.app for pair in pairs if pair.outcome != "not evaluated" and not pair.is_fallback}
+    return sorted({pair.app for pair in pairs if pair.outcome == "not evaluated"} - evaluated)
 
 
 def _wrong(option: str, message: str, hint: str) -> ParameterError:
@@ -113,12 +125,23 @@ def _addresses(option: str, texts: Sequence[str], items: dict[str, SourceItem]) 
     return addresses
 
 
-def _of_task(item: SourceItem, index: int, is_live: bool) -> PortAddress:
+def _of_task(item: SourceItem, index: int, content: SourceContent) -> PortAddress:
     """Return the address of a running task. Those in a saved answer may belong to another program by now."""
-    for task in item.root.value.get("tasks", ()) if is_live else ():
+    for task in item.root.value.get("tasks", ()) if content.is_live else ():
         if task.get("startedAt") and task.get("state", "TASK_RUNNING") == "TASK_RUNNING" and task["ports"][index:]:
-            return PortAddress(task["host"], task["ports"][index])
+            return PortAddress(_address_of(task["host"], content.site), task["ports"][index])
     raise _wrong("--old", f"no running task of {item.id} is known", f"name one: --old {item.id}:{index}=HOST:PORT")
+
+
+def _address_of(slave: str, site: Site | None) -> str:
+    """Return the address of a slave in the parameters: its own name may mean nothing here, or another host."""
+    if site is not None and (name := host_names(site).get(slave)):
+        return next(host.address for host in site.hosts if host.name == name)
+    try:
+        return str(ipaddress.IPv4Address(slave))
+    except ValueError:
+        message = f"the task runs on {slave}, which matches no host of the parameters"
+        raise _wrong("--old", message, "name its address: --old APP=HOST:PORT") from None
 
 
 def _checks(workload: Deployable) -> list[HealthProbe]:
@@ -161,7 +184,7 @@ def _probes(
             yield _of_health(id, name, *both(index, check.kind, check.path, check.timeout))
     for index in sorted(sides):
         if index not in checked and not paths:
-            yield _of_health(id, f"port {index}: tcp", *both(index, "tcp", ""))
+            yield replace(_of_health(id, f"port {index}: tcp", *both(index, "tcp", "")), is_fallback=True)
         for path in paths:
             old, new = both(index, "http", path)
             outcome: Literal["same", "differs", "both fail"] = "same"

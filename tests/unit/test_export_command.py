@@ -228,7 +228,7 @@ def test_compare(cluster: Loopback, status: int, options: str, expected: int, su
     [
         ({"portIndex": 0}, True, 2, "the same address on both sides"),
         ({"portIndex": 1}, False, 2, "add --new /web:1=HOST:PORT"),
-        ({"portIndex": 2}, False, 0, "1 of 2 probes the same, 1 not evaluated"),
+        ({"portIndex": 2}, False, 3, "1 of 2 probes the same, 1 not evaluated"),
     ],
 )
 def test_compare_passes_over_no_check_and_no_side(
