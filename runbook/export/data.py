@@ -1,0 +1,123 @@
+"""The volumes whose data the operator moves, and the scripts that fill and check them. Both targets use them.
+
+The scripts run as root in a container of `fetch_image`, which has each volume at `DataVolume.mounted_at`.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from runbook.errors import ParameterError, Problem
+from runbook.export.causes import DATA
+from runbook.export.decisions import FILE
+from runbook.export.model import SANDBOX, MountedVolume
+from runbook.export.plan import DataMove, PlannedApp, dns_label, has_data, unused
+
+FILL = """\
+set -eu
+cd "$1"
+if ls -A | grep -qvxF -e lost+found -e .incomplete-copy; then
+  echo "$1 is not empty; nothing was changed" >&2
+  exit 1
+fi
+mkdir -p .incomplete-copy
+cd .incomplete-copy
+rm -rf files
+mkdir files
+tar -xzpf - --numeric-owner -C files
+if [ -d ../lost+found ] && [ -d files/lost+found ]; then
+  rmdir ../lost+found
+fi
+chown "$(stat -c %u:%g files)" ..
+chmod "0$(stat -c %04a files)" ..
+find files -mindepth 1 -maxdepth 1 -exec sh -c 'mv "$@" ..' sh {} +
+cd ..
+rmdir .incomplete-copy/files .incomplete-copy
+echo "$1 is filled: $(find . -type f | wc -l) files"
+"""
+"""Unpacks standard input into the empty directory `$1`. `.incomplete-copy` exists until all files are in place."""
+
+_CHECK = """\
+check() {
+  if [ -d "$1" ] && ! ls -A "$1" | grep -qvxF lost+found; then
+    echo "$2 is empty: move its data, or decide may_be_empty" >&2
+    exit 1
+  elif [ -e "$1/.incomplete-copy" ]; then
+    echo "$2 has an incomplete copy: fill it again" >&2
+    exit 1
+  fi
+}
+"""
+
+
+@dataclass
+class DataVolume:
+    """A volume with data. `container` is the index of the container that has the first of its `mounts`."""
+
+    name: str
+    container: int
+    mounts: list[MountedVolume] = field(default_factory=list)
+    may_be_empty: bool = False
+
+    @property
+    def path(self) -> str:
+        """Its path in that container."""
+        return self.mounts[0].path
+
+    @property
+    def is_on_host(self) -> bool:
+        """Whether it is a path on the host."""
+        return self.mounts[0].kind == "host"
+
+    @property
+    def mounted_at(self) -> str:
+        """Its path in the containers that fill and check it."""
+        return f"/data/{self.name}"
+
+
+def data_volumes(app: PlannedApp) -> list[DataVolume]:
+    """Return the volumes of an app that may hold data. Raises ParameterError if `may_be_empty` names another path."""
+    volumes: dict[tuple[str, str], DataVolume] = {}
+    names: set[str] = set()
+    for index, container in enumerate(app.workload.containers):
+        paths = {SANDBOX}  # the writers refuse a second volume at the same path
+        for mount in container.mounts:
+            if mount.path not in paths and (has_data(mount) or mount.kind in ("persistent", "external")):
+                key = mount.kind, mount.source
+                if key not in volumes:
+                    volumes[key] = DataVolume(unused(dns_label(mount.source), names), index)
+                volumes[key].mounts.append(mount)
+                volumes[key].may_be_empty |= mount.path in app.decided.may_be_empty
+            paths.add(mount.path)
+    known = sorted({mount.path for volume in volumes.values() for mount in volume.mounts})
+    for path in app.decided.may_be_empty:
+        if path not in known:
+            place = f"apps.{app.item.id}.may_be_empty"
+            hint = f"name one of {', '.join(known)}" if known else "remove it"
+            raise ParameterError([Problem(Path(FILE), 0, place, f"the app has no volume with data at {path}", hint)])
+    return list(volumes.values())
+
+
+def check_script(volumes: Iterable[DataVolume]) -> str:
+    """Return the script that fails if a volume is an empty directory, or if `FILL` has not completed in it."""
+    return _CHECK + "".join(f"check {volume.mounted_at} {shlex.quote(volume.path)}\n" for volume in volumes)
+
+
+def note_move(app: PlannedApp, volume: DataVolume, destination: str, commands: Sequence[str]) -> None:
+    """Note in the report where the data of a volume is, and the `commands` that bring it to `destination`."""
+    kind, path, hosts = volume.mounts[0].kind, volume.mounts[0].source, tuple(app.data_hosts)
+    if kind == "persistent":
+        pattern = f"{app.item.id[1:].replace('/', '_')}#{path}#*"
+        path = f"volumes/roles/*/{pattern} in the work directory of the slave"
+    elif kind == "external":
+        hosts, path = ("external storage",), f"the volume {path}"
+    app.moves.append(DataMove(hosts, path, destination, tuple(commands) if app.is_written else ()))
+    reason = f"the data is not moved: {path} on {', '.join(hosts) or 'the hosts that ran the app'}"
+    hint = f"stop the app, and copy it to {destination}"
+    if not volume.may_be_empty:
+        reason += "; the app does not start without it"
+        hint += f"; or decide `may_be_empty: [{volume.path}]`"
+    volume.mounts[0].at.approximated(reason, hint, DATA)
