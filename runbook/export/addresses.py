@@ -15,7 +15,9 @@ from runbook.export.model import AppPort, VirtualAddress
 from runbook.export.plan import AddressChange, ExportPlan, PlannedApp
 
 _BALANCER = "LOAD-BALANCER"
-_OTHER_DOMAINS = re.compile(r"\.marathon\.(?:slave\.mesos|(?:agentip|autoip|containerip)\.dcos\.thisdcos\.directory)$")
+_TASK_DOMAINS = re.compile(
+    r"\.marathon\.(?:mesos|slave\.mesos|(?:agentip|autoip|containerip)\.dcos\.thisdcos\.directory)$"
+)
 
 
 def note(app: PlannedApp, kind: str, old: str, new: str) -> None:
@@ -99,7 +101,8 @@ def _canonical(host: str, port: str) -> str:
     """Return an address as the table has it, in lower case."""
     if host.startswith("marathon-lb") and port:
         return _BALANCER.lower() + port
-    return _OTHER_DOMAINS.sub(".marathon.mesos", host.lower()) + port
+    task, is_task = _TASK_DOMAINS.subn("", host.lower())
+    return f"{task.replace('.', '-')}.marathon.mesos{port}" if is_task else task + port
 
 
 def _dns_name(app: PlannedApp) -> str:

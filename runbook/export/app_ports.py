@@ -45,7 +45,7 @@ def read(reader: DefinitionReader, on_host: Sourced[bool], container: Executable
     named -= {name for name, _ in app["env"].pairs()}  # the app's own values replace Marathon's
     followed = {index for index, port in enumerate(ports) if named & {"PORTS", *_names(index, port)}}
     checked = set()
-    for check in app["healthChecks"].each():
+    for check in reading.with_defaults(app["healthChecks"]):
         if check["port"].integer(0, _PORT):
             checked.add(check["port"].integer(0, _PORT))
         elif check["protocol"].text().upper() != "COMMAND":
@@ -73,7 +73,7 @@ def _declared(reader: DefinitionReader, on_host_network: bool) -> list[AppPort]:
     is_fixed = app["requirePorts"].flag()
     app["requirePorts"].mapped("whether the ports are opened on the host")
     ports = []
-    for at in chosen.each() if chosen else ():
+    for at in reading.with_defaults(chosen) if chosen else ():
         if chosen is discovery:
             ports.append(replace(reader.port(at, at["number"].integer(0, _PORT), 0, 0), is_published=False))
         elif on_host_network:

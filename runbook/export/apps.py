@@ -47,7 +47,8 @@ def read_app(reader: DefinitionReader, id: str, hosts: list[str]) -> Deployable:
     container = _container(reader)
     network = app_ports.network(reader)
     container.ports = app_ports.read(reader, network, container)
-    container.health = [probe for item in app["healthChecks"].each() for probe in _health(reader, item, container)]
+    checks = reading.with_defaults(app["healthChecks"])
+    container.health = [probe for item in checks for probe in _health(reader, item, container)]
     container.readiness = [probe for at in app["readinessChecks"].each() for probe in _readiness(reader, at, container)]
     container.mounts = _mounts(reader, app["container"]["volumes"])
     container.downloads = _downloads(reader)
@@ -74,7 +75,7 @@ def read_app(reader: DefinitionReader, id: str, hosts: list[str]) -> Deployable:
         secrets=list(reader.secrets.values()),
         hosts=hosts,
         secret_labels={name: at for name, at in reader.root["labels"].pairs() if name not in labels},
-        is_isolated=str(app["container"]["docker"]["network"].value).upper() == "NONE",
+        is_isolated=app["container"]["docker"]["network"].text().upper() == "NONE",
     )
 
 
@@ -229,4 +230,5 @@ def _rest(reader: DefinitionReader, is_resident: bool) -> None:
     without_equivalent(container["linuxInfo"], "seccomp and IPC settings of Mesos", "set them in the target")
     for name in ("credential", "pullConfig"):
         reader.login(container["docker"][name])
-    app["residency"].whole().mapped("the target keeps a volume until it is deleted")
+    for name in ("taskLostBehavior", "relaunchEscalationTimeoutSeconds"):
+        app["residency"][name].whole().mapped("the target keeps a volume until it is deleted")

@@ -18,6 +18,12 @@ NO_IMAGE = Cause("no-image", "The app has no usable image", Harm.OUTAGE, Need.DE
 DIRECTORY = Cause("working-directory", "The app may start in another directory, and miss its files", Harm.DATA_LOSS)
 
 _CHANGES_DIRECTORY = re.compile(r"""\s*cd\s+["']?(?:/|\$\{?MESOS_SANDBOX\b)""")
+_STORES = {
+    *("cassandra", "couchdb", "database", "db", "elasticsearch", "etcd", "influxdb", "jenkins", "kafka", "mariadb"),
+    *("minio", "mongo", "mongodb", "mysql", "neo4j", "percona", "postgis", "postgres", "postgresql", "prometheus"),
+    *("rabbitmq", "redis", "registry", "solr", "zookeeper"),
+}
+"""Words in the names of images that usually keep data."""
 
 
 def apply_settings(container: Executable, decided: AppDecisions) -> None:
@@ -29,6 +35,7 @@ def apply_settings(container: Executable, decided: AppDecisions) -> None:
         if f"{path.rstrip('/')}/" not in mounted:
             reason = f"the image has the VOLUME {path}, which the app does not mount: its data ends with the task"
             container.image.at.approximated(reason, "copy what you need before you stop the app", DATA)
+    _report_kind(container, decided)
     if decided.image:
         container.facts = None  # they are those of the old image
 
@@ -55,6 +62,21 @@ def _working_directory(container: Executable, decided: AppDecisions) -> str:
         hint = f"decide `working_directory`: the WORKDIR of the image, or {SANDBOX} if it has none"
         container.image.at.approximated(reason, hint, DIRECTORY)
     return SANDBOX if uses_sandbox else ""
+
+
+def _report_kind(container: Executable, decided: AppDecisions) -> None:
+    """Remark on what the name of an image suggests."""
+    at = container.image.at
+    name = re.split("[:@]", container.image.value.rpartition("/")[2])[0]
+    words = set(re.findall("neo4j|[a-z]+", name))
+    if words & {"mesos", "marathon", "chronos"} and not decided.image:
+        at.approximated(
+            "by its name, the image works with Mesos or Marathon", "`skip` it if it needs them", OLD_CLUSTER
+        )
+    has_volume = any(not mount.read_only for mount in container.mounts) or (container.facts and container.facts.volumes)
+    if words & _STORES and "exporter" not in words and not has_volume:
+        reason = "by its name, the image keeps data, but the app has no volume: its successor starts empty"
+        at.approximated(reason, "dump what you need before you stop the app", DATA)
 
 
 def _report_user(container: Executable) -> None:

@@ -113,6 +113,8 @@ def _add_virtual_address(
     app: PlannedApp, address: VirtualAddress, port: AppPort, services: _Services, taken: set[str]
 ) -> None:
     name = dns_label(address.name) if address.name else app.name
+    if name in app.all_names:
+        name = app.name
     is_foreign = name in taken and name not in services
     if is_foreign or not _offer(services.setdefault(name, {}), address.number, port):
         reason = f"the Service {name}, or its port {address.number}, leads elsewhere"

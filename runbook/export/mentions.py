@@ -16,7 +16,8 @@ NODE_VARIABLE = "NODE_ADDRESS"
 _START = r"(?:(?<![\w.-])|(?<=:-))"  # the second is for ${NAME:-default}
 _END = r"(?![\w-]|\.\w)"
 _ADDRESS = re.compile(r"(\w[\w-]*(?:\.[\w-]+)*)(:[0-9]+)?")
-_OLD_DOMAINS = (".mesos", ".thisdcos.directory")
+_OLD_DOMAINS = (".mesos", ".thisdcos.directory", ".service.consul", ".node.consul")
+_OF_REGISTRATOR = re.compile(r"SERVICE_(?:[0-9]+_(?:NAME|TAGS)|TAGS|(?:[0-9]+_)?CHECK_(?:HTTP|TCP|SCRIPT|TTL))")
 _OF_MESOS = re.compile(r"\$\{?((?:MESOS|LIBPROCESS)_(?!SANDBOX\b|TASK_ID\b)\w+)")
 _PORT = r"""["']?(?::| (?=[0-9]{2,5}\b))["']?(?P<port>[0-9]{1,5}\b|\$\{?\w+\}?)"""
 _OF_HOST = re.compile(rf"\$(?:HOST|\{{HOST\}}){_PORT}")
@@ -70,6 +71,10 @@ def uses(text: str, variable: str) -> bool:
 
 def report_old_cluster(workload: Deployable, old_hosts: Collection[str]) -> None:
     """Remark on each text that names a host, variable or directory of the old cluster."""
+    registered = [text.at for text in workload.texts if _OF_REGISTRATOR.fullmatch(str(text.at.location[-1]))]
+    for at in registered[:1]:
+        reason = "a setting of Registrator, which announced the app from its slave; nothing announces the successor"
+        at.approximated(reason, "give its clients the new address", OLD_CLUSTER)
     for text in workload.texts:
         names = {host for host, _ in old_addresses(text.value, old_hosts)}
         names |= {f"${name}" for name in _OF_MESOS.findall(text.value)}

@@ -37,6 +37,8 @@ class SecretKey:
 
     key: str
     content: str
+    punctuation: str = field(default="", repr=False, compare=False)
+    """The distinct characters of a literal that may mean something to a shell. They are never written."""
 
 
 Pieces = tuple[str | SecretKey, ...]

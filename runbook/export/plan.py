@@ -274,14 +274,15 @@ def _report_networks(apps: Sequence[PlannedApp]) -> None:
 
 def _report_shared_routes(apps: Sequence[PlannedApp]) -> None:
     """Remark on apps with the same virtual host and path, such as the two of a blue-green deployment."""
-    first: dict[tuple[str, str], PlannedApp] = {}
+    first: dict[tuple[str, str], tuple[PlannedApp, Cursor]] = {}
     for app in apps:
         for front in app.balancing.frontends if app.decided.ingress is not False else ():
             for route in front.routes:
-                other = first.setdefault(route, app)
+                other, at = first.setdefault(route, (app, front.at))
                 if other is not app:
-                    reason = f"{other.item.id} has the same virtual host and path; only one app gets the requests"
-                    front.at.approximated(reason, "`skip` one of them", BALANCER)
+                    reason = "{} has the same virtual host and path; only one app gets the requests"
+                    front.at.approximated(reason.format(other.item.id), "`skip` one of them", BALANCER)
+                    at.approximated(reason.format(app.item.id), "`skip` one of them", BALANCER)
 
 
 def _link(apps: Sequence[PlannedApp], content: SourceContent) -> None:

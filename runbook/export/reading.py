@@ -10,7 +10,7 @@ import itertools
 import posixpath
 import re
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Literal
 
 from runbook.export import literals
@@ -87,9 +87,11 @@ class DefinitionReader:
         for number, (start, end) in enumerate(self._secrets_in(at, text, earlier=earlier), 1):
             what = "the value of" if (start, end) == (0, len(text)) else f"characters {start + 1} to {end} of"
             self.rewriter.secret(at, text[start:end])
+            secret = self._literal(at, f"SECRET_{at.name}_{number}".upper(), f"{what} {at.name}")
+            punctuation = "".join(sorted({char for char in text[start:end] if not char.isalnum()}))
             pieces += [
                 self.rewriter.public(at, text[done:start]),
-                self._literal(at, f"SECRET_{at.name}_{number}".upper(), f"{what} {at.name}"),
+                replace(secret, punctuation=punctuation),
             ]
             done = end
         return (*pieces, self.rewriter.public(at, text[done:]))
@@ -215,6 +217,13 @@ class DefinitionReader:
             at["cache"].flag()
             at["cache"].mapped("the file is fetched at every start")
         uri = where.text()
+        if where is at and uri.endswith(".gz") and not uri.endswith(".tar.gz"):
+            extract = False  # for `uris`, Marathon's `FetchUri.isExtract` decides
+        if "?" in uri and not file:
+            reason = (
+                "the file is named without the query of its URL; Mesos kept that in the name, and did not unpack it"
+            )
+            where.approximated(reason, "check under which name the app opens it", NO_EQUIVALENT)
         match = _URI.fullmatch(uri)
         file = posixpath.normpath(file or posixpath.basename(match[1] or "" if match else "") or "index.html")
         if re.search(r"(?:docker\.tar\.gz|\.dockercfg)$", uri):
@@ -292,6 +301,13 @@ def limits(at: Cursor) -> dict[str, Sourced[float | None]]:
         name: Sourced(None if item.whole().value == "unlimited" else item.number() or None, item)
         for name, item in given.items()
     }
+
+
+def with_defaults(at: Cursor) -> list[Cursor]:
+    """Return the items of a list in which `{}` stands for an item with Marathon's defaults."""
+    at.each()  # checks the type
+    items = enumerate(at.value) if isinstance(at.value, list) else ()
+    return [Cursor(at.ledger, (*at.location, index), item) for index, item in items if item not in (None, [])]
 
 
 def in_sandbox(path: str) -> str:

@@ -33,6 +33,7 @@ ORDER = (
     "test_backup_parts_nodes",
     "test_damage",
     "test_export_nodes",
+    "test_export_survey_nodes",
     "test_export_move",
     "test_zookeeper_archive",
     "test_software_nodes",

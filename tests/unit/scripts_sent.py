@@ -31,6 +31,7 @@ import runbook
 from runbook._released import docker as released_docker
 from runbook.board import output, readers
 from runbook.chapter import Chapter
+from runbook.export import survey as export_survey
 from runbook.hashing import sha256
 from runbook.operations.adopt import mistakes as adopt_mistakes
 from runbook.operations.adopt import survey as adopt_survey
@@ -415,6 +416,7 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
         "_released.docker.logs": ask(lambda hosts: released_docker.logs(hosts, host.name, ID)),
         "board.output.tail": ask(lambda hosts: output.tail(hosts, host.name, "hello.1", "stderr")),
         "board.readers.docker_containers": ask(readers.docker_containers),
+        "export.survey.ask": ask(export_survey.ask),
         "operations.adopt.mistakes.left_behind": ask(lambda hosts: list(adopt_mistakes.left_behind(site, hosts))),
         "operations.adopt.survey._daemons": lambda: adopt_survey.daemon_steps(site)["marathon"].probe(),
         "operations.backup.start_files.start_files": ask(lambda hosts: start_files(hosts, host)),

@@ -224,7 +224,7 @@ def test_data_is_named_with_its_host_and_binds_the_pod() -> None:
 
 
 def test_labels_of_the_load_balancer_become_an_ingress() -> None:
-    rules = objects(WEB)["Ingress"]["spec"]["rules"]
+    rules = objects(WEB, apps={"/web": {"ingress": True}})["Ingress"]["spec"]["rules"]
     routes = [(rule["host"], path["path"], path["backend"]) for rule in rules for path in rule["http"]["paths"]]
     backend = {"service": {"name": "web", "port": {"number": 10_000}}}
     assert routes[:2] == [("shop.example.org", "/shop", backend), ("*.example.org", "/shop", backend)]
