@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 import yaml
@@ -16,7 +17,8 @@ from runbook.export.decisions import Decisions
 from runbook.export.model import SANDBOX, ImageFacts, TaskSockets
 from runbook.export.plan import plan
 from runbook.export.sources import SourceContent
-from runbook.export.survey import SlaveSurvey
+from runbook.export.survey import SlaveSurvey, ask
+from runbook.remote.hosts import Output
 from runbook.services.registry.manifests import SCHEMA1_SIGNED, ImageConfig, Manifest
 from runbook.site.source import ParameterFile
 
@@ -136,6 +138,13 @@ def test_the_sockets_of_a_task_include_those_of_its_children_but_not_of_its_exec
         "process  59 1 sshd\nprocess  11 10 nginx\nprocess  12 11 nginx\ntask 10 a.1\n"
     )
     assert survey.of_task("a.1", [5]) == TaskSockets((5,), frozenset({(80, "tcp")}), frozenset({81}))
+
+
+def test_half_an_answer_of_a_slave_proves_nothing() -> None:
+    hosts = Mock()
+    hosts.run.return_value = {"n1": Output("task 1 a.1\n", "no Docker", 1), "n2": Output("task 1 b.1\n", "", 0)}
+    survey = ask(hosts)
+    assert (list(survey.sockets), survey.failures) == (["b.1"], ["the ports of the tasks on n1 are unknown: no Docker"])
 
 
 def test_apps_on_the_network_of_one_host_get_distinct_ports() -> None:
