@@ -4,26 +4,45 @@ from __future__ import annotations
 
 import posixpath
 import shlex
-from collections.abc import Sequence
 
-from runbook.export.model import SANDBOX, FetchedFile, SecretKey
+from runbook.export.model import SANDBOX, Executable, FetchedFile, SecretKey
 
-_ARCHIVES = {
-    "tar -xf": (".tar", ".tgz", ".tar.gz", ".tbz2", ".tar.bz2", ".txz", ".tar.xz"),
-    "unzip -oq": (".zip",),
-    "gzip -df": (".gz",),
-}
+_TAR = (".tar", ".tgz", ".tar.gz", ".tbz2", ".tar.bz2", ".txz", ".tar.xz")
 
 
-def fetch_script(downloads: Sequence[FetchedFile]) -> str:
-    """Return the shell script that fills the sandbox as Mesos' fetcher does. A secret URL is in its variable."""
-    lines = ["set -e", f"cd {SANDBOX}"]
-    for download in downloads:
-        uri, file = download.uri, shlex.quote(f"./{download.file}")
-        if directory := posixpath.dirname(download.file):
-            lines.append(f"mkdir -p {shlex.quote(f'./{directory}')}")
-        lines.append(f"wget -q -O {file} " + (f'"${uri.key}"' if isinstance(uri, SecretKey) else shlex.quote(uri)))
-        unpack = next((command for command, ends in _ARCHIVES.items() if download.file.endswith(ends)), None)
-        if download.executable or (download.extract and unpack):
-            lines.append(f"{'chmod +x' if download.executable else unpack} {file}")
-    return "\n".join([*lines, "chmod -R a+rwX .\n"])  # the app may run as any user
+def fetch_script(container: Executable, owner: str) -> str:
+    """Return the shell script that fills the sandbox as Mesos does, and gives it to `owner` unless that is empty.
+
+    The script runs as root, and may run again. A secret URL is in its variable. Unpacked files keep their modes.
+    """
+    lines = ["set -e", "umask 022", f"cd {SANDBOX}", "chmod 777 ."]  # like an emptyDir: the user may be unknown
+    for download in container.downloads:
+        lines += _fetch(download)
+    for mount in container.mounts:
+        if mount.kind == "sandbox":
+            lines.append(f"[ -e {_path(mount.source)} ] || mkdir -p {_path(mount.source)}")
+    if owner:
+        lines.append(f"chown -hR {owner} .")
+    return "".join(f"{line}\n" for line in lines)
+
+
+def _path(name: str) -> str:
+    return shlex.quote(f"./{name}")
+
+
+def _fetch(download: FetchedFile) -> list[str]:
+    file = _path(download.file)
+    directory, name = posixpath.split(download.file)
+    url = f'"${download.uri.key}"' if isinstance(download.uri, SecretKey) else shlex.quote(download.uri)
+    lines = [f"mkdir -p {_path(directory)}"] if directory else []
+    # Compose fetches at each `up`, while the app may be running or reading the file.
+    lines += [f"wget -q -O .fetching {url}", f"mv -f .fetching {file}"]
+    if download.executable:
+        lines.append(f"chmod 755 {file}")
+    elif download.extract and name.endswith(_TAR):
+        lines.append(f"tar -xf {file}")
+    elif download.extract and name.endswith(".zip"):
+        lines.append(f"unzip -oq {file}")
+    elif download.extract and name.endswith(".gz"):
+        lines.append(f"gzip -dc < {file} > {_path(name.removesuffix('.gz'))}")
+    return lines

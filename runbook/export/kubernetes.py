@@ -1,31 +1,31 @@
 """Write workloads as Kubernetes objects: one file for each, and a kustomization.
 
-Sources: kubernetes/api (`apps/v1`, `core/v1`), and Marathon's `TaskReplaceActor.scala` and `Constraints.scala`.
+Source: kubernetes/api (`apps/v1`, `core/v1`).
 """
 
 from __future__ import annotations
 
-import math
 import re
 from typing import Any
 
-from runbook.export import kubernetes_network
+from runbook.export import differences, kubernetes_data, kubernetes_network
+from runbook.export.causes import DETAIL, NO_EQUIVALENT
 from runbook.export.kubernetes_network import LABEL, metadata, selector
+from runbook.export.kubernetes_placement import placement, strategy
 from runbook.export.kubernetes_pod import PodBuilder
-from runbook.export.ledger import Need
-from runbook.export.model import PlacementRule
-from runbook.export.plan import ExportPlan, PlannedApp, has_data, unused
+from runbook.export.ledger import Cause, Harm
+from runbook.export.plan import ExportPlan, PlannedApp, unused
 from runbook.export.yaml_text import documents
 
 Json = dict[str, Any]
 
-_NODE_LABELS = {
-    "hostname": "kubernetes.io/hostname",
-    "@zone": "topology.kubernetes.io/zone",
-    "@region": "topology.kubernetes.io/region",
-}
-_REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
-_ALTERNATIVES = re.compile(r"\(?(?:[\w-]|\\?\.(?![*+?]))+(?:\|(?:[\w-]|\\?\.(?![*+?]))+)*\)?")
+_NOT_KUSTOMIZED = Cause("kustomize", "`kubectl apply -k` leaves the app out", Harm.OUTAGE)
+
+# Seen with kubectl 1.34: Kustomize alters these texts, or fails for all apps; `apply -f` keeps them.
+_BREAKS_KUSTOMIZE = re.compile(r"[\x7f-\x9f\ufffe\uffff]|\A\n*\t.*\n")
+_READ_AS_NO_TEXT = re.compile(r"[0-9][0-9a-fox_.-]*|true|false|null", re.IGNORECASE)
+_PREFIX = re.compile(r"(?=.{1,253}\Z)[a-z0-9]+(?:(?:\.|-+)[a-z0-9]+)*")
+_RESERVED = (".kubernetes.io", ".k8s.io")  # config.kubernetes.io/local-config would drop the object
 
 
 def write(plan: ExportPlan) -> dict[str, str]:
@@ -33,18 +33,22 @@ def write(plan: ExportPlan) -> dict[str, str]:
     services: dict[str | None, set[str]] = {}
     for app in plan.apps:
         services.setdefault(app.namespace, set()).add(app.name)
-    files = {}
+    files: dict[str, str] = {}
+    resources = []
     for app in plan.apps:
+        differences.report(app.workload)
         taken = services[app.namespace] if app.is_written else set()
         objects = [*_controller(app, plan, taken), *kubernetes_network.objects(app, plan.decisions, taken)]
-        if app.is_written:
-            files[app.file] = documents(*objects, comment=f"Exported from Marathon's {app.item.kind} {app.item.id}.")
-    kustomization = {
-        "apiVersion": "kustomize.config.k8s.io/v1beta1",
-        "kind": "Kustomization",
-        "sortOptions": {"order": "fifo"},
-        "resources": list(files),
-    }
+        data = kubernetes_data.prepare(app, plan.decisions, objects[0])
+        if not app.is_written:
+            continue
+        files[app.file] = documents(*objects, comment=f"Exported from Marathon's {app.item.kind} {app.item.id}.")
+        files |= data
+        if _breaks_kustomize(objects):
+            _report_not_kustomized(app)
+        else:
+            resources.append(app.file)
+    kustomization = {"apiVersion": "kustomize.config.k8s.io/v1beta1", "kind": "Kustomization", "resources": resources}
     return {**files, "kustomization.yaml": documents(kustomization, comment="Each app follows its dependencies.")}
 
 
@@ -57,17 +61,21 @@ def _controller(app: PlannedApp, plan: ExportPlan, services: set[str]) -> list[J
     """Return a Deployment; for an app with volumes of its own, a StatefulSet and the Service that it requires."""
     workload, pod = app.workload, PodBuilder(app, plan.decisions)
     for at in app.after.values():
-        reason = "the apps are applied in order, but none waits for another"
-        at.approximated(reason, "make the app retry until its dependencies answer")
+        reason = "no app waits for another; one that ends is started again"
+        at.approximated(reason, "make the app retry until its dependencies answer", DETAIL)
     replicas, own = workload.instances.into("replicas"), metadata(app)
     spec: Json = {"replicas": replicas, "selector": {"matchLabels": selector(app)}}
-    template = {"metadata": {"labels": own["labels"]}, "spec": {**pod.spec(), **_placement(app, plan)}}
+    pod_spec = pod.spec()
+    pod_spec |= placement(app, plan, is_stateful=bool(pod.claims))
+    template = {"metadata": {"labels": own["labels"]}, "spec": pod_spec}
     head = {**own, "annotations": _annotations(app)}
     if not pod.claims:
-        spec |= {"strategy": _strategy(app), "template": template}
+        spec |= {"strategy": strategy(app, pod_spec), "template": template}
         return [{"apiVersion": "apps/v1", "kind": "Deployment", "metadata": head, "spec": spec}]
     if workload.upgrade.into("the old pod ends first") != (0, 0) or replicas > 1:
-        workload.upgrade.at.approximated("a StatefulSet replaces one instance at a time", "expect slower upgrades")
+        workload.upgrade.at.approximated(
+            "a StatefulSet replaces one instance at a time", "expect slower upgrades", DETAIL
+        )
     name = unused(f"{app.name}-instances", services)
     spec |= {"serviceName": name, "podManagementPolicy": "Parallel", "template": template}
     headless = {"clusterIP": "None", "selector": selector(app)}
@@ -82,98 +90,35 @@ def _annotations(app: PlannedApp) -> dict[str, str]:
     annotations = {"marathon.mesosphere.io/id": app.workload.id.into("the name, and an annotation")}
     room = 128 * 1024  # half of the limit: `kubectl apply` stores a copy
     for name, label in app.workload.labels.items():
-        key = re.sub(r"[^A-Za-z0-9_.-]+", "_", name)[:63].strip("_.-")
+        key = _annotation_name(name)
         if not key or key in annotations or (size := len(key) + len(label.value.encode())) > room:
-            label.at.refused("too large for an annotation, or without a usable name", "keep it elsewhere")
+            label.at.refused(
+                "too large for an annotation, or without a usable name", "keep it elsewhere", NO_EQUIVALENT
+            )
             continue
         annotations[key], room = label.into("an annotation"), room - size
         if key != name:
-            label.at.approximated(f"the annotation is named {key}", "adapt the programs that read it")
+            label.at.approximated(f"the annotation is named {key}", "adapt the programs that read it", DETAIL)
     return annotations
 
 
-def _strategy(app: PlannedApp) -> Json:
-    """Use whole numbers: Kubernetes rounds percentages in the other direction."""
-    count = app.workload.instances.value or 1
-    healthy, over = app.workload.upgrade.into("strategy")
-    unavailable, surge = count - math.ceil(count * healthy), math.floor(count * over)
-    if unavailable == count and not surge:
-        return {"type": "Recreate"}  # a rolling update would start a pod while the old one still ends
-    limits = {"maxUnavailable": unavailable, "maxSurge": surge or int(not unavailable)}
-    return {"type": "RollingUpdate", "rollingUpdate": limits}
+def _annotation_name(label: str) -> str:
+    prefix, _, name = label.partition("/")
+    if _PREFIX.fullmatch(prefix) and name and LABEL.fullmatch(name) and not f".{prefix}".endswith(_RESERVED):
+        return label
+    key = re.sub(r"[^A-Za-z0-9_.-]+", "_", label)[:63].strip("_.-")
+    return f"label_{key}"[:63].rstrip("_.-") if _READ_AS_NO_TEXT.fullmatch(key) else key
 
 
-def _placement(app: PlannedApp, plan: ExportPlan) -> Json:
-    """Return the affinities and spread constraints of a pod."""
-    nodes: list[Json] = []
-    pods: dict[str, list[Json]] = {}
-    spread: dict[str, Json] = {}
-    for rule in app.workload.constraints:
-        key = _NODE_LABELS.get(rule.attribute, rule.attribute)
-        term = {"labelSelector": {"matchLabels": selector(app)}, "topologyKey": key}
-        if rule.attribute not in _NODE_LABELS:
-            if not LABEL.fullmatch(key):
-                rule.at.refused("the attribute cannot name a label of a node", "write the rule by hand")
-                continue
-            rule.at.approximated(f"nodes need the label {key}", "label them as the slaves were", Need.REVIEW)
-        if rule.operator == "UNIQUE" or (rule.operator, rule.value) == ("MAX_PER", "1"):
-            pods.setdefault("podAntiAffinity", []).append(term)
-            rule.at.mapped("podAntiAffinity")
-        elif rule.operator == "CLUSTER" and not rule.value:
-            pods.setdefault("podAffinity", []).append(term)
-            rule.at.mapped("podAffinity")
-        elif rule.operator == "GROUP_BY":
-            domains = int(rule.value) or None if re.fullmatch("[0-9]{1,6}", rule.value) else None
-            spread[key] = {"maxSkew": 1, "minDomains": domains, "whenUnsatisfiable": "DoNotSchedule", **term}
-            rule.at.mapped("topologySpreadConstraints")
-        elif rule.operator == "MAX_PER":
-            rule.at.refused("Kubernetes has no upper limit for each node or zone", "spread the pods with GROUP_BY")
-        elif values := _node_values(rule, plan):
-            nodes.append({"key": key, "operator": "NotIn" if rule.operator == "UNLIKE" else "In", "values": values})
-    if pinned := _data_nodes(app, plan, [term for term in nodes if term["key"] == _NODE_LABELS["hostname"]]):
-        nodes.append(pinned)
-    affinity: Json = (
-        {"nodeAffinity": {_REQUIRED: {"nodeSelectorTerms": [{"matchExpressions": nodes}]}}} if nodes else {}
-    )
-    affinity |= {kind: {_REQUIRED: terms} for kind, terms in pods.items()}
-    return {"affinity": affinity or None, "topologySpreadConstraints": list(spread.values()) or None}
+def _breaks_kustomize(value: Any) -> bool:
+    if isinstance(value, dict):
+        return any(map(_breaks_kustomize, value.values()))
+    if isinstance(value, list):
+        return any(map(_breaks_kustomize, value))
+    return isinstance(value, str) and bool(_BREAKS_KUSTOMIZE.search(value))
 
 
-def _node_values(rule: PlacementRule, plan: ExportPlan) -> list[str]:
-    """Return the values of the label that a rule names; none if it is refused."""
-    values = [rule.value]
-    if rule.operator in ("LIKE", "UNLIKE") and _ALTERNATIVES.fullmatch(rule.value):
-        values = rule.value.strip("()").replace("\\", "").split("|")
-    elif rule.operator in ("LIKE", "UNLIKE"):
-        known = {slave[rule.attribute] for slave in plan.content.slaves if rule.attribute in slave}
-        try:
-            values = sorted(value for value in known if re.fullmatch(rule.value, value))
-        except re.error:
-            values = []
-        if values:
-            rule.at.approximated("the values that match today replace the pattern", "add those of new nodes")
-    if rule.attribute == "hostname":
-        if undecided := [value for value in values if value not in plan.decisions.nodes]:
-            rule.at.approximated(f"names slaves: {', '.join(undecided)}", "decide their `nodes`", Need.REVIEW)
-        values = sorted({plan.decisions.nodes.get(value, value) for value in values})
-    if not values or not all(map(LABEL.fullmatch, values)):
-        reason = "Kubernetes needs a list of valid label values, and no known slave gives one"
-        rule.at.refused(reason, "export from the running site, or write a nodeAffinity")
-        return []
-    rule.at.mapped("nodeAffinity")
-    return values
-
-
-def _data_nodes(app: PlannedApp, plan: ExportPlan, rules: list[Json]) -> Json | None:
-    """Return the term that keeps a pod with its data on the host, unless one of the `rules` for host names does."""
-    mounts = [mount for container in app.workload.containers for mount in container.mounts if has_data(mount)]
-    nodes = sorted({plan.decisions.nodes.get(host, host) for host in app.data_hosts})
-    if not mounts or any(rule["operator"] == "In" and rule["values"] == nodes for rule in rules):
-        return None
-    if not nodes or not all(map(LABEL.fullmatch, nodes)):
-        reason = "the pod is not bound to the node with its data: the source does not name the host"
-        mounts[0].at.approximated(reason, "export from the running site, or add a nodeAffinity", Need.REVIEW)
-        return None
-    if undecided := [host for host in app.data_hosts if host not in plan.decisions.nodes]:
-        mounts[0].at.approximated(f"bound to slaves: {', '.join(undecided)}", "decide their `nodes`", Need.REVIEW)
-    return {"key": _NODE_LABELS["hostname"], "operator": "In", "values": nodes}
+def _report_not_kustomized(app: PlannedApp) -> None:
+    at = next((text.at for text in app.workload.texts if _breaks_kustomize(text.value)), app.workload.id.at)
+    reason = "Kustomize cannot read a control character in a value, so kustomization.yaml does not list the app"
+    at.approximated(reason, f"remove the character, or run `kubectl apply -f {app.file}`", _NOT_KUSTOMIZED)

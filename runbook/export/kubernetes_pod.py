@@ -4,21 +4,25 @@ from __future__ import annotations
 
 import math
 import re
-import shlex
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Any
 
+from runbook.export import shell_secrets, users
+from runbook.export.causes import ADDRESS, CHECK, DATA, DETAIL, NO_EQUIVALENT, OLD_CLUSTER
 from runbook.export.decisions import Decisions
+from runbook.export.differences import UNHEALTHY, memory_limit
 from runbook.export.fetching import fetch_script
-from runbook.export.ledger import Cursor, Need
-from runbook.export.model import SANDBOX, Executable, HealthProbe, MountedVolume, OfInstance, Pieces, SecretKey
-from runbook.export.plan import PlannedApp, dns_label, has_data, unused, user_of
+from runbook.export.ledger import Cursor
+from runbook.export.model import SANDBOX, Executable, HealthProbe, MountedVolume, OfInstance, Pieces, SecretKey, Sourced
+from runbook.export.plan import PlannedApp, dns_label, unused
 
 Json = dict[str, Any]
 
 _VARIABLE = re.compile(r"[-._a-zA-Z][-._a-zA-Z0-9]*")
-_FIELDS = {OfInstance.ADDRESS: "status.podIP", OfInstance.NAME: "metadata.name"}
+_FIELDS = {OfInstance.ADDRESS: "status.podIP", OfInstance.NAME: "metadata.name", OfInstance.NODE: "status.hostIP"}
+_NEVER = 2**31 - 1
+_USUAL_FAILURES = 3
 _STARTUP_PERIOD = 10
 
 
@@ -64,8 +68,8 @@ class PodBuilder:
         }
 
     def _container(self, container: Executable, sandbox: str) -> Json:
-        entrypoint = container.entrypoint.into("command") if container.entrypoint else []
-        arguments = container.arguments.into("args") if container.arguments else []
+        entrypoint, arguments, secrets = shell_secrets.command_line(container)
+        secrets += shell_secrets.secrets_in(*entrypoint, *arguments, *(check.command for check in container.health))
         result: Json = {
             "imagePullPolicy": "Always" if container.always_pull.into("imagePullPolicy") else "IfNotPresent",
             "command": [_expanded(word) for word in entrypoint] or None,
@@ -73,18 +77,17 @@ class PodBuilder:
             "workingDir": container.working_directory or None,
             "tty": container.tty.into("tty") or None,
             "ports": self._container_ports(container) or None,
-            "env": self._environment(container, [*entrypoint, *arguments, *(one.command for one in container.health)]),
+            "env": self._environment(container, secrets),
             "resources": _resources(container),
             **_probes(container),
             "volumeMounts": self._mounts(container, sandbox),
         }
-        security: Json = {}
+        security = _user(users.user_of(container, self.app.decided))
         if container.privileged and container.privileged.into("securityContext.privileged"):
             security["privileged"] = True
-        if user := user_of(container):
-            security |= _user(user, container.user.at)
         for option in container.options:
-            self._option(*option.value, option.at, result, security)
+            if option.value[0] not in users.OPTIONS:
+                self._option(*option.value, option.at, result, security)
         return {**result, "securityContext": security or None}
 
     def _container_ports(self, container: Executable) -> list[Json]:
@@ -98,15 +101,17 @@ class PodBuilder:
                     entries.append({**number, "protocol": protocol.upper()})
                     self._ports |= claimed
                 elif on_host:
-                    port.at.refused("another port of the app has the same number", "use the Service")
+                    port.at.refused("another port of the app has the same number", "use the Service", ADDRESS)
         return entries
 
-    def _environment(self, container: Executable, texts: Iterable[Pieces]) -> list[Json]:
+    def _environment(self, container: Executable, inside: Iterable[SecretKey]) -> list[Json]:
         entries = []
         for name, variable in container.environment.items():
             if not _VARIABLE.fullmatch(name) or name == "." or name.startswith(".."):
                 if variable.at is not None:
-                    variable.at.refused("not a name that every Kubernetes accepts for a variable", "rename it")
+                    variable.at.refused(
+                        "not a name that every Kubernetes accepts for a variable", "rename it", NO_EQUIVALENT
+                    )
                 continue
             if variable.at is not None:
                 variable.at.mapped("env")
@@ -116,7 +121,6 @@ class PodBuilder:
                 entries.append({"name": name, "valueFrom": {"fieldRef": {"fieldPath": _FIELDS[value]}}})
             else:
                 entries.append({"name": name, "value": escaped(value)})
-        inside = [piece for text in texts for piece in text if isinstance(piece, SecretKey)]
         return [*entries, *(self._secret(secret.key, secret) for secret in inside)]
 
     def _secret(self, name: str, secret: SecretKey) -> Json:
@@ -126,9 +130,10 @@ class PodBuilder:
         for download in container.downloads:
             download.at.mapped("an init container that fills the sandbox")
         secrets = [download.uri for download in container.downloads if isinstance(download.uri, SecretKey)]
+        script = fetch_script(container, users.sandbox_owner(container, self.app.decided))
         return {
             "image": self.decisions.fetch_image,
-            "command": ["/bin/sh", "-c", escaped(fetch_script(container.downloads))],
+            "command": ["/bin/sh", "-c", escaped(script)],
             "env": [self._secret(secret.key, secret) for secret in secrets] or None,
             "volumeMounts": [{"name": sandbox, "mountPath": SANDBOX}],
         }
@@ -138,7 +143,7 @@ class PodBuilder:
         paths = {SANDBOX}
         for mount in container.mounts:
             if mount.path in paths:
-                mount.at.refused("another volume has the same path", "remove one of them")
+                mount.at.refused("another volume has the same path", "remove one of them", NO_EQUIVALENT)
                 continue
             paths.add(mount.path)
             part = mount.source if mount.kind in ("sandbox", "secret") and mount.source != "." else None
@@ -157,22 +162,19 @@ class PodBuilder:
         if mount.kind == "scratch":
             return self._volume("scratch", mount.source, {"emptyDir": {}})
         if mount.kind == "host":
-            if has_data(mount):
-                self.app.move(mount, "the same path on the node")
-            elif mount.source.endswith("docker.sock"):
-                mount.at.approximated("nodes seldom run Docker", "use the API of Kubernetes instead", Need.REVIEW)
-            return self._volume("host", mount.source, {"hostPath": {"path": mount.source}})
+            if mount.source.endswith("docker.sock"):
+                mount.at.approximated("nodes seldom run Docker", "use the API of Kubernetes instead", OLD_CLUSTER)
+            kind = "Socket" if mount.source.endswith(".sock") else None  # a missing one would become a directory
+            return self._volume("host", mount.source, {"hostPath": {"path": mount.source, "type": kind}})
         if not mount.mebibytes:
-            mount.at.approximated("the size is unknown; the claim is for 1 GiB", "set its size", Need.REVIEW)
+            mount.at.approximated("the size is unknown; the claim is for 1 GiB", "set its size", DATA)
         request = {"requests": {"storage": f"{mount.mebibytes or 1024}Mi"}}
         spec = {
             "accessModes": ["ReadWriteOnce"],
             "storageClassName": self.decisions.storage_class,
             "resources": request,
         }
-        name = self._volume("claim", mount.source, spec)
-        self.app.move(mount, f"the claims {name}-{self.app.name}-N, one for each instance")
-        return name
+        return self._volume("claim", mount.source, spec)
 
     def _volume(self, kind: str, source: str, spec: Json) -> str:
         if (kind, source) not in self._volume_names:
@@ -194,15 +196,17 @@ class PodBuilder:
             self._pod.setdefault("hostAliases", []).append({"ip": address, "hostnames": [name]})
         elif key in ("workdir", "w") and value:
             container["workingDir"] = value
-        elif key in ("user", "u"):
-            security |= _user(value, at)
         elif key in ("cap-add", "cap-drop"):
             capabilities = security.setdefault("capabilities", {}).setdefault(key.removeprefix("cap-"), [])
             capabilities.append(value.upper().removeprefix("CAP_"))
         elif key == "read-only":
             security["readOnlyRootFilesystem"] = value != "false"
         else:
-            at.refused(f"no equivalent is written for Docker's option {key}", "carry it over by hand if it matters")
+            at.refused(
+                f"no equivalent is written for Docker's option {key}",
+                "carry it over by hand if it matters",
+                NO_EQUIVALENT,
+            )
         at.mapped("a setting of the pod or container")
 
 
@@ -219,20 +223,19 @@ def _expanded(text: Pieces) -> str:
     return "".join(f"$({piece.key})" if isinstance(piece, SecretKey) else escaped(piece) for piece in text)
 
 
-def _user(user: str, at: Cursor) -> Json:
-    if numbers := re.fullmatch("([0-9]{1,9})(?::([0-9]{1,9}))?", "0" if user == "root" else user):
-        return {"runAsUser": int(numbers[1]), "runAsGroup": int(numbers[2]) if numbers[2] else None}
-    at.refused(
-        "Kubernetes needs the number of a user; that of the image applies", "set runAsUser, or USER in the image"
-    )
-    return {}
+def _user(user: Sourced[str]) -> Json:
+    numbers = users.numbers(user.value)
+    if user.value and not numbers:
+        reason = "Kubernetes needs the number of a user; the app runs as the user of the image, which may be root"
+        user.at.refused(reason, users.HINT, users.USER)
+    return dict(zip(("runAsUser", "runAsGroup"), numbers, strict=False))
 
 
 def _resources(container: Executable) -> Json:
     """`cpus` is a share and `mem` a limit. `disk` is a limit only if the slave enforces quotas, which is not usual."""
     cpus, mem = container.cpus.into("resources.requests.cpu"), container.mem.into("resources: request and limit")
     disk, gpus = container.disk.into("resources.requests.ephemeral-storage"), container.gpus.into("resources.limits")
-    most: dict[str, float | None] = {"cpus": None, "mem": mem}
+    most: dict[str, float | None] = {"cpus": None, "mem": memory_limit(container)}
     for name, limit in container.limits.items():
         most[name] = limit.into("resources.limits") and max(limit.value or 0, cpus if name == "cpus" else mem)
     requests = {"cpu": _millis(cpus), "memory": _mebibytes(mem), "ephemeral-storage": _mebibytes(disk)}
@@ -252,37 +255,34 @@ def _probes(container: Executable) -> Json:
     """Write out every time: the defaults of Kubernetes are far shorter than Marathon's."""
     probes: Json = {}
     for extra in (*container.health[1:], *container.readiness[1:]):
-        extra.at.refused("a container has only one probe of each kind", "combine the checks in one")
+        extra.at.refused("a container has only one probe of each kind", "combine the checks in one", CHECK)
     for check in container.health[:1]:
         check.at.mapped("startupProbe, livenessProbe and readinessProbe" if check.failures else "readinessProbe")
         if check.failures:  # Kubernetes would turn a threshold of 0, "never", into 3
             period = min(check.interval, _STARTUP_PERIOD)
             attempts = math.ceil((check.grace + check.failures * check.interval) / period)
-            probes["startupProbe"] = _probe(check, period, min(attempts, 2**31 - 1))
+            probes["startupProbe"] = _probe(check, period, min(attempts, _NEVER))
             probes["livenessProbe"] = _probe(check, check.interval, check.failures)
-        probes["readinessProbe"] = _probe(check, check.interval, 1)
+        elif not container.readiness:
+            reason = f"after {_USUAL_FAILURES} failures the pod leaves its Service; Mesos-DNS kept an unhealthy task"
+            check.at.approximated(reason, "check that no client needs an unhealthy instance", UNHEALTHY)
+        # Clients reached a task until Marathon ended it, so one slow answer must not take a pod out of its Service.
+        probes["readinessProbe"] = _probe(check, check.interval, check.failures or _USUAL_FAILURES)
     for check in container.readiness[:1]:
-        reason = "a readinessProbe goes on after the deployment, and accepts every status from 200 to 399"
-        check.at.approximated(reason, "check that the path answers so whenever the app can serve")
+        is_usual = check.at["httpStatusCodesForReady"].value in (None, [], [200])
+        reason = "the pod is ready at the first status from 200 to 399"
+        check.at.approximated(reason, "check that the app can serve by then", DETAIL if is_usual else UNHEALTHY)
         if container.health and not container.health[0].failures:
-            container.health[0].at.refused("the readiness check takes its place", "combine the checks in one")
-        probes["readinessProbe"] = _probe(check, check.interval, 1)
+            container.health[0].at.refused("the readiness check takes its place", "combine the checks in one", CHECK)
+        probes["readinessProbe"] = _probe(check, check.interval, _NEVER)  # Marathon stops asking at the first success
     return probes
 
 
 def _probe(check: HealthProbe, period: int, failures: int) -> Json:
     action: Json = {"tcpSocket": {"port": check.port}}
     if check.kind == "command":
-        action = {"exec": {"command": ["/bin/sh", "-c", escaped(_script(check.command))]}}
+        action = {"exec": {"command": ["/bin/sh", "-c", escaped(shell_secrets.script(check.command, check.at))]}}
     elif check.kind != "tcp":
         action = {"httpGet": {"path": check.path, "port": check.port, "scheme": check.kind.upper()}}
     times = {"initialDelaySeconds": check.delay or None, "periodSeconds": period, "timeoutSeconds": check.timeout}
     return {**action, **times, "failureThreshold": failures}
-
-
-def _script(command: Pieces) -> str:
-    """Return a command in which the shell puts the secrets back: the kubelet expands no Secret in a probe."""
-    if not any(isinstance(piece, SecretKey) for piece in command):
-        return "".join(map(str, command))
-    words = (f'"${piece.key}"' if isinstance(piece, SecretKey) else shlex.quote(piece) for piece in command if piece)
-    return f"eval {''.join(words)}"

@@ -8,12 +8,12 @@ import hashlib
 import posixpath
 import re
 from collections import Counter
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from runbook.errors import ParameterError, Problem
-from runbook.export import balancers, images, literals, mentions
+from runbook.export import balancers, images, known_secrets, mentions
 from runbook.export.apps import read_app
 from runbook.export.causes import (
     BALANCER,
@@ -26,7 +26,6 @@ from runbook.export.ledger import Cause, Cursor, Harm, Need
 from runbook.export.listening import PortFinder
 from runbook.export.model import (
     Deployable,
-    Executable,
     MountedVolume,
     Sourced,
 )
@@ -141,7 +140,9 @@ def plan(content: SourceContent, decisions: Decisions) -> ExportPlan:
 
     Raises ParameterError if two get the same name, or if a decision has no effect.
     """
-    secrets = {value for item in content.workloads for value in literals.named_secrets(item.root.ledger.data)}
+    secrets: dict[str, str] = {}
+    for item in content.workloads:
+        secrets |= known_secrets.shared(item.id, item.root.ledger.data, decisions.of(item.id))
     apps, host_ports = [], set[int]()
     for item in content.workloads:
         if (decided := decisions.of(item.id)).skip:
@@ -173,7 +174,7 @@ def read_workload(
     item: SourceItem,
     decisions: Decisions,
     content: SourceContent,
-    secrets: Collection[str],
+    secrets: Mapping[str, str],
     host_ports: set[int] | None = None,
 ) -> Deployable:
     """Read an app or a pod. `secrets`: the secret values of all apps. `host_ports`: those that are taken."""
@@ -214,15 +215,6 @@ def unused(name: str, taken: set[str]) -> str:
 def has_data(mount: MountedVolume) -> bool:
     """Whether a path on the host may hold data, unlike a socket or a device."""
     return mount.kind == "host" and not _OF_THE_SYSTEM.fullmatch(mount.source)
-
-
-def user_of(container: Executable) -> str:
-    """Return the user that Mesos applied: none inside a container of Docker (`src/docker/docker.cpp` of 0.28)."""
-    if container.by_docker and container.user.value:
-        reason = "not applied: Mesos 0.28 does not apply it inside a Docker container either"
-        container.user.at.approximated(reason, "set the user in the image, or with the Docker parameter `user`", DETAIL)
-        return ""
-    return container.user.into("the user of the container")
 
 
 def _refuse_collisions(apps: Iterable[PlannedApp]) -> None:

@@ -1,0 +1,71 @@
+"""What differs at run time although every field is exported. `tests/lab/test_export_behaviour.py` looks for more.
+
+Sources: Mesos 0.28's `src/slave/flags.cpp`, and `HealthCheckActor.scala` of Marathon 1.1.1.
+"""
+
+from __future__ import annotations
+
+import re
+
+from runbook.export import mentions
+from runbook.export.causes import DETAIL
+from runbook.export.ledger import Cause, Harm
+from runbook.export.model import SANDBOX, Deployable, Executable
+
+RESTART = Cause("restart", "After a crash the app finds its old sandbox", Harm.BEHAVIOUR)
+UNHEALTHY = Cause("unhealthy", "A failing check has another effect", Harm.BEHAVIOUR)
+
+_COMMON = {
+    "addresses": "$HOST and $PORT0 lead to the container, not to its node. The host name is that of the container.",
+    "variables": "The variables of the slave and its executor are missing. The target adds a few of its own, and those "
+    "of later releases of Marathon.",
+    "names": "The names of the exported apps resolve. Names from /etc/hosts of a slave do not.",
+    "sandbox": f"The sandbox is {SANDBOX}, and has no files stdout and stderr. Any user of the container may be able "
+    "to write to this directory.",
+}
+GENERAL = {
+    "kubernetes": {
+        **_COMMON,
+        "restart": "After a crash the container restarts in its pod, with the same sandbox and $MESOS_TASK_ID.",
+        "checks": "HTTP and TCP checks ask the address of the pod, never 127.0.0.1. It restarts after "
+        "maxConsecutiveFailures failures; Marathon's own checks allowed one more.",
+        "update": "As under Marathon, an update with a minimumHealthCapacity of 1 waits until there is room for a "
+        "further instance.",
+        "stop": "Without taskKillGracePeriodSeconds, an app has 30 s to stop. Mesos gave it 3 s, or none with Docker.",
+    },
+    "compose": {
+        **_COMMON,
+        "restart": "After a crash the same container restarts, with all its files. $MESOS_TASK_ID is the app's name.",
+        "stop": "Without taskKillGracePeriodSeconds, an app has 10 s to stop. Mesos gave it 3 s, or none with Docker.",
+    },
+}
+"""For each target, the differences that apply to all apps. The report prints them."""
+
+_LEAVES_FILES = re.compile(r"\b(?:mkdir|mkfifo|mv|ln|rm|touch|unzip|gunzip|wget|clone|sed|pid|pidfile|lock)\b|>>")
+
+
+def report(workload: Deployable) -> None:
+    """Remark on the differences of both targets that are likely to matter to this app."""
+    for container in workload.containers:
+        _report_restart(workload, container)
+
+
+def memory_limit(container: Executable) -> float:
+    """Return the MiB at which Mesos killed a task, or 0. Its default isolation, `posix/mem`, only measures."""
+    if container.image.value or "mem" in container.limits:
+        return container.mem.value
+    reason = "no limit is set: by default Mesos set none for an app without an image"
+    container.mem.at.approximated(reason, "add one if the slaves had the isolation cgroups/mem", DETAIL)
+    return 0
+
+
+def _report_restart(workload: Deployable, container: Executable) -> None:
+    texts = [text for text in workload.texts if not text.is_check]
+    places = [text.at for text in texts if mentions.uses(text.value, "MESOS_SANDBOX") or SANDBOX in text.value]
+    places += [mount.at for mount in container.mounts if mount.kind in ("sandbox", "scratch") and not mount.read_only]
+    if container.working_directory.startswith(SANDBOX):
+        places += [text.at for text in texts if _LEAVES_FILES.search(text.value)]
+        places += [download.at for download in container.downloads]
+    if places:
+        reason = "Marathon gave each restart a new sandbox; now its files stay, and nothing is fetched again"
+        places[0].approximated(reason, "check that the app starts over its own leftovers, such as a PID file", RESTART)

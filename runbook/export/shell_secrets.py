@@ -1,0 +1,96 @@
+"""Refer to secrets in the text of a shell, so that their values never become code. Source: POSIX, "Quoting"."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+import shlex
+from collections.abc import Sequence
+
+from runbook.export.ledger import Cause, Cursor, Harm
+from runbook.export.model import Executable, Pieces, SecretKey
+
+AS_CODE = Cause("secret-as-code", "A shell reads the value of a secret as code", Harm.BEHAVIOUR)
+
+_SHELLS = ("sh", "ash", "bash", "dash", "ksh", "zsh")
+_SECOND_SHELL = re.compile(rf"\b(?:eval|ssh)\s|\b(?:{'|'.join(_SHELLS)}|su|runuser)\s(?:[^;&|\n]*\s)?-[a-z]*c\s")
+_REFERENCE = {"": '"${%s}"', '"': "${%s}", "'": "'\"${%s}\"'"}
+_SYNTAX = {"": "'\"\\$`;&|<>() \t\n", '"': '"\\$`', "'": "'"}
+_TOKEN = re.compile(r"\\.?|\$\{\w+\}|\$[({']|\$\w*\Z|<<|(?<![^\s;&|(])#[^\n]*|\bcase\b|.", re.DOTALL)
+
+
+def command_line(container: Executable) -> tuple[list[Pieces], list[Pieces], list[SecretKey]]:
+    """Return the entrypoint, the arguments, and the secrets that a shell among them expects in its environment."""
+    words: list[Pieces] = []
+    needed: list[SecretKey] = []
+    for part in filter(None, (container.entrypoint, container.arguments)):
+        for word in part.into("the command line of the container"):
+            if _script_follows(words):
+                needed += secrets_in(word)
+                words.append((script(word, part.at),))
+            else:
+                words.append(word)
+    count = len(container.entrypoint.value) if container.entrypoint else 0
+    return words[:count], words[count:], needed
+
+
+def secrets_in(*texts: Pieces) -> list[SecretKey]:
+    """Return the secrets that were cut from some texts."""
+    return [piece for text in texts for piece in text if isinstance(piece, SecretKey)]
+
+
+def script(text: Pieces, at: Cursor) -> str:
+    """Return shell text that takes each secret from the variable with its key. Remark if one remains code."""
+    result = ""
+    for piece in text:
+        if isinstance(piece, str):
+            result += piece
+            continue
+        quote = _open_quote(result)
+        if quote is None or set(piece.punctuation) & set(_SYNTAX[quote]):
+            _report(at)
+            return _evaluated(text)
+        if _SECOND_SHELL.search(result):
+            _report(at)
+        result += _REFERENCE[quote] % piece.key
+    return result
+
+
+def _script_follows(words: Sequence[Pieces]) -> bool:
+    texts = [str(word[0]) for word in words]
+    has_shell = any(posixpath.basename(text) in _SHELLS for text in texts)
+    return has_shell and bool(re.fullmatch("-[a-z]*c[a-z]*", texts[-1]))
+
+
+def _open_quote(text: str) -> str | None:
+    """Return the quote that is open at the end of `text`, or an empty text; None after syntax that is not parsed."""
+    quotes, position = [""], 0  # one for each level of parentheses
+    while match := _TOKEN.match(text, position):
+        quote, token = quotes[-1], match[0]
+        if quote == "'" or (quote and token.startswith(("#", "<<", "$'", "case"))):
+            token = token[0]
+        position += len(token)
+        if token == quote:
+            quotes[-1] = ""
+        elif quote == "'":
+            continue
+        elif token in ("`", "${", "$'", "<<", "\\", "case") or re.fullmatch(r"\$\w*", text[match.start() :]):
+            return None
+        elif token == "$(" or (token == "(" and not quote):
+            quotes.append("")
+        elif token == ")" and not quote and len(quotes) > 1:
+            quotes.pop()
+        elif token in ("'", '"') and not quote:
+            quotes[-1] = token
+    return quotes[-1]
+
+
+def _evaluated(text: Pieces) -> str:
+    """Return a command that joins the original text again, and runs it."""
+    words = (f'"${piece.key}"' if isinstance(piece, SecretKey) else shlex.quote(piece) for piece in text if piece)
+    return f"eval {''.join(words)}"
+
+
+def _report(at: Cursor) -> None:
+    reason = "a shell reads the secret as a part of the command; the old value works, but a new one may not"
+    at.approximated(reason, "quote each new value for its place, or move the secret to `env`", AS_CODE)
