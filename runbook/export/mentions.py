@@ -20,7 +20,7 @@ _OLD_DOMAINS = (".mesos", ".thisdcos.directory", ".service.consul", ".node.consu
 _OF_REGISTRATOR = re.compile(r"SERVICE_(?:[0-9]+_(?:NAME|TAGS)|TAGS|(?:[0-9]+_)?CHECK_(?:HTTP|TCP|SCRIPT|TTL))")
 _OF_MESOS = re.compile(r"\$\{?((?:MESOS|LIBPROCESS)_(?!SANDBOX\b|TASK_ID\b)\w+)")
 _PORT = r"""["']?(?::| (?=[0-9]{2,5}\b))["']?(?P<port>[0-9]{1,5}\b|\$\{?\w+\}?)"""
-_OF_HOST = re.compile(rf"\$(?:HOST|\{{HOST\}}){_PORT}")
+_OF_HOST = re.compile(rf"\$\{{?HOST\}}?{_PORT}")
 _LOOPBACK = re.compile(rf"{_START}(?:localhost|127\.0\.0\.1|\[::1\]){_END}(?:{_PORT})?")
 _DOCKER_BRIDGE = re.compile(rf"{_START}172\.17\.(?:0|42)\.1{_END}")
 _NODE_HINT = (

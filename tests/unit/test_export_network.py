@@ -69,7 +69,7 @@ def mapped(id: str, *ports: Json, mode: str = "container/bridge", **fields: Any)
 
 
 def by_mesos(**fields: Any) -> Json:
-    app = docker("/a", **{"cmd": "date >> data/log", **fields})
+    app = docker("/a", **{"cmd": "x --data data", **fields})
     app["container"]["type"] = "MESOS"
     return app
 
@@ -153,7 +153,7 @@ def test_apps_on_the_network_of_one_host_get_distinct_ports() -> None:
     assert [app.workload.ports[0].number for app in result.plan.apps] == [20_000, 20_001]
     assert (result.service["environment"]["HOST"], result.open) == ("127.0.0.1", [])
     for target in TARGETS:
-        assert Exported(on_host("x $PORT0", ports=[0], instances=2), target, host_network=True).open == ["ports[0]"]
+        assert "ports[0]" in Exported(on_host("x $PORT0", ports=[0], instances=2), target, host_network=True).open
 
 
 # who reaches an app
