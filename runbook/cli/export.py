@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import shlex
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -19,6 +20,7 @@ _identities = click.option(
 )
 _to = click.option("--to", type=DIRECTORY, required=True, help="A new or empty directory, or an earlier export.")
 _strict = click.option("--strict", is_flag=True, help="Exit with status 3 unless every field is mapped exactly.")
+_details = click.option("--details", is_flag=True, help="Print every app with all its remarks, secrets and addresses.")
 
 
 @click.group()
@@ -34,40 +36,47 @@ def export() -> None:
 @_sources
 @_to
 @_strict
+@_details
 @_identities
-def kubernetes(paths: tuple[Path, ...], to: Path, strict: bool, identities: tuple[Path, ...]) -> None:
+def kubernetes(paths: tuple[Path, ...], to: Path, strict: bool, identities: tuple[Path, ...], details: bool) -> None:
     """Write a file for each app, a kustomization, and a report on every field.
 
     The first run also writes decisions.yml into the directory. Edit it, and repeat the command.
     """
-    _export("kubernetes", paths, to, strict, identities)
+    _export("kubernetes", paths, to, strict, identities, details)
 
 
 @export.command()
 @_sources
 @_to
 @_strict
+@_details
 @_identities
-def compose(paths: tuple[Path, ...], to: Path, strict: bool, identities: tuple[Path, ...]) -> None:
+def compose(paths: tuple[Path, ...], to: Path, strict: bool, identities: tuple[Path, ...], details: bool) -> None:
     """Write a file for each app, compose.yaml, and a report on every field.
 
     The first run also writes decisions.yml into the directory. Edit it, and repeat the command.
     """
-    _export("compose", paths, to, strict, identities)
+    _export("compose", paths, to, strict, identities, details)
 
 
-def _export(target: Target, paths: tuple[Path, ...], to: Path, strict: bool, identities: tuple[Path, ...]) -> None:
-    from runbook.export import run, sources
+def _export(
+    target: Target, paths: tuple[Path, ...], to: Path, strict: bool, identities: tuple[Path, ...], details: bool
+) -> None:
+    from runbook.export import overview, run, sources
 
     gc.disable()  # the ledgers are a million small objects, none of which is garbage
     try:
         report = run.export(target, sources.read(paths, identities=identities, without=to), to)
     finally:
         gc.enable()
-    echo("\n".join(report.text()))
+    echo("\n".join(report.text() if details else overview.lines(report)))
     echo(f"report on every field: {to / 'report.html'}")
     if any(item.status == "needs a decision" for item in report.items):
         echo(f"next: decide what is marked with ! in {to / 'decisions.yml'}, and repeat the command")
+    if report.command:
+        purpose = "to start the apps with their secrets" if target == "compose" else "to create namespaces and secrets"
+        echo(f"{purpose}: (cd {shlex.quote(str(to))} && {report.command})")
     if strict and not report.is_exact:
         echo("--strict: the export is not exact", err=True)
         raise click.exceptions.Exit(3)

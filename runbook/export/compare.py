@@ -75,7 +75,7 @@ def compare(
         raise _wrong("--new", "no app is named", "write /web=192.0.2.1:80")
     items = {item.id: item for item in content.workloads}
     news, olds = _addresses("--new", new, items), _addresses("--old", old, items)
-    workloads = {id: read_workload(items[id], Decisions(), content, ()) for id, _ in news}
+    workloads = {id: read_workload(items[id], Decisions(), content, {}) for id, _ in news}
     for path in paths:
         if not re.fullmatch(r"/[!-~]*", path):
             raise _wrong("--path", "not the path of a URL", "begin it with /, and encode blanks")

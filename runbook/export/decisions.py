@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 from typing import Annotated, Literal
 
-from pydantic import AfterValidator, Field, ValidationError
+from pydantic import AfterValidator, BeforeValidator, Field, ValidationError
 
 from runbook.errors import ParameterError
 from runbook.export.yaml_text import scalar
@@ -46,6 +46,7 @@ _Name = Annotated[str, _like(rf"(?=.{{1,{LONGEST_NAME}}}$)[a-z][a-z0-9]*(-[a-z0-
 _Directory = Annotated[str, _like(r"/[^\x00-\x1f]*", "an absolute path", "/srv/app")]
 _OldText = Annotated[str, _like(r"[^\x00]*[^\x00\s][^\x00]*", "a text to replace", "db.marathon.mesos")]
 _NewText = Annotated[str, _like(r"[^\x00]*", "a text without NUL", "db")]
+_User = Annotated[str, BeforeValidator(str), _like(r"[0-9]{1,9}(:[0-9]{1,9})?", "a numeric user", '"1000:1000"')]
 _Port = Annotated[int, Field(strict=True, ge=1, le=65535)]
 
 
@@ -54,6 +55,7 @@ class CommonDecisions(Parameters):
 
     host_network: bool | None = None
     service_type: Literal["ClusterIP", "NodePort", "LoadBalancer"] | None = None
+    user: _User | None = None
     replace: dict[_OldText, _NewText] = Field(default_factory=dict)
     plain: tuple[str, ...] = ()
     secret: tuple[str, ...] = ()
@@ -100,6 +102,7 @@ class Decisions(Parameters):
         merged = {
             "host_network": common.host_network if own.host_network is None else own.host_network,
             "service_type": own.service_type or common.service_type,
+            "user": own.user or common.user,
             "replace": {**common.replace, **own.replace},
             "plain": (*own.plain, *(name for name in common.plain if name not in own.secret)),
             "secret": (*own.secret, *(name for name in common.secret if name not in own.plain)),
@@ -153,15 +156,30 @@ def _refuse_idle(decisions: Decisions, file: ParameterFile, target: str, apps: C
         file.refuse(place, "has no effect on Compose", "remove it")
 
 
-def template(target: str, without_image: Sequence[str], registries: Sequence[str], hosts: Sequence[str]) -> str:
+def template(
+    target: str,
+    without_image: Sequence[str],
+    registries: Sequence[str],
+    hosts: Sequence[str],
+    proposals: Mapping[str, str],
+) -> str:
     """Return the file with every decision as a comment, and what the export found for each."""
     nodes = _examples(hosts or ["192.0.2.1"], "worker-1")
     return _TEMPLATE.format(
         without_image="".join(f"#   {id}\n" for id in without_image),
         registries=_examples(registries or ["old.example.org:5000"], "registry.example.org/team"),
         kubernetes=_KUBERNETES.format(hosts=nodes) if target == "kubernetes" else "",
+        all_apps="".join(f"#{line}\n" for line in replacing(proposals).splitlines()),
+        ingress=_INGRESS if target == "kubernetes" else "",
+        common="host_network, service_type" if target == "kubernetes" else "host_network",
         service_type=_SERVICE_TYPE if target == "kubernetes" else "",
     )
+
+
+def replacing(texts: Mapping[str, str]) -> str:
+    """Return the decision that replaces texts in all apps."""
+    entries = "".join(f"\n    {scalar(old)}: {scalar(new)}" for old, new in texts.items())
+    return f"all_apps:\n  replace:{entries or ' {}'}\n"
 
 
 def _examples(keys: Sequence[str], value: str) -> str:
@@ -181,7 +199,12 @@ _TEMPLATE = """\
 # Where images move: the beginning of the old reference, and what replaces it. Copy the images yourself.
 #registries:
 {registries}
-{kubernetes}# Single apps, by their ids. Fields are named as in the report.
+{kubernetes}# All apps at once: replace, accept, plain, secret, user, {common}. An app's own decision takes precedence.
+# `replace` has old texts with their successors; the report proposes those that it knows.
+# `accept` has the causes of remarks that you have dealt with, as the report names them. It changes no app.
+{all_apps}#  accept: []
+
+# Single apps, by their ids. Fields are named as in the report.
 #apps:
 #  /shop/web:
 #    name: web                        # instead of the name that is derived from the id
@@ -190,8 +213,15 @@ _TEMPLATE = """\
 {service_type}#    skip: false                      # true: leave the app out
 #    plain: [env.TOKEN_LIFETIME]      # fields that only look like secrets
 #    secret: [env.LICENCE]            # fields that are secrets, and do not look so
-#    accept: [acceptedResourceRoles]  # remarks that you have dealt with; the app is ready when none is left
-"""
+#    accept: [no-equivalent]          # causes or fields; the app is ready when no remark is open
+
+# Further keys of a single app, for which a remark may ask:
+# replace: {{db.marathon.mesos: db}}    old texts with their successors
+# ports: [80]                         the ports on which the program really listens
+# user: "1000:1000"                   the user and group as which it runs, and who own its fetched files
+# working_directory: /srv/app         the directory in which it starts
+# may_be_empty: [/var/log/web]        volumes, by their path in the container, with which it may start empty
+{ingress}"""
 _KUBERNETES = """\
 # The namespace of all apps, and those of single groups or apps. Without one, kubectl chooses.
 #namespace: apps
@@ -209,4 +239,5 @@ _KUBERNETES = """\
 #nodes:
 {hosts}
 """
+_INGRESS = "# ingress: true                       publish its virtual hosts; false: write no Ingress\n"
 _SERVICE_TYPE = "#    service_type: ClusterIP          # or NodePort, LoadBalancer\n"

@@ -49,6 +49,11 @@ def write(directory: Path, target: str, apps: Collection[str], files: Mapping[st
         raise RunbookError(message, "choose another directory, or make room") from error
 
 
+def read(directory: Path, name: str) -> bytes:
+    """Return a file of an earlier export. Raises OSError."""
+    return read_regular(directory / name, _LARGEST)
+
+
 def _digest(content: bytes) -> str:
     return hashlib.sha256(content).hexdigest()
 
@@ -65,14 +70,14 @@ def _replaceable(directory: Path, new: WrittenFiles) -> list[str]:
             raise _occupied(directory, f"the directory is not empty, and has no earlier export: {first(others, 3)}")
         return []
     try:
-        old = msgspec.json.decode(read_regular(directory / LIST, _LARGEST), type=WrittenFiles)
+        old = msgspec.json.decode(read(directory, LIST), type=WrittenFiles)
     except msgspec.MsgspecError as error:
         raise _occupied(directory, f"{LIST} is damaged: {error}") from error
     if old.target != new.target or set(old.apps).isdisjoint(new.apps):
         raise _occupied(directory, f"the directory has another export: {first(old.apps, 3)} for {old.target}")
     inside = [name for name in old.files if not name.startswith("/") and ".." not in name.split("/")]
     present = [name for name in sorted({*inside, *new.files}) if os.path.lexists(directory / name)]
-    digests = {name: _digest(read_regular(directory / name, _LARGEST)) for name in present}
+    digests = {name: _digest(read(directory, name)) for name in present}
     if edited := [name for name in present if digests[name] not in (old.files.get(name), new.files.get(name))]:
         hint = f"move your changes into {decisions.FILE} or an overlay, and remove these files; or {_ANOTHER}"
         raise _occupied(directory, f"edited since the last export: {first(edited, 5)}", hint)

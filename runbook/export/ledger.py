@@ -48,7 +48,12 @@ class Harm(IntEnum):
     DATA_LOSS = 4
 
 
-class Cause(NamedTuple):
+CAUSES: dict[str, Cause] = {}
+"""All causes, by name."""
+
+
+@dataclass(frozen=True, eq=False)
+class Cause:
     """Why remarks are made. The report groups them by it.
 
     `name`: how a decision accepts it. Decision files store the name, so it never changes.
@@ -60,6 +65,14 @@ class Cause(NamedTuple):
     harm: Harm
     need: Need = Need.REVIEW
 
+    def __post_init__(self) -> None:
+        if CAUSES.setdefault(self.name, self) is not self:
+            raise ValueError(f"two causes have the name {self.name}")
+
+
+UNKNOWN_FIELD = Cause("unknown-field", "An unknown field is not exported", Harm.BEHAVIOUR)
+INVALID = Cause("invalid", "The definition is invalid", Harm.OUTAGE, Need.REPAIR)
+
 
 class Remark(NamedTuple):
     """The treatment of the value at `location`, and of all that were read below it."""
@@ -68,12 +81,12 @@ class Remark(NamedTuple):
     treatment: Treatment
     reason: str
     hint: str = ""
-    need: Need = Need.NOTHING
     cause: Cause | None = None
 
-
-def _demand(cause: Cause | Need) -> tuple[Need, Cause | None]:
-    return (cause.need, cause) if isinstance(cause, Cause) else (cause, None)
+    @property
+    def need(self) -> Need:
+        """What it asks of the operator. Only a mapped value has no cause."""
+        return self.cause.need if self.cause else Need.NOTHING
 
 
 @functools.lru_cache(maxsize=4096)
@@ -126,7 +139,7 @@ class Ledger:
         if len(covering) == 1:
             return covering[0]
         if not covering:
-            return Remark(leaf, Treatment.UNKNOWN, FORGOTTEN, "carry it over by hand", Need.REVIEW)
+            return Remark(leaf, Treatment.UNKNOWN, FORGOTTEN, "carry it over by hand", UNKNOWN_FIELD)
         return max(covering, key=lambda remark: remark.treatment)
 
     def _unknown(self, leaf: Location) -> Remark:
@@ -136,7 +149,7 @@ class Ledger:
             return Remark(place, Treatment.MAPPED, "not set")
         known = [str(other[-1]) for other in self.asked if other[:-1] == place[:-1] and other != place]
         hint = (place and did_you_mean(str(place[-1]), sorted(known))) or "check whether the app relies on it"
-        return Remark(place, Treatment.UNKNOWN, "not a known field at this place; not exported", hint, Need.REVIEW)
+        return Remark(place, Treatment.UNKNOWN, "not a known field at this place; not exported", hint, UNKNOWN_FIELD)
 
 
 @dataclass(slots=True)
@@ -218,17 +231,17 @@ class Cursor:
         if self.value is not None:
             self.ledger.add(Remark(self.location, Treatment.MAPPED, how))
 
-    def approximated(self, reason: str, hint: str, cause: Cause | Need = Need.NOTHING) -> None:
+    def approximated(self, reason: str, hint: str, cause: Cause) -> None:
         """Note that the target does something similar."""
-        self.ledger.add(Remark(self.location, Treatment.APPROXIMATED, reason, hint, *_demand(cause)))
+        self.ledger.add(Remark(self.location, Treatment.APPROXIMATED, reason, hint, cause))
 
-    def refused(self, reason: str, hint: str, cause: Cause | Need = Need.REVIEW) -> None:
+    def refused(self, reason: str, hint: str, cause: Cause) -> None:
         """Note that the value is not exported."""
-        self.ledger.add(Remark(self.location, Treatment.REFUSED, reason, hint, *_demand(cause)))
+        self.ledger.add(Remark(self.location, Treatment.REFUSED, reason, hint, cause))
 
     def invalid(self, reason: str) -> None:
         """Block the app for a value that Marathon would not accept either."""
-        self.whole().refused(reason, "correct the definition", Need.REPAIR)
+        self.whole().refused(reason, "correct the definition", INVALID)
 
     def _child(self, key: str | int, value: Any, present: bool) -> Cursor:
         child = Cursor(self.ledger, (*self.location, key), value)

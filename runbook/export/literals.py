@@ -3,23 +3,27 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterator, Sequence
-from typing import Any
+from collections.abc import Iterable, Sequence
 
-from runbook.secrets import MASK, SECRET_WORDS, mask
+from runbook.export.secret_words import ENDINGS, NAMES_FILE, WORDS, is_secret_pair, is_setting, is_suspect
+from runbook.secrets import MASK, mask
 
 Span = tuple[int, int]
 
-_WORDS = "|".join(SECRET_WORDS).replace("_", "[_.-]?")
-_ENDINGS = r"key|key_b64|key_base64|pw|salt|auth|authorization|erlang_cookie"
-_SECRET_NAME = re.compile(rf"{_WORDS}|(?:^|[_.-])(?:{_ENDINGS}|auth\.basic.*)$|(?-i:[a-z]Key)$", re.IGNORECASE)
-_NAMES_FILE = re.compile(r"(?:file|path|dir)[\s=]*$", re.IGNORECASE)
-_NO_LITERAL = re.compile(rf"\$\w+|\$\{{\w+\}}|\$\(.*|`.*|(?=[A-Z_]+\Z)\w*_(?i:{_WORDS})\w*", re.DOTALL)
+URL_PASSWORD = re.compile(
+    r"""(?: (?<!http)(?<!https)://[^\s:/@\[]*:(?!\d{1,5}(?:[;,?]|/[\w.-]*[;?]))
+          | ://[^\s:/@\[]*:(?!\d{1,5}[/;,?\#])  # not the port in http://host:80/@me
+        ) (?!\$)((?:(?!://)[^\s'"]){1,500})@""",
+    re.VERBOSE,
+)
+"""The password in a URL, even if its `/`, `?` or `@` is not escaped."""
+
+_NO_LITERAL = re.compile(rf"\$\w+|\$\{{\w+\}}|\$\(.*|`.*|(?=[A-Z_]+\Z)\w*_(?i:{WORDS})\w*", re.DOTALL)
 _MORE = re.compile(
     rf"""(?: (?<!\S)(?:-u|--user(?:name)?)[ =]\S+\ +-[pPw]\ *+(?!\d{{1,5}}(?!\S))  # a password after a user
           | \bredis-cli\b[^|;\n]{{0,200}}?\ -a\ +
           | \bsshpass\ +-p\ *
-          | [_.-](?i:{_ENDINGS})=(?!["']?/|(?i:true|false)\b)
+          | [_.-](?i:{ENDINGS})=(?!["']?/|(?i:true|false)\b)
           | --auth\ +(?=[^\s:]+:)
           | :(?=[^\s:]{{1,200}}@(?:tcp|unix)\()  # a data source of Go's driver for MySQL
           | \bjdbc:oracle:\w+:\w+/
@@ -28,41 +32,43 @@ _MORE = re.compile(
         ) ('[^']*'|"[^"]*"|[^\s&'"]+)""",
     re.VERBOSE,
 )
+_POSITIONAL = re.compile(
+    r"""\b(?: htpasswd(?=[^|;&\n]{0,40}\ -[a-zA-Z]*b)
+              (?: (?=(?:\ +-\w+|\ +\d+)*\ +-[a-zA-Z]*n)(?:\ +-\w+|\ +\d+\b)++  # with -n it takes no file
+                | (?:\ +-\w+|\ +\d+\b)++\ +\S+ )\ +\S+\ +
+            | mosquitto_passwd(?=[^|;&\n]{0,40}\ -b)(?:\ +-\w+)++\ +\S+\ +\S+\ +
+            | (?:add_user|change_password|authenticate_user)\ +\S+\ +  # rabbitmqctl
+            | mc\ +(?:alias\ +set|config\ +host\ +add)(?:\ +\S+){3}\ +
+            | openssl\ +passwd(?:\ +-salt\ +\S+|\ +-\w+)*+\ +
+            | ldap(?:search|add|modify|delete|whoami)\b[^|;\n]{0,200}?\ -w\ *
+            | (?:sqlcmd|bcp|ipmitool|mosquitto_[ps]ub)\b[^|;\n]{0,200}?\ -P\ *
+            | (?i:identified\ +(?:with\ +\w+\ +)?by)\ +
+          ) ('[^']*'|"[^"]*"|[^\s&;|<>'"]+)""",
+    re.VERBOSE,
+)
+_PIPED = re.compile(
+    r"""\becho\ +(?:-\w+\ +)?('[^']*'|"[^"]*"|[^\s|]+)\ *\|
+        (?=\ *(?:sudo\ +)?(?:chpasswd|passwd|htpasswd|kinit)\b|[^|;&\n]{0,200}--password-stdin)""",
+    re.VERBOSE,
+)
+_BY_FORM = re.compile(
+    r"""\b( gh[pousr]_\w{30,} | github_pat_\w{30,} | glpat-[\w-]{20,} | xox[abprs]-[\w-]{20,} | [sr]k_live_\w{16,}
+          | AIza[\w-]{35} | eyJ[\w-]{8,}\.eyJ[\w-]{8,}\.[\w-]{8,} )""",
+    re.VERBOSE,
+)
+_ASSIGNED = re.compile(r"""(?<![\w.-])([\w.-]++)(?:=|"\s*:\s*(?="))(?=('[^']*'|"[^"]*"|[^\s;&'"]{1,4000}))""")
+_NAMED = re.compile(
+    r"""(?<![\w.-])((?:(?:-e|--env)[ =](?=\w+=))?([\w.-]++))(?=(?:=|"?:\ *|\ +)('[^']*'|"[^"]*"|[^\s;&'"]{1,200}))"""
+)
 _OPTION = re.compile(r"(-[\w.-]+)=(.+)", re.DOTALL)
-_URL_PASSWORD = re.compile(r"://[^\s:/@]*:([^\s/@$][^\s/@]*)@")
-_TOKEN = re.compile(r"""[^\s'"=:@;,&]{8,}""")
 _CONTEXT = 12  # arguments
-_SWITCHES = ("", "true", "false", "yes", "no", "on", "off", "0", "1")
+_EXCERPT = 30  # characters
 
 
-def is_secret_pair(name: str, value: str) -> bool:
-    """Whether the name of a variable or label marks its value as a secret. A switch, or a file's path, is none."""
-    if not _SECRET_NAME.search(name) or value.lower() in _SWITCHES:
-        return False
-    return not (value.startswith("/") and _NAMES_FILE.search(name))
-
-
-def named_secrets(data: Any) -> Iterator[str]:
-    """Yield the values of a definition's variables and labels that are named as secrets, and passwords in URLs."""
-    if isinstance(data, list):
-        for item in data:
-            yield from named_secrets(item)
-    elif isinstance(data, dict):
-        groups = [data.get(key) for key in ("env", "environment", "labels")]
-        pairs = [pair for group in groups if isinstance(group, dict) for pair in group.items()]
-        if data.get("key") in ("env", "e"):  # a parameter of Docker
-            pairs.append(str(data.get("value")).partition("=")[::2])
-        for name, value in pairs:
-            if isinstance(value, str):
-                yield from [value] if is_secret_pair(name, value) else _URL_PASSWORD.findall(value)
-        yield from named_secrets([data.get(key) for key in ("spec", "containers", "container", "docker", "parameters")])
-
-
-def spans(text: str, own: Collection[str], others: Collection[str], earlier: Sequence[str] | None = None) -> list[Span]:
+def spans(text: str, known: Iterable[Span], earlier: Sequence[str] | None = None) -> list[Span]:
     """Return where a text has secrets, in order and without overlap.
 
-    `own`: the secrets of its app, which are found anywhere. `others`: those of all apps, which are found as words.
-    `earlier`: if the text is an argument, those that precede it.
+    `known`: where it has values that are known as secrets. `earlier`: if the text is an argument, those before it.
     """
     before = earlier[-1] if earlier else ""
     lead = f"{before} " if before.startswith("-") and "=" not in before else ""
@@ -76,8 +82,7 @@ def spans(text: str, own: Collection[str], others: Collection[str], earlier: Seq
     if lead and found and found[0][0] == 0:
         return [(0, len(text))]  # no shell splits an argument at its blanks
     found += _in_argument(text, earlier) if earlier is not None else []
-    found += [match.span() for value in own if value in text for match in re.finditer(re.escape(value), text)]
-    found += [match.span() for match in _TOKEN.finditer(text) if match[0] in others]
+    found += known
     merged: list[Span] = []
     for start, end in sorted(found):
         if merged and start <= merged[-1][1]:
@@ -87,8 +92,38 @@ def spans(text: str, own: Collection[str], others: Collection[str], earlier: Seq
     return merged
 
 
+def excerpt(text: str, secrets: Sequence[Span], index: int) -> str:
+    """Return the words around one of the `secrets` of a text, up to its neighbours: `… -u root -p<?> shop`."""
+    start, end = secrets[index]
+    earliest = secrets[index - 1][1] if index else 0
+    latest = secrets[index + 1][0] if index + 1 < len(secrets) else len(text)
+    left, right = max(earliest, start - _EXCERPT), min(latest, end + _EXCERPT // 2)
+    shown = f"{'…' if left else ''}{text[left:start]}<?>{text[end:right]}{'…' if right < len(text) else ''}"
+    return "".join(char if char.isprintable() else " " for char in shown)
+
+
 def _suspects(text: str) -> list[Span]:
-    return [*_masked_spans(text), *(match.span(1) for match in _MORE.finditer(text))]
+    found = [match.span(1) for rule in (URL_PASSWORD, _POSITIONAL, _PIPED, _BY_FORM) for match in rule.finditer(text)]
+    text = _NAMED.sub(_without_harmless_name, text)
+    found += [match.span(2) for match in _ASSIGNED.finditer(text) if _is_secret_field(match[1], match[2].strip("'\""))]
+    return [*found, *_masked_spans(text), *(match.span(1) for match in _MORE.finditer(text))]
+
+
+def _without_harmless_name(match: re.Match[str]) -> str:
+    """Hide a name such as `--token-ttl` from the rules that go by names. The text keeps its length."""
+    whole, name, value = match[1], match[2], match[3].strip("'\"")
+    if whole == name and not is_suspect(name):
+        return whole
+    has_more = match.string.startswith(("'", '"', ";", "&"), match.end(3)) and is_secret_pair(name, "word")
+    is_harmless = value and is_setting(value) and not is_secret_pair(name, value) and not has_more
+    return "x" * len(whole) if is_harmless else whole
+
+
+def _is_secret_field(name: str, value: str) -> bool:
+    """Whether a field of a connection string or of JSON is a key: `AccountKey=…`. `mask` has the other names."""
+    if name.lower() == "key" and is_setting(value):
+        return False
+    return name.lower().endswith("key") and is_secret_pair(name, value)
 
 
 def _in_argument(text: str, earlier: Sequence[str]) -> list[Span]:
@@ -132,6 +167,6 @@ def _literal(text: str, start: int, end: int) -> list[Span]:
     value = text[start:end].removesuffix(";")
     if len(value) > 1 and value[0] in "'\"" and value[-1] == value[0]:
         start, value = start + 1, value[1:-1]
-    is_path = value.startswith("/") and _NAMES_FILE.search(text, max(0, start - 10), start)
+    is_path = value.startswith("/") and NAMES_FILE.search(text, max(0, start - 10), start)
     is_expanded = text[start - 1 : start] != "'" and all(map(_NO_LITERAL.fullmatch, value.split(":")))
     return [] if not value or is_path or is_expanded else [(start, start + len(value))]

@@ -33,10 +33,15 @@ class Sourced(Generic[T]):
 
 @dataclass(frozen=True)
 class SecretKey:
-    """A value that the operator must provide. `key` is a variable's name, and is unique in its workload."""
+    """A value that the operator must provide. `key` is a variable's name, and is unique in its workload.
+
+    `content`: the exact place of the value. `description`: the same for a person. `is_long`: it cannot be typed.
+    """
 
     key: str
     content: str
+    description: str = ""
+    is_long: bool = False
     punctuation: str = field(default="", repr=False, compare=False)
     """The distinct characters of a literal that may mean something to a shell. They are never written."""
 

@@ -17,7 +17,6 @@ from runbook.export import balancers, images, known_secrets, mentions
 from runbook.export.apps import read_app
 from runbook.export.causes import (
     BALANCER,
-    DATA,
     DETAIL,
     EXPOSURE,
 )
@@ -103,21 +102,6 @@ class PlannedApp:
             network.at.approximated(reason, "check the firewall of the host", EXPOSURE)
         network.at.mapped("the network of the host" if decided else "a network address for each instance")
         return bool(decided)
-
-    def move(self, mount: MountedVolume, destination: str) -> None:
-        """Note that the data of a volume is not moved."""
-        hosts, path = tuple(self.data_hosts), mount.source
-        if mount.kind == "persistent":
-            volume = f"{self.workload.id.value[1:].replace('/', '_')}#{mount.source}#*"
-            path = f"volumes/roles/*/{volume} in the work directory of the slave"
-        elif mount.kind == "external":
-            hosts, path = ("external storage",), f"the volume {mount.source}"
-        move = DataMove(hosts, path, destination)
-        if move in self.moves:
-            return
-        self.moves.append(move)
-        reason = f"the data is not moved: {path} on {', '.join(hosts) or 'the hosts that ran the app'}"
-        mount.at.approximated(reason, f"stop the app, and copy it to {destination}", DATA)
 
 
 @dataclass

@@ -9,7 +9,7 @@ from __future__ import annotations
 import itertools
 import posixpath
 import re
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Literal
 
@@ -22,6 +22,7 @@ from runbook.export.causes import (
     OLD_CLUSTER,
 )
 from runbook.export.decisions import IMAGE, AppDecisions
+from runbook.export.known_secrets import KnownSecrets
 from runbook.export.ledger import Cause, Cursor, Harm, Need
 from runbook.export.listening import PortFinder
 from runbook.export.mentions import TextRewriter
@@ -40,6 +41,7 @@ from runbook.export.model import (
     Sourced,
     VirtualAddress,
 )
+from runbook.export.secret_words import is_secret_pair
 from runbook.export.unmatched import network_policy
 
 SECRET = Cause("secret", "A literal secret became a reference", Harm.NONE, Need.NOTHING)
@@ -50,6 +52,7 @@ _VIP = re.compile(r"(?i:vip)(?:_?[0-9]+)?")
 _URI = re.compile(r"(?:https?|ftp)://[^\s/<>{}]+(/[^\s?#]*)?(?:[?#]\S*)?")
 _OPERATORS = ("UNIQUE", "CLUSTER", "GROUP_BY", "LIKE", "UNLIKE", "MAX_PER", "IS")
 _OTHER_PROTOCOLS = ("udp", "udp,tcp", "tcp,udp")
+_LONGEST_LINE = 1000  # terminals cut a longer input
 _DAY = 86_400
 
 
@@ -57,13 +60,13 @@ _DAY = 86_400
 class DefinitionReader:
     """Reads the parts of one definition, and collects its secrets.
 
-    `all_secrets`: the secret values of all apps. `images`: what is known of images, by reference.
+    `all_secrets`: see `known_secrets.shared`. `images`: what is known of images, by reference.
     `has_login`: whether `pull_secret` is decided.
     """
 
     root: Cursor
     decided: AppDecisions
-    all_secrets: Collection[str]
+    all_secrets: Mapping[str, str]
     finder: PortFinder
     images: Mapping[str, ImageFacts]
     has_login: bool
@@ -74,7 +77,7 @@ class DefinitionReader:
 
     def __post_init__(self) -> None:
         self.rewriter = TextRewriter(self.decided.replace)
-        self._own = {value for value in literals.named_secrets(self.root.value) if len(value) >= 6}
+        self._known = KnownSecrets(self.root.ledger.data, self.decided, self.all_secrets)
         self._sources = {name: item["source"].text() for name, item in self.root["secrets"].pairs()}
         self.root["secrets"].mapped("the list of secrets to create, as far as the app uses them")
 
@@ -84,10 +87,10 @@ class DefinitionReader:
         """Read a command or an argument, and cut out its secrets."""
         text, done = at.text(), 0
         pieces: list[str | SecretKey] = []
-        for number, (start, end) in enumerate(self._secrets_in(at, text, earlier=earlier), 1):
-            what = "the value of" if (start, end) == (0, len(text)) else f"characters {start + 1} to {end} of"
+        spans = self._secrets_in(at, text, earlier=earlier)
+        for index, (start, end) in enumerate(spans):
             self.rewriter.secret(at, text[start:end])
-            secret = self._literal(at, f"SECRET_{at.name}_{number}".upper(), f"{what} {at.name}")
+            secret = self._literal(at, f"SECRET_{at.name}_{index + 1}".upper(), text, spans, index)
             punctuation = "".join(sorted({char for char in text[start:end] if not char.isalnum()}))
             pieces += [
                 self.rewriter.public(at, text[done:start]),
@@ -117,7 +120,8 @@ class DefinitionReader:
     def stored_secret(self, at: Cursor, key: str) -> SecretKey:
         """Read the name of an entry of `secrets`."""
         name = at.text()
-        return self._key(key, f"the secret {self._sources.get(name) or name} of Marathon's secret store")
+        content = f"the secret {self._sources.get(name) or name} of Marathon's secret store"
+        return self._key(key, content, content)
 
     def _secrets_in(
         self, at: Cursor, text: str, name: str = "", earlier: Sequence[str] | None = None
@@ -126,19 +130,33 @@ class DefinitionReader:
             self.examined.add(at.name)
             if at.name in (*self.decided.plain, *self.decided.secret):
                 return [(0, len(text))] if at.name in self.decided.secret else []
-        if literals.is_secret_pair(name, text):
+        if is_secret_pair(name, text):
             return [(0, len(text))]
-        return literals.spans(text, self._own, self.all_secrets, earlier)
+        return literals.spans(text, self._known.find(text), earlier)
 
-    def _literal(self, at: Cursor, key: str, content: str) -> SecretKey:
-        at.approximated("a literal secret, replaced by a reference", f"create the secret; {_plain(at)}", SECRET)
-        return self._key(key, content)
+    def _literal(
+        self, at: Cursor, key: str, text: str, spans: Sequence[literals.Span] = (), index: int = 0
+    ) -> SecretKey:
+        """Return the reference to a secret: all of `text`, or one of its `spans`."""
+        hint = "create the secret; if it is no secret, list the field under `plain`"
+        at.approximated("a literal secret, replaced by a reference", hint, SECRET)
+        start, end = spans[index] if spans else (0, len(text))
+        value = text[start:end]
+        content = description = f"the value of {at.name}"
+        if value != text:
+            content = f"characters {start + 1} to {end} of {at.name}"
+            description = f"what stands for <?> in {at.name}: {literals.excerpt(text, spans, index)}"
+        for span, origin in self._known.find(value).items():
+            if at.name not in origin.split():
+                description += f" ({'the same as' if span == (0, len(value)) else 'all of it; it contains'} {origin})"
+                break
+        return self._key(key, content, description, is_long=not value.isprintable() or len(value) > _LONGEST_LINE)
 
-    def _key(self, name: str, content: str) -> SecretKey:
+    def _key(self, name: str, content: str, description: str, is_long: bool = False) -> SecretKey:
         name = re.sub(r"[^A-Za-z0-9]+", "_", name).strip("_")[:200] or "SECRET"
         names = itertools.chain([name], (f"{name}_{number}" for number in itertools.count(2)))
         key = next(key for key in names if key.upper() not in self.secrets)
-        return self.secrets.setdefault(key.upper(), SecretKey(key, content))
+        return self.secrets.setdefault(key.upper(), SecretKey(key, content, description, is_long))
 
     # parts
 
@@ -156,7 +174,7 @@ class DefinitionReader:
         """Return a variable. If its value contains a secret, all of the value becomes one."""
         if self._secrets_in(at, text, name):
             self.rewriter.secret(at, text)
-            return EnvVariable(self._literal(at, name, f"the value of {at.name}"), at)
+            return EnvVariable(self._literal(at, name, text), at)
         return EnvVariable(self.rewriter.public(at, text), at)
 
     def labels(self, at: Cursor) -> dict[str, Sourced[str]]:
@@ -234,13 +252,13 @@ class DefinitionReader:
             )
         elif file.startswith(("/", "..")):
             at.refused("the destination is outside the sandbox", "name a relative path", NOT_FETCHED)
-        elif (secret := self._secrets_in(where, uri)) and literals.spans(file, self._own, self.all_secrets):
+        elif (secret := self._secrets_in(where, uri)) and literals.spans(file, self._known.find(file)):
             at.refused(
                 "the name of the file contains a secret", f"name it with {destination}; {_plain(where)}", NOT_FETCHED
             )
         elif secret:
             self.rewriter.secret(where, uri)
-            source = self._literal(where, f"SECRET_{at.name}".upper(), f"the value of {where.name}")
+            source = self._literal(where, f"SECRET_{at.name}".upper(), uri)
             return [FetchedFile(source, file, extract and not executable, executable, at)]
         else:
             return [FetchedFile(self.rewriter.public(where, uri), file, extract and not executable, executable, at)]

@@ -6,12 +6,14 @@ import os
 from pathlib import Path
 from typing import Literal
 
-from runbook.errors import ParameterError, Problem
-from runbook.export import compose, decisions, directory, kubernetes, report
+import msgspec
+
+from runbook.export import acceptance, compose, decisions, directory, kubernetes, report, secret_script
 from runbook.export.decisions import Decisions
 from runbook.export.plan import ExportPlan, plan
 from runbook.export.report import ExportReport
 from runbook.export.sources import SourceContent
+from runbook.wording import first
 
 Target = Literal["kubernetes", "compose"]
 
@@ -30,31 +32,46 @@ def export(target: Target, content: SourceContent, to: Path) -> ExportReport:
     path, ids = to / decisions.FILE, {item.id for item in content.workloads}
     planned = plan(content, decisions.load(path, target, ids) if os.path.lexists(path) else Decisions())
     files, result = convert(target, planned)
-    _refuse_idle_acceptance(planned, result, path)
-    directory.write(to, target, ids, {**files, **result.files()}, _template(target, planned))
+    result.warnings.extend([*acceptance.warnings(planned, result, path), *_changed_secrets(to, result)])
+    directory.write(to, target, ids, {**files, **result.files()}, _template(target, planned, result.proposals))
     return result
 
 
 def convert(target: Target, planned: ExportPlan) -> tuple[dict[str, str], ExportReport]:
     """Return the text of each file for a target, and the report."""
     write, secret_name = _WRITERS[target]
-    return write(planned), report.of(planned, target, secret_name)
+    files = {**write(planned), **secret_script.write(planned, target)}
+    return files, report.of(planned, target, secret_name)
 
 
-def _refuse_idle_acceptance(planned: ExportPlan, result: ExportReport, path: Path) -> None:
-    problems = [
-        Problem(path, 0, f"apps.{app.id}.accept", f"the report has no remark on {name}", "correct or remove it")
-        for app in result.apps
-        for name in planned.decisions.of(app.id).accept
-        if app.status != "skipped" and all(remark.field != name for remark in app.remarks)
-    ]
-    if problems:
-        raise ParameterError(problems)
+def _changed_secrets(to: Path, result: ExportReport) -> list[str]:
+    """Return warnings on the secrets of the last export in `to`, which the operator may have created already.
+
+    The secrets of a command are numbered, so a key gets another meaning when one before it is added or dropped.
+    """
+    try:
+        earlier = msgspec.json.decode(directory.read(to, "report.json"), type=ExportReport)
+    except (OSError, msgspec.MsgspecError):
+        return []  # the first export; or an edited report, which `directory.write` refuses
+    before = {app.id: app.secrets for app in earlier.apps if app.file}
+    changed, dropped = [], []
+    for app in result.apps:
+        contents = {secret.place: secret.content for secret in app.secrets}
+        for secret in before.get(app.id, ()) if app.file else ():
+            if contents.get(secret.place, secret.content) != secret.content:
+                changed.append(secret.place)
+            elif secret.content not in contents.values():
+                dropped.append(f"{app.id} {secret.content.partition(' of ')[2]}")
+    messages = {
+        "may stand for another value than in the last export; if you have created it, check it": changed,
+        "had a secret in the last export that is none now; if it is one, decide `secret`": dropped,
+    }
+    return [f"{first(names, 10)}: {message}" for message, names in messages.items() if names]
 
 
-def _template(target: Target, planned: ExportPlan) -> str:
+def _template(target: Target, planned: ExportPlan, proposals: dict[str, str]) -> str:
     images = {app.item.id: [container.image.value for container in app.workload.containers] for app in planned.apps}
     prefixes = {image.partition("/")[0] for app in planned.apps for image in app.images if "/" in image}
     registries = sorted(prefix for prefix in prefixes if "." in prefix or ":" in prefix)
     hosts = sorted({host for app in planned.apps for host in app.data_hosts})
-    return decisions.template(target, sorted(id for id in images if "" in images[id]), registries, hosts)
+    return decisions.template(target, sorted(id for id in images if "" in images[id]), registries, hosts, proposals)

@@ -57,7 +57,7 @@ def test_an_export_is_decided_and_repeated() -> None:
     text = (
         Path("out/decisions.yml").read_text().replace("#base_image", "base_image").replace("#namespace:", "namespace:")
     )
-    decide(text := text + "apps: {/web: {accept: [acceptedResourceRoles]}, /old: {skip: true}}\n")
+    decide(text := text + "apps: {/web: {accept: [acceptedResourceRoles]}, /old: {skip: true}, /job: {ports: [], accept: [memory]}}\n")
     Path("out/notes.txt").write_text("mine")
     assert "2 of 3 apps written; ready: 2, skipped: 1" in export(apps).output
     assert sorted(map(str, Path("out").rglob("apps/**/*.yaml"))) == ["out/apps/apps/job.yaml", "out/apps/apps/web.yaml"]
@@ -74,7 +74,7 @@ def test_every_decision_of_the_template_is_accepted(target: str) -> None:
     assert "image: registry.example.org/web:2" in Path("out", report()["/shop/web"]["file"]).read_text()
 
 
-@pytest.mark.parametrize(("fields", "status"), [({}, 0), ({"novel": None}, 3), ({"backoffSeconds": 9}, 3)])
+@pytest.mark.parametrize(("fields", "status"), [({}, 0), ({"novel": 1}, 3), ({"backoffSeconds": 9}, 3)])
 def test_strict_needs_everything_mapped(fields: dict[str, Any], status: int) -> None:
     assert export(docker("/a", **fields), "--strict").exit_code == status
 
@@ -103,6 +103,13 @@ def test_a_bad_source_writes_nothing(data: Any, message: str) -> None:
         ("apps: {/wep: {skip: true}}", "did you mean /web?"),
         ("apps: {/web: {plain: [env.X]}}", "env.X is no text that may be secret"),
         ("apps: {/web: {accept: [id]}}", "the report has no remark on id"),
+        ("all_apps: {accept: [old-clusters]}", "did you mean old-cluster?"),
+        ("all_apps: {service_type: NodePort}", "has no effect on Compose"),
+        ("all_apps: {replace: {' ': x}}", "not a text to replace"),
+        ("all_apps: {user: nobody}", "not a numeric user"),
+        ("all_apps: {ingress: true}", "all_apps.ingress"),
+        ("apps: {/web: {ports: [0]}}", "ports"),
+        ("apps: {/web: {working_directory: app}}", "not an absolute path"),
         ("base_image: A B", "not a reference to an image"),
         ("storage_class: fast", "has no effect on Compose"),
     ],
