@@ -120,7 +120,7 @@ notebooks: environment ## JupyterLab on the notebooks of this checkout themselve
 
 .PHONY: test-operations
 test-operations: environment ## the tests of operations that take minutes on the lab
-	$(call need,createrepo_c:createrepo-c ip:iproute2)
+	$(call need,createrepo_c:createrepo-c ip:iproute2 ssh:openssh-client)
 	$(CLEAN) $(BIN)/pytest -m operations tests/lab
 
 .PHONY: sweep

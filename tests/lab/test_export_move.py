@@ -114,21 +114,24 @@ def old_volume(lab: Lab, ask: Ask) -> Iterator[str]:
 @pytest.fixture
 def marathon(operate: Operate, site: Site) -> Iterator[Marathon]:
     """The client. MySQL has the table `moved`; afterwards it runs again, without the table."""
-    host = mysql.data_host(site).address
-    query(site, host, "CREATE OR REPLACE TABLE moved AS SELECT seq, UUID() AS text FROM seq_1_to_500")
     with Marathon.of(site) as client:
+        query(site, old_server(site, client), "CREATE OR REPLACE TABLE moved SELECT seq, UUID() AS t FROM seq_1_to_500")
         yield client
         follow(client, client.scale(site.mysql.app, 1, force=True))
-    query(site, host, "DROP TABLE moved")
+        query(site, old_server(site, client), "DROP TABLE moved")
 
 
-def query(site: Site, host: str, statement: str) -> tuple[Any, ...]:
+def old_server(site: Site, marathon: Marathon) -> tuple[str, int]:
+    return mysql.data_host(site).address, marathon.tasks(site.mysql.app)[0]["ports"][0]
+
+
+def query(site: Site, server: tuple[str, int], statement: str) -> tuple[Any, ...]:
     """Return the rows of a statement, as soon as the server accepts connections."""
     login = {"user": site.mysql.user, "password": site.mysql.password.resolve().reveal()}
 
     def connect() -> pymysql.Connection | None:
         try:
-            return pymysql.connect(host=host, port=site.mysql.host_port, database=site.mysql.database, **login)
+            return pymysql.connect(host=server[0], port=server[1], database=site.mysql.database, **login)
         except pymysql.OperationalError as error:
             print(error)
             return None
@@ -162,7 +165,7 @@ def test_mysql_has_the_same_rows_on_kubernetes(
     def as_documented(block: str) -> str:
         return shell.run(block.replace("198.51.100.11", old).replace("parameters/lab.yml", str(site.file)))
 
-    rows = query(site, old, "SELECT * FROM moved ORDER BY seq")
+    rows = query(site, old_server(site, marathon), "SELECT * FROM moved ORDER BY seq")
     cluster.load_image(site.image(site.mysql.image).file)
     cluster.on_node("worker1", f"rm -rf {site.mysql.volume} {mysql.secrets_directory(site)}")
     as_documented(f"echo '{DECIDE}' >> export/decisions.yml\n{PREPARE.splitlines()[0]}")
@@ -174,12 +177,16 @@ def test_mysql_has_the_same_rows_on_kubernetes(
     follow(marathon, marathon.scale(site.mysql.app, 0))
     until(lambda: not marathon.tasks(site.mysql.app), seconds=300, pause=1)
     as_documented(PACK)
-    assert FILL.splitlines() == shell.commands(site.mysql.app)
+    assert FILL.splitlines() == shell.commands("/mysql")
     assert as_documented(FILL).count("is filled") == 2
     as_documented(START)
 
+    reachable = json.dumps({"spec": {"type": "NodePort"}})
+    port = cluster.kubectl(
+        "patch", "service", "mysql", "--patch", reachable, "-o", "jsonpath={.spec.ports[0].nodePort}"
+    )
     assert len(rows) == 500
-    assert query(site, new, "SELECT * FROM moved ORDER BY seq") == rows
+    assert query(site, (new, int(port)), "SELECT * FROM moved ORDER BY seq") == rows
 
 
 def test_each_instance_starts_on_its_filled_claim(
