@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 ACCESS = ("scheduler", "tls_ca", "tls_cert", "tls_key", "store", "parallel", "worker_timeout")
 """The options that are fields of `FleetAccess`."""
-RESUMING = (*ACCESS, "max_errors", "approve_wave", "resume", "outputs", "as_json")
+RESUMING = (*ACCESS, "max_errors", "approve_wave", "skip", "resume", "outputs", "as_json")
 """The options that `--resume` accepts. All others are those of the run."""
 OF_ROLLOUTS = ("chapters", "from", "to", "active_checks", "cell_timeout", "notebooks", "reason")
 """The options that are passed on to the rollout of each site."""
@@ -55,6 +55,13 @@ site_options = combined(
     ),
     click.option("--ask-waves", is_flag=True, help="Ask before each wave but the first; without a terminal, stop."),
     click.option("--resume", metavar="RUN", help="Continue this run with the sites that have not ended well."),
+    click.option(
+        "--skip",
+        metavar="SITE",
+        multiple=True,
+        help="Leave out the site with this name, and record that; may be repeated. The next site takes its place in "
+        "the waves. A later --resume without this option catches it up.",
+    ),
     click.option("--approve-wave", type=click.IntRange(2), metavar="N", help="With --resume: begin the waiting wave."),
     click.option(
         "--parallel",
@@ -99,8 +106,8 @@ def fleet() -> None:
 
     SITES are parameter files, or directories with such files. All are validated before the first site starts. The last
     two lines printed are the outcome and the directory of the run's record. The exit status is that of the worst site,
-    and 4 if a site is unknown or the run stopped early without an error. Gates are approved only by --plan or by the
-    parameters.
+    and 4 if a site is unknown, or if none has an error but some were left out or not started. Gates are approved only
+    by --plan or by the parameters.
     """
 
 
@@ -208,13 +215,14 @@ def _run(ctx: click.Context, options: Callable[[], Mapping[str, Any]]) -> None:
     access = {name: given[name] for name in ACCESS if name in given}
     if "://" not in access.get("store", "://"):  # a worker has another working directory
         access["store"] = os.path.abspath(access["store"])
+    skip = given.get("skip", ())
     if "resume" in given:
         if fixed := _spelled(ctx, [name for name in given if name not in RESUMING]):
             raise click.UsageError(f"--resume continues with the options of the run: remove {fixed}")
         earlier = FleetRun.find(given["resume"], outputs)
         if (command := earlier.history().order.command) != ctx.command.name:
             raise click.UsageError(f"{earlier.directory} is a run of `runbook fleet {command}`: use that command")
-        end = run.resume(earlier, access, console, given.get("max_errors", ""), given.get("approve_wave", 0))
+        end = run.resume(earlier, access, console, given.get("max_errors", ""), given.get("approve_wave", 0), skip)
     else:
         order = _order(ctx, given, options())
         plan = None
@@ -224,7 +232,7 @@ def _run(ctx: click.Context, options: Callable[[], Mapping[str, Any]]) -> None:
             if given["plan"] == last_plan.LAST:
                 line = last_plan.require_plain(planned.directory, site_named="sites" in given, as_rollout=as_rollout)
                 click.echo(line, err=True)
-        end = run.start(given.get("sites", ()), order, FleetAccess(**access), outputs, console, plan)
+        end = run.start(given.get("sites", ()), order, FleetAccess(**access), outputs, console, plan, skip)
     _print(end.history, end.directory, as_json="as_json" in given)
     ctx.exit(end.status)
 
@@ -284,18 +292,28 @@ def _require_extra() -> None:
 
 @fleet.command("show")
 @click.argument("reference", metavar="[RUN]", default="last")
+@click.option("--site", metavar="SITE", help="Show all findings and errors of the site with this name.")
 @outputs_option
 @json_option
 @click.pass_context
-def fleet_show(ctx: click.Context, reference: str, outputs: Path | None, as_json: bool) -> None:
+def fleet_show(ctx: click.Context, reference: str, site: str | None, outputs: Path | None, as_json: bool) -> None:
     """Show a run, by default the last one, and verify its record and those of its sites.
 
     It may still be running. The exit status is 1 if a record was modified, otherwise 0.
     """
-    from runbook.fleet import FleetRun
+    from runbook.fleet import FleetRun, tables
+    from runbook.fleet.order import require_site
 
+    if site is not None and as_json:
+        raise click.UsageError("--json has the details of all sites: remove --site")
     run = FleetRun.find(reference, outputs or "outputs")
-    _print(run.history(), run.directory, as_json=as_json)
+    history = run.history()
+    if site is None:
+        _print(history, run.directory, as_json=as_json)
+    else:
+        require_site("--site", site, history.states)
+        for line in tables.lines_of_site(history.states[site], run.outputs):
+            echo(line)
     faults = run.faults()
     for line in faults or ["the records are intact"]:
         echo(line, err=True)

@@ -1,8 +1,9 @@
 """One command on many sites. Dask carries the work; what happened is in the records of the sites.
 
-    the command     order, sites, waves → run → dispatch, roster → results; history, record; display, page
+    the command     order, sites, waves, skipping → run → dispatch, roster → results; history, record
+    its output      display, tables, page, continuing
     the scheduler   cluster, dask_import
-    a worker        station → site_process (one process per site), health
+    a worker        station → site_process (one process per site), job_log, health
     between them    job (through the scheduler), transfer (records, through a store)
 
 Reading a run (`FleetRun`) needs neither Dask nor fsspec. Source of the facts about Dask: docs/source/limitations.rst,

@@ -11,7 +11,7 @@ import socket
 import ssl
 import tempfile
 from collections.abc import Callable, Collection, Iterator
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
@@ -40,6 +40,10 @@ SETTINGS = {
     "distributed.diagnostics.computations.max-history": 0,
 }
 """No guarantee rests on these: each task is bound to one worker, and the command watches the workers itself."""
+LOCAL_SETTINGS = {"distributed.scheduler.worker-ttl": None}
+"""For the cluster in the command's own process. Its parts are silent only while all are paused, as by Ctrl-Z."""
+LOGGERS = ("distributed", "distributed.client", "distributed.gc", "tornado.application", "asyncio")
+"""Those that Dask writes to. None inherits from another (`_initialize_logging_old_style` in distributed/config.py)."""
 NO_HTTP: dict[str, Any] = {"dashboard": False, "dashboard_address": "127.0.0.1:0"}
 ANSWER = 30.0
 """Seconds in which the scheduler must answer."""
@@ -140,11 +144,11 @@ async def _address_towards(scheduler: str, report: Callable[[str], None]) -> str
 @contextmanager
 def _configured() -> Iterator[str]:
     """Apply the settings, and keep Dask's log off the terminal. Yield a directory for a worker's scratch files."""
-    log = logging.getLogger("distributed")
     with ExitStack() as stack:
         stack.enter_context(dask.config.set(SETTINGS))
-        stack.callback(log.setLevel, log.level)
-        log.setLevel(logging.CRITICAL + 1)
+        for log in map(logging.getLogger, LOGGERS):
+            stack.callback(log.setLevel, log.level)
+            log.setLevel(logging.CRITICAL + 1)
         yield stack.enter_context(tempfile.TemporaryDirectory(prefix="runbook-dask-", ignore_cleanup_errors=True))
 
 
@@ -159,6 +163,7 @@ def connected(access: FleetAccess, directory: Path, outputs: Path) -> Iterator[C
         if access.scheduler:
             address, security = access.scheduler, security_of(access)
         else:
+            stack.enter_context(dask.config.set(LOCAL_SETTINGS))
             station, security = stack.enter_context(closing(Station(directory, outputs))), Security.temporary()
             cluster = LocalCluster(
                 processes=False,
@@ -181,8 +186,13 @@ def connected(access: FleetAccess, directory: Path, outputs: Path) -> Iterator[C
             raise SchedulerLost(
                 f"{address}: no connection to the scheduler: {error.__cause__ or error}", hint
             ) from None
-        stack.callback(client.close, timeout=5)
+        stack.callback(_close, client)
         yield client
+
+
+def _close(client: Client) -> None:
+    with suppress(OSError):  # the run is recorded, and a scheduler that does not answer must not hide its result
+        client.close(timeout=5)
 
 
 def serve_scheduler(access: FleetAccess, ready: Callable[[str], None]) -> None:

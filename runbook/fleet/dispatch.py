@@ -1,8 +1,8 @@
 """Send the sites of a wave to workers, and record how each ends.
 
 Dask may run a task again, and cannot tell a dead worker from one that is cut off. So Dask chooses nothing here. The
-journal names a site's record and its station before the first job is sent, and all jobs of the site go to that station,
-which looks for the record before it does anything.
+journal names a site's station before the first job is sent, and all jobs of the site go to that station, which looks
+up what earlier jobs did before it does anything (`job_log`).
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import msgspec
-from distributed import Client, Future
+from distributed import Client, Future, KilledWorker
 
 from runbook.errors import RecordError
 from runbook.fleet import station, transfer
@@ -30,9 +30,8 @@ from runbook.fleet.record import FleetRecord
 from runbook.fleet.results import UNHEALTHY, SiteResult
 from runbook.fleet.roster import FleetWorker, Roster
 from runbook.fleet.stopping import StopRequest
-from runbook.fleet.waves import ErrorBudget
 from runbook.outcomes import Outcome
-from runbook.records import record
+from runbook.records import index, record
 
 LOOK = 0.5
 """Seconds between two looks at the workers."""
@@ -72,8 +71,9 @@ class Dispatcher:
     ) -> None:
         self._client, self._fleet, self._store, self._outputs = client, fleet, store, outputs
         self._addresses, self._stop = addresses, stop
-        self._history, self._roster = fleet.history, Roster(client, fleet.note)
-        self.budget = ErrorBudget.of(fleet.history.order, len(fleet.history.states))
+        self._history = fleet.history
+        self._roster = Roster(client, fleet.note, is_local=not fleet.history.access.scheduler)
+        self.budget = fleet.history.budget
         self.errors: set[str] = set()
         self._doubtful: set[str] = set()  # sites of the wave with an error of an earlier attempt, until they end again
         self._waiting: dict[Destination, deque[SiteState]] = {}
@@ -168,13 +168,15 @@ class Dispatcher:
 
     def _send(self, state: SiteState, worker: FleetWorker) -> None:
         name, order = state.site.name, self._history.order
+        record_name = state.record if state.has_record else record.new_name(name)
         job = SiteJob(
             run=self._history.name,
             number=state.jobs + 1,
             station=worker.station,
             order=order,
             site=state.site,
-            record="" if order.command in QUESTIONS else state.record or record.new_name(name),
+            record="" if order.command in QUESTIONS else record_name,
+            earlier=state.record_names,
             begun=state.has_record,
             resumes=(Outcome.DIED,) if name in self._losses else (Outcome.DIED, Outcome.FAILED),
             store=self._history.access.store,
@@ -220,9 +222,13 @@ class Dispatcher:
         if self._sent.get(sent.state.site.name) is not sent:  # it was given up
             return
         try:
-            answer = msgspec.json.decode(sent.future.result(timeout=ANSWER), type=SiteAnswer)
+            answer = msgspec.json.decode(sent.future.result(timeout=self._roster.patience), type=SiteAnswer)
         except (Exception, CancelledError) as error:  # noqa: BLE001 (Dask's errors, and whatever the task raised)
-            self._lose(sent, f"no answer from the worker {sent.worker.name}: {str(error) or type(error).__name__}")
+            self._roster.refresh()  # names a lost scheduler as the cause, and keeps the next job from a dead worker
+            if isinstance(error, KilledWorker) or not sent.worker.is_alive:
+                self._lose(sent, f"the worker {sent.worker.name} was lost")
+            else:
+                self._lose(sent, f"no answer from the worker {sent.worker.name}: {str(error) or type(error).__name__}")
         else:
             self._finish(sent.state, self._result(sent.state, answer))
 
@@ -238,23 +244,37 @@ class Dispatcher:
             return answer.result
         if not answer.sha256:
             return SiteResult.unknown(answer.error) if answer.begun else SiteResult.refused(answer.error)
-        directory = records_of(state.site.name, self._outputs)
+        if answer.record not in state.record_names:
+            return SiteResult.unknown(f"the worker reported the record {answer.record!r}, which is not of this run")
+        directory = records_of(state.site.name, self._outputs) / answer.record
         try:
-            if self._store is None:
-                transfer.require_intact(directory / state.record, answer.sha256)
-            else:
-                for text in self._store.fetch(directory, state.record, answer.sha256):
-                    self._fleet.note(f"{state.site.name}: an earlier record did not come home: {text}")
-            result = SiteResult.of(directory / state.record, answer.sha256)
+            self._receive(directory, answer.sha256)
+            result = SiteResult.of(directory, answer.sha256)
         except RecordError as error:
-            return SiteResult.unknown(f"its record did not come home: {error}")
+            return SiteResult.unknown(f"could not fetch its record: {error}")
         if answer.worsened:
             return msgspec.structs.replace(result, outcome=UNHEALTHY, status=1, reason="; ".join(answer.worsened))
         return msgspec.structs.replace(result, reason=answer.error) if answer.error else result
+
+    def _receive(self, directory: Path, sha256: str) -> None:
+        """Verify a site's record, after fetching it if there is a store. Raises RecordError."""
+        if self._store is None:
+            transfer.require_intact(directory, sha256)
+            return
+        site = directory.parent
+        for text in self._store.fetch(site, directory.name, sha256):
+            self._fleet.note(f"{site.name}: could not fetch an earlier record: {text}")
+        try:
+            index.write(site)
+        except (OSError, RecordError) as error:
+            self._fleet.note(f"{site.name}: {index.INDEX} was not updated: {error}")
 
     def _finish(self, state: SiteState, result: SiteResult) -> None:
         if sent := self._sent.pop(state.site.name, None):
             sent.future.release()  # Dask forgets the task, and does not start it if it has not yet
         self._fleet.add("site_finished", site=state.site.name, result=result)
         self._doubtful.discard(state.site.name)
-        (self.errors.add if result.is_error else self.errors.discard)(state.site.name)
+        if result.is_error:
+            self.errors.add(state.site.name)
+        else:
+            self.errors.discard(state.site.name)

@@ -12,6 +12,7 @@ from rich.text import Text
 
 from runbook.fleet import tables
 from runbook.fleet.history import FleetHistory
+from runbook.fleet.order import QUESTIONS
 from runbook.fleet.record import FleetRecord
 from runbook.fleet.results import RUNNING
 from runbook.records.journal import Entry
@@ -25,7 +26,7 @@ def line_of(entry: Entry, history: FleetHistory) -> Text | None:
             return Text(
                 f"wave {entry['wave']} of {len(waves)}: {plural(len(waves[entry['wave'] - 1]), 'site')}", "bold"
             )
-        case "site_finished":
+        case "site_finished" if history.order.command not in QUESTIONS:  # the table at the end has their one line
             state = history.states[entry["site"]]
             mark, time = tables.mark_of(state.outcome), duration(state.seconds)
             details = f": {text}" if (text := tables.details(state)) else ""
@@ -41,11 +42,22 @@ def line_of(entry: Entry, history: FleetHistory) -> Text | None:
 
 def live_table(history: FleetHistory, height: int) -> Group:
     """Return the sites that run, as many as fit into `height` lines, and the number of sites in each state."""
-    columns = ("site", "wave", "time", "worker", "chapter")
+    columns = (
+        ("site", "wave", "time", "worker", "chapter")
+        if history.access.scheduler
+        else ("site", "wave", "time", "chapter")
+    )
     table = Table(*(Column(name, no_wrap=True) for name in columns), box=None, pad_edge=False)
     for state in list(history.having(RUNNING))[: max(1, height - 3)]:
-        cells = (state.site.name, str(state.wave), clock(tables.seconds(state) or 0), state.worker, state.doing)
-        table.add_row(*map(Text, cells))
+        time = clock(tables.seconds(state) or 0)
+        cells = {
+            "site": state.site.name,
+            "wave": str(state.wave),
+            "time": time,
+            "worker": state.worker,
+            "chapter": state.doing,
+        }
+        table.add_row(*(Text(cells[name]) for name in columns))
     return Group(table, Text(tables.counts(history), "bold"))
 
 

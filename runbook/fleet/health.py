@@ -30,14 +30,17 @@ def status(site: Site) -> SiteResult:
 def check(site: Site) -> SiteResult:
     """Return what `runbook check` finds."""
     result = preflight.run(site)
-    found = [(problem.field, f"{problem.place}: {problem.field}: {problem.message}") for problem in result.problems]
+    found = [(problem.field, str(problem)) for problem in result.problems]
     for severity in (Severity.PROBLEM, Severity.WARNING):
         for name, findings in result.checks.items():
-            found += [(f"{name}: {severity}", item.summary) for item in findings if item.severity is severity]
-    found += [(f"{problem.field}: no effect", f"{problem.field}: {problem.message}") for problem in result.unused]
+            found += [(f"{name}: {severity}", str(item)) for item in findings if item.severity is severity]
+    found += [(f"{problem.field}: no effect", str(problem)) for problem in result.unused]
     outcome = Severity.PROBLEM if not result.ok else Severity.WARNING if found else Severity.OK
-    reason = found[0][1] + f" (and {len(found) - 1:,} more)" * (len(found) > 1) if found else ""
-    return SiteResult(outcome.value, int(not result.ok), reason, causes=tuple(dict(found)))
+    texts = tuple(text for _, text in found)
+    reason = texts[0].partition("\n")[0] if texts else ""
+    if len(texts) > 1:
+        reason += f" (and {len(texts) - 1:,} more)"
+    return SiteResult(outcome.value, int(not result.ok), reason, causes=tuple(dict(found)), findings=texts)
 
 
 def states(site: Site) -> dict[str, str]:

@@ -11,11 +11,15 @@ import msgspec
 
 from runbook.fleet import results
 from runbook.fleet.order import FleetAccess, FleetOrder, FleetSite
-from runbook.fleet.results import NOT_STARTED, RUNNING, UNHEALTHY, UNKNOWN, SiteResult
+from runbook.fleet.results import LEFT_OUT, NOT_STARTED, RUNNING, UNHEALTHY, UNKNOWN, SiteResult
+from runbook.fleet.waves import ErrorBudget
 from runbook.outcomes import Outcome
 from runbook.records.journal import Entry
 
-ORDER = (NOT_STARTED, RUNNING, *list(Outcome)[:6], "warning", "drift", "problem", UNHEALTHY, "failed", "died", UNKNOWN)
+ORDER = (
+    *(NOT_STARTED, RUNNING, *list(Outcome)[:6], "warning", "drift", LEFT_OUT),
+    *("problem", UNHEALTHY, "failed", "died", UNKNOWN),
+)
 """The states of sites, from the least to the most urgent."""
 
 
@@ -24,7 +28,8 @@ class SiteState:
     """A site in a run. `jobs` counts those that were sent for it; `station` got the first, and gets all others.
 
     `result` is None before the first job, and while one runs. `doing` is the chapter that its worker last announced.
-    `has_record` is whether any job has brought a record home.
+    `has_record` is whether any job has brought a record home. `record_names` has the name that each job would give it.
+    A site that `is_left_out` of the last attempt keeps the `result` of an earlier one.
     """
 
     site: FleetSite
@@ -38,9 +43,13 @@ class SiteState:
     result: SiteResult | None = None
     doing: str = ""
     has_record: bool = False
+    record_names: tuple[str, ...] = ()
+    is_left_out: bool = False
 
     @property
     def outcome(self) -> str:
+        if self.is_left_out:
+            return LEFT_OUT
         return self.result.outcome if self.result else RUNNING if self.jobs else NOT_STARTED
 
     @property
@@ -48,13 +57,17 @@ class SiteState:
         """Whether the site ended without an error: a resumed run leaves it alone."""
         return self.result is not None and not self.result.is_error
 
+    @property
+    def has_error(self) -> bool:
+        return self.result is not None and self.result.is_error
+
 
 @dataclass
 class FleetHistory:
     """One fleet run.
 
-    `stopped` is why its last attempt left sites out. `waiting` is the number of the wave that it left for lack of an
-    approval, and `approved` has the waves that got one.
+    `stopped` is why its last attempt ended early. `waiting` is the number of the wave that it left for lack of an
+    approval, and `approved` has the waves that got one. `format` is that of its last attempt.
     """
 
     opened: Entry = field(default_factory=dict)
@@ -68,6 +81,7 @@ class FleetHistory:
     waiting: int = 0
     finished: str = ""
     closed: bool = False
+    format: int = 1
 
     @classmethod
     def of(cls, entries: Iterable[Entry]) -> FleetHistory:
@@ -80,6 +94,7 @@ class FleetHistory:
     def add(self, entry: Entry) -> None:
         """Add the entry that follows in the journal."""
         self.finished = entry["time"]
+        self.format = entry.get("format", self.format)
         match entry["event"]:
             case "run_opened":
                 self.opened = entry
@@ -92,19 +107,27 @@ class FleetHistory:
                 self.access = msgspec.convert(entry["access"], FleetAccess)
                 self.order = msgspec.structs.replace(self.order, max_errors=entry["max_errors"])
                 self.attempts, self.stopped, self.waiting, self.closed = self.attempts + 1, "", 0, False
+            case "sites_left_out":
+                for name, state in self.states.items():
+                    state.is_left_out = name in entry["sites"]
+                    state.wave = entry["waves"].get(name, state.wave)
+                self.approved -= set(entry["waves"].values())  # the approval was for other sites
             case "wave_approved":
                 self.approved.add(entry["wave"])
             case "site_started":
                 state = self.states[entry["site"]]
                 state.jobs, state.record, state.station = entry["job"], entry["record"], entry["station"]
                 state.worker, state.started, state.seconds, state.result = entry["worker"], entry["time"], None, None
+                if state.record and state.record not in state.record_names:
+                    state.record_names += (state.record,)
             case "site_finished":
                 state = self.states[entry["site"]]
                 if state.outcome == RUNNING:
                     began, ended = map(datetime.fromisoformat, (state.started, entry["time"]))
                     state.seconds = (ended - began).total_seconds()
                 state.result, state.doing = msgspec.convert(entry["result"], SiteResult), ""
-                state.has_record |= bool(state.result.record)
+                if state.result.record:
+                    state.record, state.has_record = state.result.record, True
             case "note":
                 self.notes.append(entry["text"])
             case "run_closed":
@@ -124,11 +147,34 @@ class FleetHistory:
         return str(self.opened["run"])
 
     @property
+    def included(self) -> list[SiteState]:
+        """The sites that are not left out."""
+        return [state for state in self.states.values() if not state.is_left_out]
+
+    @property
     def waves(self) -> list[list[SiteState]]:
-        waves: dict[int, list[SiteState]] = {}
-        for state in self.states.values():
-            waves.setdefault(state.wave, []).append(state)
-        return list(waves.values())
+        """The included sites of each wave. A wave is empty if all its sites were left out after it had passed."""
+        last = max((state.wave for state in self.included), default=0)
+        waves: list[list[SiteState]] = [[] for _ in range(last)]
+        for state in self.included:
+            waves[state.wave - 1].append(state)
+        return waves
+
+    @property
+    def budget(self) -> ErrorBudget:
+        included = len(self.included)
+        return ErrorBudget.of(self.order, included, len(self.states) - included)
+
+    @property
+    def unplanned(self) -> list[str]:
+        """The sites that the reviewed plan of this run does not cover. No attempt may start them."""
+        return [name for name, state in self.states.items() if self.order.plan and state.site.plan is None]
+
+    def may_have_changed(self, state: SiteState) -> bool:
+        """Return whether this run changed a site, or cannot tell how it ended."""
+        if state.result is None or not self.order.changes:
+            return False
+        return state.result.changed > 0 or state.result.outcome in (UNKNOWN, UNHEALTHY, Outcome.DIED)
 
     @property
     def counts(self) -> dict[str, int]:
@@ -146,9 +192,17 @@ class FleetHistory:
 
     @property
     def outcome(self) -> str:
-        """The outcome of the worst site; `stopped` or `running` if none has an error, but some have no result."""
-        worst = [state.outcome for state in self.states.values() if state.result and state.result.status == self.status]
-        return max(worst, key=ORDER.index, default=RUNNING if RUNNING in self.counts else "stopped")
+        """The outcome of the worst site, also of one that was left out after its error.
+
+        If none has an error but some have no result, it is `running`, `stopped`, or `incomplete` if these are left out.
+        """
+        status, counts = self.status, self.counts
+        ended = (state.result for state in self.states.values() if state.result)
+        if worst := [result.outcome for result in ended if result.status == status]:
+            return max(worst, key=ORDER.index)
+        if RUNNING in counts:
+            return RUNNING
+        return "stopped" if NOT_STARTED in counts else "incomplete"
 
     @property
     def causes(self) -> dict[str, list[str]]:

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
+from difflib import get_close_matches
 from typing import Any
 
 import msgspec
 
 from runbook.errors import COMMAND_LINE, ParameterError, Problem
+from runbook.wording import first
 
 QUESTIONS = ("check", "status")
 """The commands that leave no record of a site."""
@@ -91,6 +94,13 @@ class FleetAccess(msgspec.Struct, frozen=True, kw_only=True):
     store: str = ""
     parallel: int = 0
     worker_timeout: int = 60
+
+
+def require_site(option: str, name: str, names: Collection[str]) -> None:
+    """Raise ParameterError unless the value of an option is one of the names of a run's sites."""
+    if name not in names:
+        similar = get_close_matches(name, names) or list(names)
+        raise refusal(option, f"the run has no site {name!r}", f"give the `name` of one site: {first(similar, 5)}")
 
 
 def refusal(option: str, message: str, hint: str) -> ParameterError:

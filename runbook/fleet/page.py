@@ -6,6 +6,7 @@ from pathlib import Path
 
 from markupsafe import Markup
 
+from runbook.fleet.continuing import ways_on
 from runbook.fleet.history import FleetHistory, SiteState
 from runbook.fleet.tables import mark_of
 from runbook.records import templates
@@ -15,11 +16,12 @@ from runbook.wording import plural
 HERE = Path(__file__).parent
 
 
-def render(history: FleetHistory) -> str:
-    """Return the page of a closed run."""
+def render(history: FleetHistory, directory: Path) -> str:
+    """Return the page of a closed run, whose record is in `directory`."""
     template = templates.environment().from_string((HERE / "report.html.j2").read_text(encoding="utf-8"))
     style = templates.read("page.css") + (HERE / "report.css").read_text(encoding="utf-8")
-    return template.render(run=history, style=Markup(style), link=_link, mark=mark_of, plural=plural)
+    ways = list(ways_on(history, directory))
+    return template.render(run=history, ways=ways, style=Markup(style), link=_link, mark=mark_of, plural=plural)
 
 
 def _link(state: SiteState) -> str:

@@ -16,7 +16,7 @@ import msgspec
 
 from runbook.errors import RecordError
 from runbook.fleet import page
-from runbook.fleet.history import FleetHistory
+from runbook.fleet.history import FleetHistory, SiteState
 from runbook.fleet.order import FleetAccess, FleetOrder, FleetSite
 from runbook.hashing import sha256
 from runbook.records import files, journal, record
@@ -25,7 +25,7 @@ from runbook.records.record import REPORT
 from runbook.rollout import last_plan
 from runbook.secrets import redact_data
 
-FORMAT = 1
+FORMAT = 2
 """Format of new fleet records; to be increased when the same journal leads to a different `fleet.json`."""
 SUMMARY = "fleet.json"
 
@@ -84,7 +84,7 @@ class FleetRecord:
             with files.writing(self.directory / name):
                 (self.directory / name).unlink(missing_ok=True)
         self._journal = record.journal_of(self.directory)
-        self.add("run_resumed", **record.origin(), access=access, max_errors=max_errors)
+        self.add("run_resumed", format=FORMAT, **record.origin(), access=access, max_errors=max_errors)
 
     def add(self, event: str, **fields: Any) -> None:
         """Append an event to the journal, and sync it."""
@@ -99,7 +99,7 @@ class FleetRecord:
         """End the attempt, and write the page and `fleet.json`. The arguments are those of `FleetHistory`."""
         with self._journal:
             self.add("run_closed", stopped=stopped, waiting=waiting)
-        html = page.render(self.history).encode()
+        html = page.render(self.history, self.directory).encode()
         hashes = {journal.NAME: files.digest(self.directory / journal.NAME), REPORT: sha256(html)}
         contents = {self.directory / REPORT: html, self.directory / SUMMARY: _summary_file(self.history, hashes)}
         with files.staged(contents) as names:
@@ -117,8 +117,9 @@ def read(directory: Path) -> FleetHistory:
         entries = journal.read(path)
         if not entries or entries[0]["event"] != "run_opened":
             raise RecordError(f"{directory}: not the record of a fleet run", hint)
-        if entries[0]["format"] > FORMAT:
-            message = f"{directory}: written by a newer version of runbook (format {entries[0]['format']})"
+        newest = max([entries[0]["format"], *(entry.get("format", 1) for entry in entries)])
+        if newest > FORMAT:
+            message = f"{directory}: written by a newer version of runbook (format {newest})"
             raise RecordError(message, "open it with that version")
         history = FleetHistory.of(entries)
         summary(history)
@@ -150,7 +151,7 @@ def summary(history: FleetHistory) -> dict[str, Any]:
     """Return a run as JSON values: `fleet.json` without its hashes, and what `--json` prints."""
     opened = history.opened
     return {
-        "format": opened["format"],
+        "format": history.format,
         "run": history.name,
         "command": history.order.command,
         "options": history.order.options,
@@ -163,19 +164,17 @@ def summary(history: FleetHistory) -> dict[str, Any]:
         "started": opened["time"],
         "finished": history.finished,
         "attempts": history.attempts,
-        "sites": {
-            name: {
-                "file": state.site.file,
-                "wave": state.wave,
-                "worker": state.worker or None,
-                "seconds": state.seconds,
-                "outcome": state.outcome,
-                **(msgspec.to_builtins(state.result) if state.result else {}),
-            }
-            for name, state in history.states.items()
-        },
+        "sites": {name: _site_summary(state) for name, state in history.states.items()},
         "notes": history.notes,
     }
+
+
+def _site_summary(state: SiteState) -> dict[str, Any]:
+    result = msgspec.to_builtins(state.result) if state.result else {}
+    if result and state.is_left_out:
+        result = {"earlier": result}
+    place = {"file": state.site.file, "wave": state.wave, "worker": state.worker or None}
+    return {**place, "seconds": state.seconds, "outcome": state.outcome, **result}
 
 
 def _summary_file(history: FleetHistory, hashes: Mapping[str, str]) -> bytes:

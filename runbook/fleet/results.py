@@ -16,6 +16,8 @@ from runbook.records.section_history import describe_gate, expected_gates
 
 NOT_STARTED, RUNNING, UNKNOWN, UNHEALTHY = "not started", "running", "unknown", "unhealthy"
 """The states of a site besides the outcomes of records. `unhealthy`: the run ended well, the cluster works worse."""
+LEFT_OUT = "left out"
+"""The state of a site that `--skip` names. It is not `skipped`, which is the outcome of a record that ended well."""
 STATUSES = (0, 3, 1, 4)
 """Exit statuses from best to worst: none, drift, failed, died or unknown."""
 
@@ -30,6 +32,7 @@ class SiteResult(msgspec.Struct, frozen=True, omit_defaults=True):
     gates: those that a plan foresees.
     limits: what qualifies the outcome: skipped sections, a scope, changes without a result.
     versions: the versions of each program on its hosts.
+    findings: all that `check` found, each with its hint.
     """
 
     outcome: str
@@ -43,6 +46,7 @@ class SiteResult(msgspec.Struct, frozen=True, omit_defaults=True):
     gates: tuple[str, ...] = ()
     limits: tuple[str, ...] = ()
     versions: dict[str, list[str]] = {}
+    findings: tuple[str, ...] = ()
 
     @classmethod
     def unknown(cls, reason: str) -> SiteResult:
@@ -59,7 +63,7 @@ class SiteResult(msgspec.Struct, frozen=True, omit_defaults=True):
         """Return the result in a closed record. Raises RecordError."""
         history = record.history_of(directory)
         counts = history.counts
-        failures = [f"{chapter.number} {chapter.outcome}: {reason}" for chapter, reason in history.failures]
+        failures = [f"{_subject(chapter.number)} {chapter.outcome}: {reason}" for chapter, reason in history.failures]
         versions: dict[str, set[str]] = {}
         for program, version in (item for of_host in history.versions.values() for item in of_host.items()):
             versions.setdefault(program, set()).add(version)
@@ -86,6 +90,11 @@ class SiteResult(msgspec.Struct, frozen=True, omit_defaults=True):
 def worst(statuses: Iterable[int]) -> int:
     """Return the worst exit status; 0 if there is none."""
     return max(statuses, key=STATUSES.index, default=0)
+
+
+def _subject(number: str) -> str:
+    """Return `chapter 0`, since a bare number reads as a count; for an operation, its name."""
+    return f"chapter {number}" if number[:1].isdecimal() else number
 
 
 def _causes(history: History, directory: Path) -> Iterator[str]:

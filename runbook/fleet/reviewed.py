@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
@@ -60,21 +60,35 @@ class FleetPlan:
         kept = {name: planned[name] for name in (*FIXED, "notebooks") if name in planned}
         return msgspec.structs.replace(given, options=kept | given.options, plan=self.history.name)
 
-    def approve(self, sites: Sequence[FleetSite]) -> list[FleetSite]:
-        """Return the sites with their plans. Raises ParameterError for all that have none, or have changed since."""
+    def approve(self, sites: Sequence[FleetSite], skip: Collection[str] = ()) -> list[FleetSite]:
+        """Return the sites with their plans. Raises ParameterError for all that have none, or have changed since.
+
+        Such a site is returned without a plan if `skip` has its name.
+        """
         approved, problems = [], []
         for site in sites:
-            state = self.history.states.get(site.name)
-            if state is None or state.result is None or not state.is_done:
-                cause = f"the site is {state.outcome} there" if state else "the site is not in it"
-                message = f"{self.history.name} does not show its changes: {cause}"
-                problems.append(Problem(Path(site.file), 0, "", message, f"name only the other sites, or {AGAIN}"))
-            elif (site.parameters, site.notebooks) != (state.site.parameters, state.site.notebooks):
-                what = "changed" if site.parameters != state.site.parameters else "the notebooks changed"
-                problems.append(Problem(Path(site.file), 0, "", f"{what} since {self.history.name}", AGAIN))
-            else:
+            obstacle = self._obstacle(site)
+            if not obstacle:
+                state = self.history.states[site.name]
+                assert state.result is not None
                 plan = SitePlan(state.result.record, state.result.sha256, state.station)
                 approved.append(msgspec.structs.replace(site, plan=plan))
+            elif site.name in skip:
+                approved.append(site)
+            else:
+                problems.append(Problem(Path(site.file), 0, "", obstacle, f"add --skip {site.name}, or {AGAIN}"))
         if problems:
             raise ParameterError(problems)
         return approved
+
+    def _obstacle(self, site: FleetSite) -> str:
+        """Return why the plan does not cover a site; empty if it does."""
+        state = self.history.states.get(site.name)
+        if state is None or not state.is_done:
+            cause = f"its outcome there is `{state.outcome}`" if state else "the site is not in it"
+            return f"{self.history.name} does not show its changes: {cause}"
+        if site.parameters != state.site.parameters:
+            return f"changed since {self.history.name}"
+        if site.notebooks != state.site.notebooks:
+            return f"the notebooks changed since {self.history.name}"
+        return ""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import socket
 import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
@@ -37,18 +38,19 @@ class FleetWorker:
     refusal: str = ""
     heartbeat: float = 0.0
     heard: float = 0.0
-    is_present: bool = True
-
-    @property
-    def is_alive(self) -> bool:
-        return self.is_present and time.monotonic() - self.heard < SILENCE
+    is_alive: bool = True
 
 
 class Roster:
-    """The workers as they were at the last `refresh`. `note` is called for each worker that is refused."""
+    """The workers as they were at the last `refresh`. `note` is called for each worker that is refused.
 
-    def __init__(self, client: Client, note: Callable[[str], None]) -> None:
-        self._client, self._note = client, note
+    If scheduler and worker are in this process (`is_local`), no time limit applies: they are paused together with it.
+    `patience` is the number of seconds in which they must answer otherwise.
+    """
+
+    def __init__(self, client: Client, note: Callable[[str], None], *, is_local: bool = False) -> None:
+        self._client, self._note, self._is_local = client, note, is_local
+        self.patience = None if is_local else ANSWER
         self._software = station.software()
         self._workers: dict[tuple[str, str], FleetWorker] = {}
         self._reaching: dict[str, list[FleetWorker]] = {}
@@ -59,15 +61,19 @@ class Roster:
 
     def refresh(self) -> None:
         """Ask the scheduler for its workers, and examine new ones. Raises SchedulerLost."""
+        asked = time.monotonic()  # a pause of this process from here on is no silence of a worker
         try:
             if (scheduler := self._client.scheduler) is None or self._client.status != "running":
-                raise ConnectionError("the connection was closed")
-            listed = self._client.sync(scheduler.identity, n_workers=-1, callback_timeout=ANSWER)["workers"]
+                raise ConnectionError
+            listed = self._client.sync(scheduler.identity, n_workers=-1, callback_timeout=self.patience)["workers"]
         except (OSError, RuntimeError) as error:
-            raise SchedulerLost(f"the scheduler is lost: {str(error) or 'no answer'}") from error
+            cause = (
+                f"no answer within {ANSWER:.0f} s" if isinstance(error, TimeoutError) else "the connection was closed"
+            )
+            raise SchedulerLost(f"the scheduler is lost: {cause}") from error
         present = {(address, str(data["name"])): data for address, data in listed.items()}
         for key in self._workers.keys() - present:
-            self._workers.pop(key).is_present = False
+            self._workers.pop(key).is_alive = False
         joined = {
             key: data for key, data in present.items() if key not in self._workers and data["status"] == "running"
         }
@@ -76,6 +82,7 @@ class Roster:
         for key, worker in self._workers.items():
             if worker.heartbeat != present[key]["last_seen"]:
                 worker.heartbeat, worker.heard = present[key]["last_seen"], time.monotonic()
+            worker.is_alive = self._is_local or asked - worker.heard < SILENCE
             for resource, amount in (worker.resources or {"": 1}).items():
                 if amount >= 1:  # what a site takes
                     self._reaching.setdefault(resource, []).append(worker)
@@ -89,6 +96,8 @@ class Roster:
         workers = {}
         for ((address, name), data), answer in zip(joined.items(), answers, strict=True):
             label = address if name.isdecimal() else name
+            if self._is_local:
+                label = socket.gethostname()
             worker = FleetWorker(address, label, data["resources"], data["nthreads"])
             worker.refusal = self._refusal(address, answer)
             if worker.refusal:
@@ -101,7 +110,9 @@ class Roster:
     def _described(self, address: str) -> Any:
         """Ask one worker. In a call for several, one that cannot be reached would withhold the answers of all."""
         try:
-            answers = self._client.run(station.describe, workers=[address], on_error="return", callback_timeout=ANSWER)
+            answers = self._client.run(
+                station.describe, workers=[address], on_error="return", callback_timeout=self.patience
+            )
         except TimeoutError:
             return TimeoutError(f"no answer within {ANSWER:.0f} s")
         return answers.get(address)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import signal
 import sys
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass
 from itertools import islice
@@ -17,10 +17,11 @@ from rich.console import Console
 
 from runbook import chapters
 from runbook.errors import ParameterError, Problem, RecordError
-from runbook.fleet import cluster, display, sites, stopping, tables, waves
+from runbook.fleet import cluster, display, sites, skipping, stopping, tables, waves
+from runbook.fleet.continuing import needed_budget
 from runbook.fleet.dispatch import Dispatcher
 from runbook.fleet.history import FleetHistory
-from runbook.fleet.order import QUESTIONS, FleetAccess, FleetOrder, refusal
+from runbook.fleet.order import QUESTIONS, FleetAccess, FleetOrder, FleetSite, refusal
 from runbook.fleet.reading import FleetRun
 from runbook.fleet.record import SUMMARY, FleetRecord
 from runbook.fleet.reviewed import FleetPlan
@@ -48,10 +49,12 @@ def start(
     outputs: Path,
     console: Console,
     plan: FleetPlan | None = None,
+    skip: Collection[str] = (),
 ) -> FleetEnd:
     """Carry out an order on the sites of these parameter files, and leave a record. Call it in the main thread.
 
     Progress is shown on `console`. `plan` approves gates; without `files`, all its sites are applied.
+    `skip` has the names of sites that this attempt leaves out.
     Raises ParameterError and SchedulerLost before any site starts, and RecordError.
     """
     order = plan.order(order) if plan else order
@@ -61,11 +64,14 @@ def start(
     sizes = waves.sizes(order, len(loaded.sites))
     if order.ask and not order.waves and not order.changes:
         raise refusal("--ask-waves", "no effect, because all sites run in one wave", "add --waves")
-    chosen = iter(plan.approve(loaded.sites) if plan else loaded.sites)
+    skipping.validate(skip, [site.name for site in loaded.sites])
+    chosen = iter(plan.approve(loaded.sites, skip) if plan else loaded.sites)
     name = record.new_name(order.command)
     with _connected(access, store, name, Path.cwd(), outputs) as client, stopping.requested() as stop:
         fleet = FleetRecord.begin(outputs, name, order, access, [list(islice(chosen, size)) for size in sizes])
         try:
+            with display.lines_shown(fleet, console):
+                skipping.leave_out(fleet, skip)
             dispatcher = Dispatcher(client, fleet, store, outputs, loaded.addresses, stop)
             return FleetAttempt(fleet, dispatcher, stop, console).run()
         finally:
@@ -78,36 +84,50 @@ def resume(
     console: Console,
     max_errors: str = "",
     approved_wave: int = 0,
+    skip: Collection[str] = (),
 ) -> FleetEnd:
-    """Continue a run with the sites that were not started, ended with an error, or are unknown.
+    """Continue a run with the sites that were not started or left out, ended with an error, or are unknown.
 
     `access` has the fields of `FleetAccess` that change, and `max_errors` replaces the run's. `approved_wave` is the
-    wave that awaits its approval. Raises the errors of `start`.
+    wave that awaits its approval. `skip` and the errors are those of `start`.
     """
     fleet = FleetRecord.claim(run.directory)
     try:
         history = fleet.history
+        skipping.validate(skip, history.states, done=[name for name, state in history.states.items() if state.is_done])
+        left_out = {*skip, *history.unplanned}
+        left = [state.site for name, state in history.states.items() if not state.is_done and name not in left_out]
         is_complete = (run.directory / SUMMARY).exists()  # the command may have been killed before it wrote that
-        if is_complete and all(state.is_done for state in history.states.values()):
-            raise RecordError(f"{history.name}: nothing to resume: its outcome is {history.outcome}", "start a new run")
+        if is_complete and not left:
+            raise _nothing_to_resume(history, left_out)
         changed = msgspec.structs.replace(history.access, **access)
         order = msgspec.structs.replace(history.order, max_errors=max_errors or history.order.max_errors)
         waves.ErrorBudget.of(order, len(history.states))
         if approved_wave not in (0, history.waiting):
-            awaited = f"wave {history.waiting} does" if history.waiting else "no wave does"
-            raise refusal(
-                "--approve-wave", f"wave {approved_wave} awaits no approval: {awaited}", "correct or remove it"
-            )
-        store, loaded = _store(order, changed), _unfinished(history, changed)
+            awaited = f"wave {history.waiting} is" if history.waiting else "no wave is"
+            message = f"wave {approved_wave} is not waiting for approval: {awaited}"
+            raise refusal("--approve-wave", message, "correct or remove it")
+        store, loaded = _store(order, changed), _unchanged(left, history, changed)
         directory = Path(history.opened["directory"])
         with _connected(changed, store, history.name, directory, run.outputs) as client, stopping.requested() as stop:
             fleet.resume(changed, order.max_errors)
+            with display.lines_shown(fleet, console):
+                skipping.leave_out(fleet, left_out)
             if approved_wave:
                 fleet.add("wave_approved", wave=approved_wave, by=operator(), how="--approve-wave")
             dispatcher = Dispatcher(client, fleet, store, run.outputs, loaded.addresses, stop)
             return FleetAttempt(fleet, dispatcher, stop, console).run()
     finally:
         fleet.release()
+
+
+def _nothing_to_resume(history: FleetHistory, left_out: Collection[str]) -> RecordError:
+    cause, hint = f"its outcome is {history.outcome}", "start a new run"
+    if left_out:
+        cause, hint = f"all sites but {first(sorted(left_out), 5)} have ended well", "remove --skip"
+    if history.unplanned:
+        hint = f"make and apply a new plan for {first(history.unplanned, 5)}, which the plan of this run does not cover"
+    return RecordError(f"{history.name}: nothing to resume: {cause}", hint)
 
 
 def _store(order: FleetOrder, access: FleetAccess) -> RecordStore | None:
@@ -138,16 +158,18 @@ def _load(files: Sequence[Path], order: FleetOrder, access: FleetAccess) -> site
     return sites.load(sites.files_in(files), order, examine)
 
 
-def _unfinished(history: FleetHistory, access: FleetAccess) -> sites.LoadedSites:
+def _unchanged(left: Sequence[FleetSite], history: FleetHistory, access: FleetAccess) -> sites.LoadedSites:
     """Load the sites that are left to do. Raises ParameterError if their files changed."""
-    left = [state.site for state in history.states.values() if not state.is_done]
     loaded = _load([Path(site.file) for site in left], history.order, access)
-    hint = "restore the files, or start a new run"
-    if problems := [
-        Problem(Path(then.file), 0, "", f"it or the notebooks changed since {history.name} began", hint)
-        for then, now in zip(left, loaded.sites, strict=True)
-        if (then.parameters, then.notebooks) != (now.parameters, now.notebooks)
-    ]:
+    problems = []
+    for then, now in zip(left, loaded.sites, strict=True):
+        if then.notebooks != now.notebooks:
+            message = f"the notebooks changed since {history.name} began"
+            problems.append(Problem(Path(then.file), 0, "", message, "restore them, or start a new run"))
+        elif then.parameters != now.parameters:
+            hint = f"restore the file, or add --skip {then.name} and start a new run for this site"
+            problems.append(Problem(Path(then.file), 0, "", f"changed since {history.name} began", hint))
+    if problems:
         raise ParameterError(problems)
     return loaded
 
@@ -188,7 +210,7 @@ class FleetAttempt:
         return FleetEnd(self.fleet.directory, history, 128 + self.stop.signal if self.stop.signal else history.status)
 
     def _waves(self) -> tuple[str, int]:
-        """Return why sites were left out, and the number of the wave that lacks its approval."""
+        """Return why the attempt ends early, and the number of the wave that lacks its approval."""
         history, budget, errors = self.fleet.history, self.dispatcher.budget, self.dispatcher.errors
         done = 0
         for number, wave in enumerate(history.waves, 1):
@@ -196,17 +218,21 @@ class FleetAttempt:
                 if self.stop.signal:
                     break
                 if reason := budget.unhealthy(len(errors), done):
-                    return f"wave {number} does not begin: {reason}: {first(sorted(errors), 5)}", 0
+                    return self._with_budget(f"wave {number} does not begin: {reason}: {first(sorted(errors), 5)}"), 0
                 if not self._is_approved(number, [state.site.name for state in wave]):
                     return self._interruption() or f"wave {number} is not approved", number
                 self.fleet.add("wave_started", wave=number)
                 with display.table_shown(history, self.console):
                     self.dispatcher.run(left)
                 reason = self._interruption() or budget.exceeded(len(errors))
-                if reason and any(state.result is None for state in history.states.values()):
-                    return reason, 0
+                if reason and any(state.result is None for state in history.included):
+                    return self._interruption() or self._with_budget(reason), 0
             done += len(wave)
         return self._interruption(), 0
+
+    def _with_budget(self, reason: str) -> str:
+        needed = needed_budget(self.fleet.history)
+        return f"{reason}; --max-errors {needed} would go on" if needed else reason
 
     def _is_approved(self, number: int, names: Sequence[str]) -> bool:
         history = self.fleet.history

@@ -26,6 +26,7 @@ from runbook.concurrency import poll
 from runbook.errors import RecordError, RunbookError
 from runbook.fleet import health, sites
 from runbook.fleet.job import SiteAnswer, SiteJob, records_of
+from runbook.fleet.job_log import JobLog
 from runbook.fleet.order import QUESTIONS
 from runbook.fleet.transfer import RecordStore
 from runbook.paths import upwards
@@ -49,7 +50,7 @@ PRELOADED = (
 
 
 class JobRefused(RunbookError):
-    """The files of a worker are not those that the command validated."""
+    """A job is outdated, or the files of its worker are not those that the command validated."""
 
 
 class SiteProcess:
@@ -60,7 +61,9 @@ class SiteProcess:
         self._options = job.order.options_of(job.site.name)
         self._file = Path(job.site.file)
         self._directory = records_of(job.site.name, outputs)
+        self._outputs, self._job_log = outputs, JobLog.path(job, outputs)
         self._record = self._directory / job.record
+        self._may_be_begun = job.number > 1 or os.path.exists(self._job_log)  # until `_register` knows
 
     def answer(self) -> SiteAnswer:
         """Do what is left of the job, and return what the command needs to know."""
@@ -72,7 +75,7 @@ class SiteProcess:
         except Exception as error:  # noqa: BLE001 (only masked text may leave this process)
             print(redact(traceback.format_exc()), file=sys.stderr)
             text = f"{type(error).__name__}: {error}"
-        return SiteAnswer(begun=not is_question and (self._job.begun or self._record.exists()), error=mask(text))
+        return SiteAnswer(begun=not is_question and (self._may_be_begun or self._record.exists()), error=mask(text))
 
     def _ask(self) -> SiteAnswer:
         site = self._site()
@@ -84,15 +87,19 @@ class SiteProcess:
     def _run_once(self) -> SiteAnswer:
         self._directory.mkdir(parents=True, exist_ok=True)
         with FileLock(self._directory / ".lock"):  # an earlier job may still run
+            is_latest = self._register()
             store = RecordStore(self._job.store) if self._job.store else None
             if store is not None:
                 store.require(self._job.run)
             refusal = ""
             if not self._record.exists():
-                if self._job.begun:
-                    raise RecordError(f"{self._record}: removed from the worker", "put it back, or start a new run")
+                if self._may_be_begun:
+                    hint = "put it back, or verify the site and start a new run"
+                    raise RecordError(f"{self._record}: removed from the worker", hint)
+                if not is_latest:
+                    raise JobRefused(f"job {self._job.number} is outdated: it or a later one has arrived before")
                 self._begin()
-            elif self._is_to_resume():
+            elif self._is_to_resume() and is_latest:
                 try:
                     self._resume()
                 except RunbookError as error:  # the earlier attempt is still to be reported
@@ -104,7 +111,27 @@ class SiteProcess:
             if store is not None:
                 store.send(self._directory)
             digest = files.digest(self._record / record.RECORD)
-            return SiteAnswer(begun=True, sha256=digest, error=refusal, worsened=self._worsened())
+            return SiteAnswer(
+                begun=True, record=self._record.name, sha256=digest, error=refusal, worsened=self._worsened()
+            )
+
+    def _register(self) -> bool:
+        """Log this job, find the site's record, and return whether no job with this or a higher number came before.
+
+        This precedes every refusal: a job that was delayed must not run after "nothing was done" has been reported.
+        """
+        log = JobLog.read(self._job_log)
+        self._record = self._directory / log.record if log.record else self._job.record_in(self._outputs)
+        is_begun = bool(log.record) or self._job.begun or self._record.exists()
+        is_latest = self._job.number > log.latest
+        if is_latest:
+            JobLog(latest=self._job.number, record=self._record.name if is_begun else "").write(self._job_log)
+        self._may_be_begun = is_begun
+        return is_latest
+
+    def _register_record(self) -> None:
+        self._may_be_begun = True
+        JobLog(latest=self._job.number, record=self._record.name).write(self._job_log)
 
     def _site(self) -> Site:
         """Return the site. Raises JobRefused unless this worker has the files that the command validated."""
@@ -120,7 +147,7 @@ class SiteProcess:
         options = self._options | self._given(health.states(site) if self._job.order.changes else {})
         self._log()
         with signatures.signing_with(None):
-            start.start(self._file, options | {"outputs": self._directory})
+            start.start(self._file, options | {"outputs": self._directory, "on_record": self._register_record})
 
     def _is_to_resume(self) -> bool:
         """Close the record if its process was killed, and return whether this job continues it."""
@@ -143,7 +170,7 @@ class SiteProcess:
     def _given(self, before: Mapping[str, str]) -> dict[str, Any]:
         """Return the options that no attempt inherits. `before` has the states before the first one."""
         job = self._job
-        mark = {"run": job.run, "job": job.number, "record": job.record, "before": before}
+        mark = {"run": job.run, "job": job.number, "record": self._record.name, "before": before}
         given: dict[str, Any] = {"fleet": mark, "server": self._server, "no_input": True}
         given["sequential"] = True  # the sites run side by side already, and `--parallel` is to bound the memory
         if (planned := job.site.plan) is not None:

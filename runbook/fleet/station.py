@@ -21,7 +21,7 @@ from distributed.comm.addressing import unparse_host_port
 
 import runbook
 from runbook.errors import RunbookError
-from runbook.fleet.job import SiteJob, records_of
+from runbook.fleet.job import SiteJob
 from runbook.hashing import sha256
 from runbook.paths import upwards
 from runbook.records import files, journal
@@ -52,17 +52,23 @@ class Station:
             raise RunbookError("a worker of a fleet needs Linux", "start one there, and use --scheduler")
         self.directory, self.outputs = directory.absolute(), outputs.absolute()
         self.software = software()
-        self.name = self._identity()
+        self._identity()  # fails now if `outputs` cannot be written
         self._lock = threading.Lock()
         self._running: dict[Kernel, str] = {}
         self._stack = ExitStack()
         self._server = self._stack.enter_context(ForkServer(program=PROGRAM))
 
+    @property
+    def name(self) -> str:
+        """Read anew each time: once `outputs` is deleted, this station cannot tell what its earlier jobs did."""
+        return self._identity()
+
     def _identity(self) -> str:
         path = self.outputs / "sites" / ".station"
-        with suppress(FileExistsError), files.writing(path):
-            path.parent.mkdir(parents=True, exist_ok=True)
-            files.create(path, secrets.token_hex(16).encode())
+        if not os.path.exists(path):
+            with suppress(FileExistsError), files.writing(path):
+                path.parent.mkdir(parents=True, exist_ok=True)
+                files.create(path, secrets.token_hex(16).encode())
         # A copy of the directory has the same file, but does not get the records that are written later.
         return sha256(f"{socket.gethostname()} {self.outputs.resolve()} ".encode() + files.read(path))[:16]
 
@@ -72,8 +78,10 @@ class Station:
         `waiting` is called regularly with the chapter that runs. Raises RunbookError if there is no answer.
         """
         if job.station != self.name:
-            raise RunbookError("the job reached another worker than the one that it was for")
-        entries = journal.Tail(records_of(job.site.name, self.outputs) / job.record / journal.NAME)
+            raise RunbookError(
+                "the job reached another worker than the one that it was for, or its outputs were deleted"
+            )
+        entries = journal.Tail(job.record_in(self.outputs) / journal.NAME)
         reading, writing = os.pipe()
         with open(reading, "rb") as pipe:
             with open(writing, "wb"), open(os.devnull, "wb") as nowhere:

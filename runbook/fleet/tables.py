@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from runbook.fleet.continuing import ways_on
 from runbook.fleet.history import FleetHistory, SiteState
+from runbook.fleet.job import records_of
 from runbook.fleet.order import QUESTIONS
-from runbook.fleet.results import NOT_STARTED, RUNNING, UNHEALTHY, UNKNOWN
+from runbook.fleet.results import LEFT_OUT, NOT_STARTED, RUNNING, UNHEALTHY, UNKNOWN
 from runbook.views import marks
 from runbook.views.marks import MARKS, PENDING, UNFINISHED, Mark, Tone
 from runbook.wording import first, plural
@@ -20,7 +23,14 @@ if TYPE_CHECKING:
 COLUMNS = ("site", "wave", "outcome", "changed", "differing", "seconds", "worker", "details", "record")
 NAMED, MOST_CAUSES = 4, 20
 """How many sites the line of a cause names, and how many causes are printed. The page has all."""
-_MARKS = {NOT_STARTED: PENDING, RUNNING: UNFINISHED, UNKNOWN: Mark("?", Tone.BAD), UNHEALTHY: MARKS["failed"]}
+_MARKS = {
+    NOT_STARTED: PENDING,
+    RUNNING: UNFINISHED,
+    UNKNOWN: Mark("?", Tone.BAD),
+    UNHEALTHY: MARKS["failed"],
+    LEFT_OUT: Mark("–", Tone.WARNING),
+    "incomplete": Mark("◐", Tone.WARNING),
+}
 
 
 def mark_of(outcome: str) -> Mark:
@@ -32,7 +42,23 @@ def details(state: SiteState) -> str:
     """Return one line about a site: what it does, or what went wrong, differs or was left out."""
     if state.result is None:
         return state.doing
-    return state.result.reason.partition("\n")[0] or first(state.result.causes, 1) or first(state.result.limits, 1)
+    # The first line of an error may only count the hosts that failed. Then the second has the first cause.
+    reason = [line.strip().removesuffix(":") for line in state.result.reason.splitlines()[:2]]
+    text = ": ".join(line for line in reason if line and not line.startswith("hint:"))
+    if state.is_left_out:
+        return f"earlier {state.result.outcome}: {text}"
+    return text or first(state.result.causes, 1) or first(state.result.limits, 1)
+
+
+def lines_of_site(state: SiteState, outputs: Path) -> Iterator[str]:
+    """Yield all that the run has recorded about one site, and last the directory of its record if it has one."""
+    yield f"{state.site.name}: {state.outcome}"
+    result = state.result
+    if result is None:
+        return
+    yield from result.findings or filter(None, (result.reason, *result.causes, *result.gates, *result.limits))
+    if result.record:
+        yield str(records_of(state.site.name, outputs) / result.record)
 
 
 def seconds(state: SiteState) -> float | None:
@@ -73,23 +99,28 @@ def of_sites(history: FleetHistory) -> Table:
 
 def lines(history: FleetHistory, directory: Path) -> Iterator[str]:
     """Yield what follows the table: causes, errors, gates and the way on, then outcome and directory for scripts."""
+    if history.order.command not in QUESTIONS:
+        yield from _findings(history, directory)
+    elif any(map(details, history.states.values())):
+        yield f"for all findings of a site, run: runbook fleet show {shlex.quote(str(directory))} --site SITE"
+    if history.stopped:
+        yield f"stopped: {history.stopped}"
+    yield from map(str, ways_on(history, directory))
+    yield f"{history.outcome}: {counts(history)}"
+    yield str(directory)
+
+
+def _findings(history: FleetHistory, directory: Path) -> Iterator[str]:
     causes = list(history.causes.items())
     for cause, names in causes[:MOST_CAUSES]:
         yield f"{plural(len(names), 'site')}: {cause} ({first(names, NAMED)})"
     if len(causes) > MOST_CAUSES:
         yield f"and {len(causes) - MOST_CAUSES:,} more causes: see {directory / 'report.html'}"
-    ended = {name: state.result for name, state in history.states.items() if state.result}
+    ended = {state.site.name: state.result for state in history.included if state.result}
     yield from _grouped((name, result.reason) for name, result in ended.items() if result.is_error)
     if gates := [(name, gate) for name, result in ended.items() for gate in result.gates]:
         yield f"gates that the apply will meet (--plan {directory} approves exactly these):"
         yield from (f"  {line}" for line in _grouped(gates))
-    if history.stopped:
-        yield f"stopped: {history.stopped}"
-    if not all(state.is_done for state in history.states.values()) and RUNNING not in history.counts:
-        approval = f" --approve-wave {history.waiting}" if history.waiting else ""
-        yield f"to continue, run: runbook fleet {history.order.command} --resume {directory}{approval}"
-    yield f"{history.outcome}: {counts(history)}"
-    yield str(directory)
 
 
 def _grouped(texts: Iterable[tuple[str, str]]) -> Iterator[str]:

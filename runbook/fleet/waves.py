@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from dataclasses import dataclass
 
 from runbook.fleet.order import FleetOrder, refusal
@@ -14,9 +15,19 @@ CAUTIOUS = "1,10%,rest"
 
 
 def sizes(order: FleetOrder, sites: int) -> list[int]:
-    """Return the number of sites in each wave. A percentage is one of all sites, and at least one site.
+    """Return the number of sites in each wave. Raises the errors of `capacity`."""
+    counts: list[int] = []
+    left = sites
+    while left:
+        counts.append(min(left, capacity(order, sites, len(counts) + 1)))
+        left -= counts[-1]
+    return counts
 
-    The last size is repeated until no site is left. Raises ParameterError for a list that cannot be read.
+
+def capacity(order: FleetOrder, sites: int, wave: int) -> int:
+    """Return how many sites fit into a wave, counted from 1. A percentage is one of all `sites`, and at least one.
+
+    The last size is repeated. Raises ParameterError for a list that cannot be read.
     """
     words = [word.strip() for word in (order.waves or (CAUTIOUS if order.changes else REST)).split(",")]
     hint = "for instance 1,10%,rest"
@@ -28,28 +39,27 @@ def sizes(order: FleetOrder, sites: int) -> list[int]:
         raise refusal("--waves", str(error), hint) from None
     if any(limit.number == 0 for limit in limits):
         raise refusal("--waves", "a wave needs at least one site", hint)
-    counts: list[int] = []
-    left = sites
-    while left:
-        counts.append(min(left, max(1, limits[min(len(counts), len(limits) - 1)].of(sites))))
-        left -= counts[-1]
-    return counts
+    return max(1, limits[min(wave, len(limits)) - 1].of(sites))
 
 
 @dataclass(frozen=True)
 class ErrorBudget:
-    """How many of all `sites` may end with an error. Without `limit`, any number may within a wave."""
+    """How many of all `sites` may end with an error. Without `limit`, any number may within a wave.
+
+    `left_out` counts further sites that do not take part. Their share of the limit does not pass to the others.
+    """
 
     sites: int
     limit: Limit | None
+    left_out: int = 0
 
     @classmethod
-    def of(cls, order: FleetOrder, sites: int) -> ErrorBudget:
+    def of(cls, order: FleetOrder, sites: int, left_out: int = 0) -> ErrorBudget:
         """Return the budget of a run; by default no error if it changes clusters. Raises ParameterError."""
         if not order.max_errors:
-            return cls(sites, Limit(0) if order.changes else None)
+            return cls(sites, Limit(0) if order.changes else None, left_out)
         try:
-            return cls(sites, Limit.parse(order.max_errors))
+            return cls(sites, Limit.parse(order.max_errors), left_out)
         except ValueError as error:
             raise refusal("--max-errors", str(error), "for instance 1 or 5%") from None
 
@@ -64,5 +74,17 @@ class ErrorBudget:
 
         These sites have only their share of the budget. Otherwise a first wave could fail entirely, and pass.
         """
-        allowed = self.limit.of(self.sites) * done // self.sites if self.limit else 0
-        return f"{errors:,} of {plural(done, 'site')} with errors, {allowed:,} allowed" if errors > allowed else ""
+        if not errors:
+            return ""
+        counted = f"{errors:,} of {plural(done, 'site')} with errors"
+        if self.limit is None or self.limit.number == 0:
+            return f"{counted}, 0 allowed"
+        sharing = self.sites if self.limit.relative else self.sites + self.left_out
+        allowed = self.limit.of(self.sites) * done // sharing
+        if errors <= allowed:
+            return ""
+        return f"{counted}, {allowed:,} allowed as their share of --max-errors {self.limit} for {sharing:,} sites"
+
+    def needed(self, errors: int, done: int) -> int:
+        """Return the lowest `--max-errors` with which the next wave begins after `done` sites with these errors."""
+        return math.ceil(errors * (self.sites + self.left_out) / done) if errors else 0

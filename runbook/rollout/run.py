@@ -14,7 +14,7 @@ import itertools
 import os
 import signal
 import sys
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
@@ -108,6 +108,7 @@ def rollout(
     verbose: bool = True,
     fleet: Mapping[str, Any] | None = None,
     sequential: bool = False,
+    on_record: Callable[[], None] | None = None,
 ) -> Finished:
     """Run chapters on a site and leave a closed record. Must be called in the main thread.
 
@@ -119,6 +120,7 @@ def rollout(
     Progress is shown on `console`, by default on standard error; unless `verbose`, only chapters, changes and
     problems. `retried` names the `record` of `--retry-failed`, and what this rollout leaves `unfinished`.
     `fleet` is recorded for a site of a fleet run, and names the new `record`.
+    `on_record` is called when the record exists, before the first chapter. If it raises an error, no chapter runs.
     `sequential` runs one chapter at a time also where several may run side by side (`side_by_side.independent`).
 
     Raises, before anything is changed, ParameterError (parameter file, chapters, a notebook without a cell for the
@@ -204,7 +206,7 @@ def rollout(
         running = _Rollout(
             recording, mode, cell_timeout, console, scopes, resumed, server, approving, terms, verbose, beside
         )
-        return running.run(prepared, notes, site if operation is None else None)
+        return running.run(prepared, notes, site if operation is None else None, on_record)
 
 
 @dataclass(frozen=True)
@@ -232,10 +234,16 @@ class _Rollout:
         return self.recording.directory
 
     def run(
-        self, prepared: Mapping[Notebook, NotebookNode], notes: Sequence[str], site: Site | None = None
+        self,
+        prepared: Mapping[Notebook, NotebookNode],
+        notes: Sequence[str],
+        site: Site | None = None,
+        on_record: Callable[[], None] | None = None,
     ) -> Finished:
         """Run the notebooks and close the record, whatever happens. With `site`, name its apps that were left out."""
         try:
+            if on_record is not None:
+                on_record()
             for note in notes:
                 self.recording.note(note)
             numbers = {notebook.number for notebook in self.beside}

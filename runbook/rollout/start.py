@@ -61,6 +61,7 @@ def start(site_file: Path, options: Options, resumed: Resumption | None = None) 
             sequential=options.get("sequential", False),
             retried=options.get("retried"),
             fleet=options.get("fleet"),
+            on_record=options.get("on_record"),
             approving=Approving(tuple(options.get("approve", ())), plan, options.get("reason") or "", asked),
         )
 

@@ -59,6 +59,10 @@ def top(tmp_path, monkeypatch):
         ("apply sites --max-errors many", "--max-errors: expected a number"),
         ("apply sites --waves=", "--waves is empty"),
         ("apply sites --chapters 7", "there is no chapter 7"),
+        ("apply sites --skip sites/a.yml", "--skip: the run has no site 'sites/a.yml'"),
+        ("apply sites --skip=", "--skip: the run has no site ''"),
+        ("apply sites --skip a --skip b", "--skip: no site is left"),
+        ("show --site a --json", "remove --site"),
         ("apply sites --yes", "No such option"),
         ("apply sites --reason why", "--reason needs --plan"),
         ("apply sites --approve-wave 2", "--approve-wave needs --resume"),
@@ -125,7 +129,9 @@ def test_sizes_of_waves(order, text, sites, sizes):
 def test_a_wave_has_only_its_share_of_the_errors(limit):
     budget = waves.ErrorBudget.of(FleetOrder(command="apply", max_errors=limit), 300)
     assert [bool(budget.exceeded(errors)) for errors in (15, 16)] == [False, True]
-    assert budget.unhealthy(1, done=1) == "1 of 1 site with errors, 0 allowed"
+    assert budget.unhealthy(1, done=1) == (
+        f"1 of 1 site with errors, 0 allowed as their share of --max-errors {limit} for 300 sites"
+    )
     assert [bool(budget.unhealthy(errors, done=31)) for errors in (1, 2)] == [False, True]
 
 
@@ -188,6 +194,15 @@ def test_the_drift_of_an_operation_is_grouped_by_its_findings(top):
     assert SiteResult.of(directory, "").causes == ("a disk is full",)
 
 
+def test_the_line_of_a_failed_site_names_its_chapter_and_the_first_cause(top):
+    directory = record.begin(top / "outputs", Site.load(top / "sites/a.yml"), Mode.APPLY)
+    reason = "converge: 1 of 1 hosts failed\n  node1: connection refused\n  hint: start sshd"
+    with record.journal_of(directory) as journal:
+        journal.append({"event": "chapter_finished", "chapter": "0", "outcome": "failed", "reason": reason})
+    details = fleet_run(top / "outputs", a=SiteResult.of(directory, "")).sites().frame["details"]
+    assert details["a"] == "chapter 0 failed: converge: 1 of 1 hosts failed: node1: connection refused"
+
+
 def test_the_live_table_shows_the_sites_that_run(tmp_path):
     history = fleet_record.read(fleet_run(tmp_path, close=False, a=OK, b=..., c=None).directory)
     history.states["b"].doing = "1 ZooKeeper"
@@ -195,6 +210,7 @@ def test_the_live_table_shows_the_sites_that_run(tmp_path):
     console.print(display.live_table(history, 24))
     _, running, counts = console.file.getvalue().splitlines()
     assert (running.split()[0], running.split()[-1], counts) == ("b", "ZooKeeper", "1 ok, 1 running, 1 not started")
+    assert "worker" not in console.file.getvalue()
 
 
 @pytest.mark.parametrize(

@@ -6,6 +6,8 @@ import json
 import os
 import shutil
 import signal
+import subprocess
+import sys
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -108,6 +110,32 @@ def test_a_killed_command_leaves_its_site_unknown_and_never_applies_it_twice(hom
     assert len(record.all_of(home.directory / "outputs/sites/a")) == 1
 
 
+def test_a_plan_is_applied_without_a_site_that_is_down_and_another_is_caught_up(home):
+    working_directory(home.directory, a="", b="", c="")
+    order(home, "a", "fail")
+    home.run("plan", "sites", status=1)
+    order(home, "a", "")
+    partial = home.run("apply", "--plan", "last", "--skip", "a", "--skip", "b", status=4)
+    assert applied(home.directory) == {"c": 1}
+    resumed = home.run("apply", "--resume", partial.directory, status=4)
+    assert home.outcomes(resumed) == {"a": "left out", "b": "changed", "c": "changed"}
+    assert applied(home.directory) == {"b": 1, "c": 1}
+    assert FleetRun(home.directory / resumed.directory).faults() == []
+
+
+LOCAL_CLUSTER = """
+from pathlib import Path
+from runbook.fleet import cluster, order
+
+with cluster.connected(order.FleetAccess(), Path.cwd(), Path("outputs")) as client:
+    print(client.run_on_scheduler(lambda dask_scheduler: dask_scheduler.worker_ttl))
+"""
+
+
+def test_the_scheduler_in_the_commands_process_never_drops_its_worker(tmp_path):
+    assert subprocess.check_output([sys.executable, "-c", LOCAL_CLUSTER], cwd=tmp_path, text=True) == "None\n"
+
+
 @dataclass
 class Remote:
     """A scheduler with TLS, and a worker that has its own copy of the working directory and reaches `north`."""
@@ -146,6 +174,7 @@ def test_sites_run_on_the_worker_that_reaches_them_and_their_records_come_home(h
     for place in (home.directory / "outputs", home.directory.parent / "store", far.there.directory / "outputs"):
         assert not any(b"a-secret-of" in path.read_bytes() for path in place.rglob("*") if path.is_file())
     assert (home.directory / "outputs/sites/a" / sites["a"]["record"] / "report.html").is_file()
+    assert sites["a"]["record"] in (home.directory / "outputs/sites/a/index.html").read_text()
     assert FleetRun(home.directory / command.directory).faults() == []
 
     status = json.loads(home.run("status", "sites/a.yml", *far.options[:2], *far.tls, "--json", status=1).stdout)
@@ -169,6 +198,8 @@ def test_a_site_is_applied_once_although_its_worker_and_then_the_scheduler_are_k
     process = waiting(far.there, "b")
     far.scheduler.kill()
     assert home.outcomes(command.ended(4)) == {"a": "changed", "b": "unknown"}
+    assert "Traceback" not in command.stderr
+    assert "Attempted to run" not in command.stderr
     order(far.there, "b", "")
     until(lambda: start_time(process) is None, seconds=PATIENCE)
 

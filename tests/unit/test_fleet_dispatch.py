@@ -2,23 +2,20 @@
 
 from __future__ import annotations
 
-import os
-import shutil
-from concurrent.futures import Future
-from contextlib import closing
-from pathlib import Path
+import itertools
+import socket
 from types import SimpleNamespace
 
 import msgspec
 import pytest
-from fleet_sites import applied, working_directory
-from notebook_runs import FIXTURES
+from distributed import KilledWorker
+from fleet_scheduler import FAILED, OK, SOFTWARE, Scheduler, worker
+from fleet_sites import working_directory
 from rich.console import Console
 
-from runbook.errors import RunbookError
-from runbook.fleet import FleetRun, dispatch, roster, sites, station
+from runbook.fleet import FleetRun, dispatch, roster, station
 from runbook.fleet.dispatch import Dispatcher
-from runbook.fleet.job import SiteAnswer, SiteJob
+from runbook.fleet.job import SiteAnswer
 from runbook.fleet.order import FleetAccess, FleetOrder, FleetSite
 from runbook.fleet.record import FleetRecord
 from runbook.fleet.results import SiteResult
@@ -29,56 +26,14 @@ from runbook.records import files, record
 from runbook.remote.modes import Mode
 from runbook.site import Site
 
-SOFTWARE = station.software()
-OK, FAILED = SiteAnswer(result=SiteResult("ok", 0)), SiteAnswer(error="refused")
+REMOTE = FleetAccess(scheduler="tls://scheduler:1", worker_timeout=0)
 
 
-class Task(Future):
-    def release(self):
-        """Dask's futures have this."""
-
-
-class Scheduler:
-    """Stands for the client. Its workers answer each job with `answer(job)`, or not at all if that returns None."""
-
-    status = "running"
-
-    def __init__(self, answer, *workers):
-        self.answer, self.jobs, self.beat = answer, [], 0
-        self.scheduler = SimpleNamespace(identity=None)
-        self.workers = {f"tls://{worker['name']}:1": worker for worker in workers}
-
-    def subscribe_topic(self, topic, handler):
-        """No chapter is announced."""
-
-    def sync(self, identity, **_):
-        self.beat += 1
-        return {"workers": {address: {"last_seen": self.beat} | data for address, data in self.workers.items()}}
-
-    def run(self, function, *_, workers, **__):
-        if any(self.workers[address].get("is_cut_off") for address in workers):
-            raise TimeoutError
-        return {address: self.workers[address] for address in workers}
-
-    def submit(self, function, encoded, workers, allow_other_workers, **_):
-        assert not allow_other_workers
-        job, task = msgspec.json.decode(encoded, type=SiteJob), Task()
-        self.jobs.append((job, self.workers[workers[0]]["name"]))
-        if (answer := self.answer(job)) is not None:
-            task.set_result(msgspec.json.encode(answer))
-        return task
-
-
-def worker(name, **more):
-    described = {"station": name, "machine": name, "listening": [], "loaded": SOFTWARE, "installed": SOFTWARE}
-    return {"name": name, "status": "running", "nthreads": 1, "resources": {}} | described | more
-
-
-def run(outputs, scheduler, waves, addresses=None, resource="", earlier=None, stop=None, **order):
+def run(outputs, scheduler, waves, addresses=None, resource="", earlier=None, stop=None, access=REMOTE, **order):
     """Apply waves of sites, each named by a letter, and return the history. `earlier` has results that sites have."""
     order = FleetOrder(command="apply", options={"mode": "apply"}, **order)
     members = [[FleetSite(name=name, file=name, worker=resource) for name in wave] for wave in waves]
-    fleet = FleetRecord.begin(outputs, record.new_name("apply"), order, FleetAccess(worker_timeout=0), members)
+    fleet = FleetRecord.begin(outputs, record.new_name("apply"), order, access, members)
     for name, result in (earlier or {}).items():
         fleet.add("site_started", site=name, job=1, record=record.new_name(name), station="w", worker="w")
         fleet.add("site_finished", site=name, result=result)
@@ -101,7 +56,10 @@ def no_pauses(monkeypatch):
 
 def test_a_failed_first_wave_stops_the_run_although_errors_are_allowed(tmp_path):
     history = run(tmp_path, Scheduler(lambda job: FAILED, worker("w")), ["a", "bcd"], max_errors="50%")
-    assert history.stopped == "wave 2 does not begin: 1 of 1 site with errors, 0 allowed: a"
+    assert history.stopped == (
+        "wave 2 does not begin: 1 of 1 site with errors, 0 allowed as their share of --max-errors 50% for 4 sites: a; "
+        "--max-errors 4 would go on"
+    )
     assert history.counts == {"failed": 1, "not started": 3}
 
 
@@ -216,8 +174,59 @@ def test_a_site_that_kills_its_worker_is_given_up(tmp_path):
 
     scheduler = Scheduler(restart, worker("w"))
     assert outcomes(run(tmp_path, scheduler, ["a"])) == {"a": "unknown"}
-    assert len({job.record for job, _ in scheduler.jobs}) == 1
+    first, second, third = (job for job, _ in scheduler.jobs)
+    assert (second.earlier, third.earlier) == ((first.record,), (first.record, second.record))
     assert [job.resumes for job, _ in scheduler.jobs[1:]] == [("died",)] * dispatch.MOST_LOSSES
+
+
+def test_a_killed_worker_is_named_plainly_and_gets_no_further_job(tmp_path, monkeypatch):
+    def die(job):
+        scheduler.workers = {}
+        return KilledWorker("site", SimpleNamespace(address="tls://w:1"), 0)
+
+    monkeypatch.setattr(dispatch, "time", SimpleNamespace(monotonic=lambda: 1.0))  # no second look is due
+    scheduler = Scheduler(die, worker("w"))
+    reason = run(tmp_path, scheduler, ["a"]).states["a"].result.reason
+    assert reason == "the worker w was lost; the worker that has its record did not come back within 0 s"
+    assert len(scheduler.jobs) == 1
+
+
+def test_a_job_that_ends_with_the_scheduler_names_the_scheduler(tmp_path):
+    def die(job):
+        scheduler.status = "connecting"
+        return OSError("Client lost the connection")
+
+    scheduler = Scheduler(die, worker("w"))
+    history = run(tmp_path, scheduler, ["a"])
+    assert history.states["a"].result == SiteResult.unknown("the scheduler is lost: the connection was closed")
+    assert len(scheduler.jobs) == 1
+
+
+def test_no_time_limit_applies_to_the_worker_in_the_commands_process(tmp_path, monkeypatch):
+    class Paused(Scheduler):
+        def sync(self, identity, callback_timeout, **_):
+            assert callback_timeout is None
+            return super().sync(identity)
+
+    hours = itertools.count(step=3600)
+    for module in (roster, dispatch):
+        monkeypatch.setattr(module, "time", SimpleNamespace(monotonic=lambda: next(hours)))
+    history = run(tmp_path, Paused(lambda job: OK, worker("0", last_seen=1)), ["a", "b"], access=FleetAccess())
+    assert outcomes(history) == {"a": "ok", "b": "ok"}
+    assert history.states["a"].worker == socket.gethostname()
+
+
+def test_a_pause_of_the_command_is_no_silence_of_a_remote_worker(tmp_path, monkeypatch):
+    hours = itertools.count(step=3600)
+    monkeypatch.setattr(roster, "time", SimpleNamespace(monotonic=lambda: next(hours)))
+    assert outcomes(run(tmp_path, Scheduler(lambda job: OK, worker("w")), ["a", "b"])) == {"a": "ok", "b": "ok"}
+
+
+@pytest.mark.parametrize("result", [SiteResult.refused("the lock is held"), SiteResult.unknown("lost")])
+def test_a_record_is_named_after_the_job_that_begins_it(tmp_path, result):
+    scheduler = Scheduler(lambda job: OK, worker("w"))
+    old, new = run(tmp_path, scheduler, ["a"], earlier={"a": result}).states["a"].record_names
+    assert [(job.record, job.earlier) for job, _ in scheduler.jobs] == [(new, (old,))]
 
 
 def test_sites_with_the_same_addresses_take_turns_on_one_machine(tmp_path):
@@ -240,7 +249,8 @@ def test_sites_with_the_same_addresses_take_turns_on_one_machine(tmp_path):
     ],
 )
 def test_a_site_without_a_verified_record_has_not_ended_well(tmp_path, answer, outcome):
-    assert outcomes(run(tmp_path, Scheduler(lambda job: answer, worker("w")), ["a"])) == {"a": outcome}
+    scheduler = Scheduler(lambda job: msgspec.structs.replace(answer, record=job.record), worker("w"))
+    assert outcomes(run(tmp_path, scheduler, ["a"])) == {"a": outcome}
 
 
 def test_a_site_that_works_worse_stops_the_next_wave(tmp_path):
@@ -251,34 +261,8 @@ def test_a_site_that_works_worse_stops_the_next_wave(tmp_path):
         with record.journal_of(directory) as journal:
             journal.append({"event": "chapter_finished", "chapter": "0", "outcome": "changed"})
         closing_records.close(directory)
-        return SiteAnswer(begun=True, sha256=files.digest(directory / record.RECORD), worsened=("apps: problem",))
+        digest = files.digest(directory / record.RECORD)
+        return SiteAnswer(begun=True, record=job.record, sha256=digest, worsened=("apps: problem",))
 
     history = run(tmp_path, Scheduler(harm, worker("w")), ["a", "b"])
     assert outcomes(history) == {"a": "unhealthy", "b": "not started"}
-
-
-@pytest.mark.timeout(900)
-def test_a_job_that_is_carried_out_again_begins_no_further_attempt(tmp_path, monkeypatch):
-    monkeypatch.chdir(working_directory(tmp_path, a=""))
-    monkeypatch.setenv("PYTHONPATH", str(FIXTURES), prepend=os.pathsep)
-    order = FleetOrder(command="apply", options={"mode": "apply"})
-    (site,) = sites.load([Path("sites/a.yml")], order, lambda site: None).sites
-    name = record.new_name("a")
-    with closing(station.Station(tmp_path, tmp_path / "outputs")) as place:
-
-        def attempts(number, resumes=("died", "failed"), to=place.name):
-            job = SiteJob(run="run", number=number, station=to, order=order, site=site, record=name, resumes=resumes)
-            assert msgspec.json.decode(place.carry_out(job, lambda chapter: None), type=SiteAnswer).sha256
-            return len(record.history_of(tmp_path / "outputs/sites/a" / name).attempts)
-
-        (tmp_path / "sites/a.order").write_text("fail")
-        assert [attempts(1), attempts(1), attempts(2, resumes=("died",))] == [1, 1, 1]
-        (tmp_path / "sites/a.order").unlink()
-        assert [attempts(3), attempts(3), attempts(4)] == [2, 2, 2]
-        with pytest.raises(RunbookError, match="reached another worker"):
-            attempts(5, to="another")
-        shutil.rmtree(tmp_path / "outputs/sites/a" / name)
-        job = SiteJob(run="run", number=6, station=place.name, order=order, site=site, record=name, begun=True)
-        answer = msgspec.json.decode(place.carry_out(job, lambda chapter: None), type=SiteAnswer)
-        assert (answer.begun, "removed from the worker" in answer.error) == (True, True)
-    assert applied(tmp_path) == {"a": 1}

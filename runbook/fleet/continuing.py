@@ -1,0 +1,83 @@
+"""The commands with which a run that is not complete goes on, for the terminal and for its page."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+from runbook.fleet.history import FleetHistory
+from runbook.fleet.results import LEFT_OUT, RUNNING
+from runbook.wording import first
+
+NAMED = 5
+"""How many sites a line names."""
+
+
+@dataclass(frozen=True)
+class WayOn:
+    """A purpose and the command for it, or advice without a command."""
+
+    text: str
+    command: str = ""
+
+    def __str__(self) -> str:
+        return f"{self.text}, run: {self.command}" if self.command else self.text
+
+
+def ways_on(history: FleetHistory, directory: Path) -> Iterator[WayOn]:
+    """Yield the ways to go on with the run in `directory`, the most cautious first; none while a site runs."""
+    if RUNNING in history.counts:
+        return
+    resume = f"runbook fleet {history.order.command} --resume {shlex.quote(str(directory))}"
+    unplanned = history.unplanned
+    skipped = [state.site.name for state in history.having(LEFT_OUT) if state.site.name not in unplanned]
+    if not all(state.is_done for state in history.included):
+        resume += _skipping(skipped)
+        if history.waiting:
+            resume += f" --approve-wave {history.waiting}"
+        yield from _continuing(history, resume)
+    elif skipped:
+        yield WayOn(f"to catch up {first(skipped, NAMED)}", resume)
+    if unplanned:
+        files = shlex.join(history.states[name].site.file for name in unplanned)
+        yield WayOn(f"to catch up what the plan does not cover, make and apply a new plan for: {files}")
+
+
+def needed_budget(history: FleetHistory) -> int:
+    """Return the lowest `--max-errors` with which all sites start if the errors stay; 0 if the present one does."""
+    budget = history.budget
+    errors = done = needed = 0
+    is_blocked = False
+    if all(state.result is not None for state in history.included):
+        return 0
+    for wave in history.waves:
+        if not all(state.is_done for state in wave):
+            is_blocked |= bool(budget.unhealthy(errors, done))
+            needed = max(needed, budget.needed(errors, done))
+        errors += sum(state.has_error for state in wave)
+        done += len(wave)
+    return max(needed, errors) if is_blocked or budget.exceeded(errors) else 0
+
+
+def _continuing(history: FleetHistory, resume: str) -> Iterator[WayOn]:
+    needed = needed_budget(history)
+    if not needed:
+        yield WayOn("to continue", resume)
+        return
+    failed = [state.site.name for state in history.included if state.has_error]
+    names = first(failed, NAMED)
+    yield WayOn(f"to try {names} again and then continue", resume)
+    if changed := [name for name in failed if history.may_have_changed(history.states[name])]:
+        yield WayOn(
+            f"this run may have changed {first(changed, NAMED)}: find the cause before you change further sites"
+        )
+    yield WayOn(f"to continue without {names}", resume + _skipping(failed))
+    sites = len(history.included)
+    allowed = "every site" if needed >= sites else f"{needed:,} of {sites:,} sites"
+    yield WayOn(f"to continue and allow {allowed} to fail", f"{resume} --max-errors {needed}")
+
+
+def _skipping(names: Iterable[str]) -> str:
+    return "".join(f" --skip {shlex.quote(name)}" for name in names)

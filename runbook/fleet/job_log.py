@@ -1,0 +1,45 @@
+"""What a station remembers of the jobs of a site, apart from its records, which an operator may delete."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import msgspec
+
+from runbook.errors import RecordError
+from runbook.fleet.job import SiteJob
+from runbook.records import files
+
+
+class JobLog(msgspec.Struct):
+    """The file `outputs/sites/.jobs/SITE/RUN.json`. Use it only with the lock of the site.
+
+    latest: the highest number of a job that has arrived. One that arrives later with a number up to this is outdated.
+    record: the name of the record that a job of this run has created; empty if none has.
+    """
+
+    format: int = 1
+    latest: int = 0
+    record: str = ""
+
+    @staticmethod
+    def path(job: SiteJob, outputs: Path) -> Path:
+        return outputs / "sites" / ".jobs" / job.site.name / f"{job.run}.json"
+
+    @classmethod
+    def read(cls, path: Path) -> JobLog:
+        """Return the log in a file; an empty one if there is no file. Raises RecordError."""
+        try:
+            return msgspec.json.decode(files.read(path), type=cls)
+        except FileNotFoundError:
+            return cls()
+        except (OSError, msgspec.DecodeError) as error:
+            raise RecordError(f"{path}: cannot be read: {error}", "verify the site, and start a new run") from error
+
+    def write(self, path: Path) -> None:
+        """Replace the file, and sync it. Raises RecordError."""
+        with files.writing(path):
+            path.parent.mkdir(parents=True, exist_ok=True)
+            files.replace(path, msgspec.json.encode(self))
+            for directory in path.parents[1:3]:
+                files.sync_directory(directory)
