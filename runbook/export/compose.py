@@ -28,7 +28,7 @@ def write(plan: ExportPlan) -> dict[str, str]:
     """Return the text of each file, and note in the ledgers what became of each part."""
     names, published, files = {app.name for app in plan.apps}, set[tuple[int, str]](), {}
     for app in plan.apps:
-        differences.report(app.workload)
+        differences.report_restart(app.workload, keeps_container=True)
         project = ProjectBuilder(app, plan.decisions.fetch_image, names, published if app.is_written else set()).build()
         compose_data.prepare(app, plan.decisions, project, names)
         if app.is_written:

@@ -12,7 +12,7 @@ from runbook.export.causes import DETAIL
 from runbook.export.ledger import Cause, Harm
 from runbook.export.model import SANDBOX, Deployable, Executable
 
-RESTART = Cause("restart", "After a crash the app finds its old sandbox", Harm.BEHAVIOUR)
+RESTART = Cause("restart", "After a crash the app finds the files of its last run", Harm.BEHAVIOUR)
 UNHEALTHY = Cause("unhealthy", "A failing check has another effect", Harm.BEHAVIOUR)
 
 _COMMON = {
@@ -44,12 +44,6 @@ GENERAL = {
 _LEAVES_FILES = re.compile(r"\b(?:mkdir|mkfifo|mv|ln|rm|touch|unzip|gunzip|wget|clone|sed|pid|pidfile|lock)\b|>>")
 
 
-def report(workload: Deployable) -> None:
-    """Remark on the differences of both targets that are likely to matter to this app."""
-    for container in workload.containers:
-        _report_restart(workload, container)
-
-
 def memory_limit(container: Executable) -> float:
     """Return the MiB at which Mesos killed a task, or 0. Its default isolation, `posix/mem`, only measures."""
     if container.image.value or "mem" in container.limits:
@@ -59,13 +53,20 @@ def memory_limit(container: Executable) -> float:
     return 0
 
 
-def _report_restart(workload: Deployable, container: Executable) -> None:
+def report_restart(workload: Deployable, *, keeps_container: bool) -> None:
+    """Remark on an app that evidently uses files which now outlive a crash: its sandbox, or all of its container."""
     texts = [text for text in workload.texts if not text.is_check]
-    places = [text.at for text in texts if mentions.uses(text.value, "MESOS_SANDBOX") or SANDBOX in text.value]
-    places += [mount.at for mount in container.mounts if mount.kind in ("sandbox", "scratch") and not mount.read_only]
-    if container.working_directory.startswith(SANDBOX):
-        places += [text.at for text in texts if _LEAVES_FILES.search(text.value)]
-        places += [download.at for download in container.downloads]
-    if places:
-        reason = "Marathon gave each restart a new sandbox; now its files stay, and nothing is fetched again"
-        places[0].approximated(reason, "check that the app starts over its own leftovers, such as a PID file", RESTART)
+    for container in workload.containers:
+        works_in_sandbox = container.working_directory.startswith(SANDBOX)
+        places = [text.at for text in texts if mentions.uses(text.value, "MESOS_SANDBOX") or SANDBOX in text.value]
+        places += [
+            mount.at for mount in container.mounts if mount.kind in ("sandbox", "scratch") and not mount.read_only
+        ]
+        if works_in_sandbox or keeps_container:
+            places += [text.at for text in texts if _LEAVES_FILES.search(text.value)]
+        if works_in_sandbox:
+            places += [download.at for download in container.downloads]
+        if places:
+            reason = "Marathon began each restart with a new sandbox; now files stay, and nothing is fetched again"
+            hint = "check that the app can start with what its last run left, such as a PID file"
+            places[0].approximated(reason, hint, RESTART)

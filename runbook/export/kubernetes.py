@@ -36,7 +36,7 @@ def write(plan: ExportPlan) -> dict[str, str]:
     files: dict[str, str] = {}
     resources = []
     for app in plan.apps:
-        differences.report(app.workload)
+        differences.report_restart(app.workload, keeps_container=False)
         taken = services[app.namespace] if app.is_written else set()
         objects = [*_controller(app, plan, taken), *kubernetes_network.objects(app, plan.decisions, taken)]
         data = kubernetes_data.prepare(app, plan.decisions, objects[0])

@@ -18,6 +18,7 @@ from runbook.export.plan import ExportPlan, PlannedApp, has_data
 Json = dict[str, Any]
 
 NODES = Cause("nodes", "Pods stay pending unless the nodes match their constraints", Harm.OUTAGE)
+TWO_WRITERS = Cause("two-writers", "An update may run two instances on the same data", Harm.DATA_LOSS)
 UPDATE = Cause("update", "An update stops an instance before its successor runs", Harm.BEHAVIOUR)
 
 _NODE_LABELS = {
@@ -41,15 +42,27 @@ def strategy(app: PlannedApp, pod: Json) -> Json:
         app.workload.upgrade.at.approximated(reason, hint, UPDATE)
     if unavailable == count and not surge:
         return {"type": "Recreate"}  # a rolling update would start a pod while the old one still ends
+    _report_second_writer(app, pod)
     limits = {"maxUnavailable": unavailable, "maxSurge": surge or int(not unavailable)}
     return {"type": "RollingUpdate", "rollingUpdate": limits}
 
 
+def _report_second_writer(app: PlannedApp, pod: Json) -> None:
+    mounts = [mount for container in app.workload.containers for mount in container.mounts]
+    if any(has_data(mount) and not mount.read_only for mount in mounts) and not _holds_port(pod):
+        reason = "during an update the old and the new pod may write to the same directory of a node, even with UNIQUE"
+        hint = "unless the app allows that, set minimumHealthCapacity and maximumOverCapacity to 0"
+        app.workload.upgrade.at.approximated(reason, hint, TWO_WRITERS)
+
+
+def _holds_port(pod: Json) -> bool:
+    ports = [port for container in pod["containers"] for port in container["ports"] or ()]
+    return any(pod.get("hostNetwork") or port["hostPort"] for port in ports)
+
+
 def _may_block_successor(app: PlannedApp, pod: Json) -> bool:
     """Whether the old pods may hold a port on all nodes that can take a new one. One pod that may move does not."""
-    ports = [port for container in pod["containers"] for port in container["ports"] or ()]
-    holds_port = any(pod.get("hostNetwork") or port["hostPort"] for port in ports)
-    return holds_port and (app.workload.instances.value > 1 or "nodeAffinity" in (pod["affinity"] or {}))
+    return _holds_port(pod) and (app.workload.instances.value > 1 or "nodeAffinity" in (pod["affinity"] or {}))
 
 
 def placement(app: PlannedApp, plan: ExportPlan, *, is_stateful: bool) -> Json:

@@ -19,9 +19,9 @@ def user_of(container: Executable, decided: AppDecisions) -> Sourced[str]:
     """Return the user as USER[:GROUP]; an empty text if that of the image applies."""
     options = [Sourced(option.value[1], option.at) for option in container.options if option.value[0] in OPTIONS]
     for user in (container.user, *options):
-        user.at.mapped("replaced by decision" if getattr(decided, "user", None) else "the user of the container")
-    if getattr(decided, "user", None):
-        return Sourced(getattr(decided, "user", None), container.user.at)
+        user.at.mapped("replaced by decision" if decided.user else "the user of the container")
+    if decided.user:
+        return Sourced(decided.user, container.user.at)
     if options:
         return options[-1]
     if container.by_docker and container.user.value:

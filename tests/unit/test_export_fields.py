@@ -5,8 +5,10 @@ from __future__ import annotations
 import copy
 import os
 import re
+import shlex
 import subprocess
 from pathlib import Path
+from string import Template
 from typing import Any
 
 import pytest
@@ -43,7 +45,7 @@ def objects(app: Json, **decisions: Any) -> dict[str, Json]:
 
 
 def services(data: Any) -> Json:
-    files = [yaml.safe_load(text) for text in convert("compose", data)[0].values()]
+    files = [yaml.safe_load(text) for name, text in convert("compose", data)[0].items() if name.endswith(".yaml")]
     return {name: service for file in files for name, service in file.get("services", {}).items()}
 
 
@@ -244,13 +246,8 @@ def test_a_part_of_a_persistent_volume_does_not_become_scratch_space(target: run
         {"containerPath": "/var/lib/mysql", "hostPath": "data/mysql"},
     ]
     (item,) = convert(target, app)[1].apps
-    assert (item.status, item.file, item.remarks[0].field) == ("blocked", "", "container.volumes[1]")
-
-
-def test_compose_reports_a_directory_that_the_sandbox_lacks() -> None:
-    app = docker("/a")
-    app["container"]["volumes"] = [{"containerPath": "/logs", "hostPath": "logs"}]
-    assert "! container.volumes[0]: approximated: the service does not start" in remarks(app, "compose")
+    assert (item.status, item.file) == ("blocked", "")
+    assert [remark.field for remark in item.remarks if remark.cause == "needs-mesos"] == ["container.volumes[1]"]
 
 
 def test_the_fetcher_downloads_unpacks_and_makes_executable(tmp_path: Path) -> None:
@@ -307,7 +304,8 @@ def test_a_secret_is_cut_out_of_a_command_and_put_back(command: str) -> None:
     for secret in report.apps[0].secrets:
         first, last = map(int, re.findall(r"[0-9]+", secret.content) or (1, len(text)))
         values[secret.place.split()[1]] = text[first - 1 : last]
-    assert expanded(objects(docker("/a", cmd=text))["container"]["command"][2], **values) == text
+    exported = expanded(objects(docker("/a", cmd=text))["container"]["command"][2])
+    assert shlex.split(Template(exported).substitute(values)) == shlex.split(text)
 
 
 @pytest.mark.parametrize("target", TARGETS)

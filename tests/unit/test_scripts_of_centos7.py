@@ -75,6 +75,7 @@ NOT_SENT = {
     "if command -v curl >/dev/null; then curl -fsS": "an exported health check, which runs in the app's container",
     'set -eu\ncd "$1"': "fills an exported volume, in a container",
     "check() {": "checks an exported volume, in a container",
+    "[ -e \0 ] || mkdir -p ": "prepares an exported sandbox, in a container",
     "[`;&|": "a regular expression",
     "re_match(": "a regular expression",
     "/bin/sh -c 'eval": "the login's shell reads it, which may be csh; `collected` has the text that it evaluates",

@@ -68,9 +68,8 @@ def output(program: Path, *words: str, directory: Path, **variables: str) -> str
 
 
 def kustomized(directory: Path) -> list[dict]:
-    return list(
-        yaml.safe_load_all(output(real_kubernetes.programs() / "kubectl", "kustomize", "out", directory=directory))
-    )
+    text = output(real_kubernetes.programs() / "kubectl", "kustomize", "out", directory=directory)
+    return list(yaml.safe_load_all(text))
 
 
 @pytest.mark.parametrize("decisions", [BASE, BASE + DECIDED], ids=["undecided", "decided"])
@@ -85,7 +84,7 @@ def test_kubernetes_accepts_every_object(server: Endpoint, tmp_path: Path, decis
 
 def test_kubernetes_refuses_a_wrong_object(server: Endpoint, tmp_path: Path) -> None:
     exported("kubernetes", tmp_path, BASE, [docker("/web")])
-    deployment = kustomized(tmp_path)[0]
+    (deployment,) = (item for item in kustomized(tmp_path) if item["kind"] == "Deployment")
     assert dry_run(server, {**deployment, "surplus": 1}).status == 400
     deployment["spec"]["strategy"]["rollingUpdate"]["maxSurge"] = 0
     assert dry_run(server, deployment).status == 422
@@ -97,4 +96,27 @@ def test_compose_accepts_the_project(tmp_path: Path, decisions: str) -> None:
     text = output(conda_forge.compose(), "config", "--format", "json", directory=tmp_path / "out", **secret)
     services = json.loads(text)["services"]
     assert services.keys() >= {Path(app.file).stem for app in report.apps if app.file}
-    assert services["app-1st-plain"]["entrypoint"][2].replace("$$", "$") == PLAIN["cmd"]  # `config` escapes again
+    plain = services["app-1st-plain"]
+    command = plain["entrypoint"][2].replace("$$", "$")  # `config` escapes again
+    assert command.replace('"${SECRET_CMD_1}"', plain["environment"]["SECRET_CMD_1"]) == PLAIN["cmd"]
+
+
+def test_no_label_or_character_stops_kustomize(tmp_path: Path) -> None:
+    names = [
+        "123",
+        "true",
+        "Null",
+        "1e3",
+        "0x1",
+        "0o7",
+        "1.5",
+        "2020-01-01",
+        "1_0",
+        "config.kubernetes.io/local-config",
+    ]
+    texts = ["a\x7f", "a\x85b", "\x9f", "\uffff", "\ta\nb"]
+    odd = [docker(f"/odd{number}", labels={"a": text}) for number, text in enumerate(texts)]
+    report = exported("kubernetes", tmp_path, BASE, [docker("/a", labels=dict.fromkeys(names, "true")), *odd])
+    (deployment,) = (item for item in kustomized(tmp_path) if item["kind"] == "Deployment")
+    assert list(deployment["metadata"]["annotations"].values()).count("true") == len(names)
+    assert [app.id for app in report.apps if app.status == "ready"] == ["/a"]
