@@ -33,7 +33,7 @@ def check(site: Site) -> SiteResult:
     found = [(problem.field, str(problem)) for problem in result.problems]
     for severity in (Severity.PROBLEM, Severity.WARNING):
         for name, findings in result.checks.items():
-            found += [(f"{name}: {severity}", str(item)) for item in findings if item.severity is severity]
+            found += [(f"{name}: {severity}", f"{name}: {item}") for item in findings if item.severity is severity]
     found += [(f"{problem.field}: no effect", str(problem)) for problem in result.unused]
     outcome = Severity.PROBLEM if not result.ok else Severity.WARNING if found else Severity.OK
     texts = tuple(text for _, text in found)

@@ -182,7 +182,7 @@ def test_check_prints_one_line_for_a_site_and_the_way_to_all_its_findings(operat
     operator.answers = {"k": SiteAnswer(result=health.check(None))}
     operator.run("check sites", 1)
     (line,) = re.findall(r".*\bk\b.*", operator.output.replace(str(operator.record.directory), ""))
-    assert "node1: a disk is full: 99 % (and 1 more)" in line
+    assert "disks: node1: a disk is full: 99 % (and 1 more)" in line
     command = operator.offered("for all findings of a site")
     for text in (operator.read("report.html"), operator.run(command.replace("SITE", "k"), 0).output):
         assert "node2: a disk is full: 99 %\n  hint: free space" in text
