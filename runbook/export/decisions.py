@@ -193,7 +193,7 @@ _TEMPLATE = """\
 # The image for apps that ran directly on a slave. It needs /bin/sh and every program that they call.
 {without_image}#base_image: registry.example.org/base:1.0
 
-# The image that fetches URIs into the sandbox. It needs sh, wget, tar, gzip and unzip.
+# The image that fetches URIs, and fills and checks volumes. It needs the programs of BusyBox, and runs as root.
 #fetch_image: alpine:3.21
 
 # Where images move: the beginning of the old reference, and what replaces it. Copy the images yourself.
@@ -218,7 +218,7 @@ _TEMPLATE = """\
 # Further keys of a single app, for which a remark may ask:
 # replace: {{db.marathon.mesos: db}}    old texts with their successors
 # ports: [80]                         the ports on which the program really listens
-# user: "1000:1000"                   the user and group as which it runs, and who own its fetched files
+# user: "1000:1000"                   the numbers of the user and group as which it runs
 # working_directory: /srv/app         the directory in which it starts
 # may_be_empty: [/var/log/web]        volumes, by their path in the container, with which it may start empty
 {ingress}"""

@@ -60,6 +60,8 @@ _ASSIGNED = re.compile(r"""(?<![\w.-])([\w.-]++)(?:=|"\s*:\s*(?="))(?=('[^']*'|"
 _NAMED = re.compile(
     r"""(?<![\w.-])((?:(?:-e|--env)[ =](?=\w+=))?([\w.-]++))(?=(?:=|"?:\ *|\ +)('[^']*'|"[^"]*"|[^\s;&'"]{1,200}))"""
 )
+_GOES_ON = re.compile(r"""['";&][^\s&]""")
+_KEY_OPTION = re.compile(r"""(?<!\S)(--[\w.-]++)\ +(?!-)('[^']*'|"[^"]*"|[^\s;&'"]+)""")
 _OPTION = re.compile(r"(-[\w.-]+)=(.+)", re.DOTALL)
 _CONTEXT = 12  # arguments
 _EXCERPT = 30  # characters
@@ -93,19 +95,21 @@ def spans(text: str, known: Iterable[Span], earlier: Sequence[str] | None = None
 
 
 def excerpt(text: str, secrets: Sequence[Span], index: int) -> str:
-    """Return the words around one of the `secrets` of a text, up to its neighbours: `… -u root -p<?> shop`."""
+    """Return the words around one of the `secrets` of a text, up to its neighbours: `… -u root -p<VALUE> shop`."""
     start, end = secrets[index]
     earliest = secrets[index - 1][1] if index else 0
     latest = secrets[index + 1][0] if index + 1 < len(secrets) else len(text)
     left, right = max(earliest, start - _EXCERPT), min(latest, end + _EXCERPT // 2)
-    shown = f"{'…' if left else ''}{text[left:start]}<?>{text[end:right]}{'…' if right < len(text) else ''}"
+    shown = f"{'…' if left else ''}{text[left:start]}<VALUE>{text[end:right]}{'…' if right < len(text) else ''}"
     return "".join(char if char.isprintable() else " " for char in shown)
 
 
 def _suspects(text: str) -> list[Span]:
     found = [match.span(1) for rule in (URL_PASSWORD, _POSITIONAL, _PIPED, _BY_FORM) for match in rule.finditer(text)]
     text = _NAMED.sub(_without_harmless_name, text)
-    found += [match.span(2) for match in _ASSIGNED.finditer(text) if _is_secret_field(match[1], match[2].strip("'\""))]
+    for match in (*_ASSIGNED.finditer(text), *_KEY_OPTION.finditer(text)):
+        if _is_secret_field(match[1], match[2].strip("'\"")):
+            found.append(match.span(2))
     return [*found, *_masked_spans(text), *(match.span(1) for match in _MORE.finditer(text))]
 
 
@@ -114,14 +118,14 @@ def _without_harmless_name(match: re.Match[str]) -> str:
     whole, name, value = match[1], match[2], match[3].strip("'\"")
     if whole == name and not is_suspect(name):
         return whole
-    has_more = match.string.startswith(("'", '"', ";", "&"), match.end(3)) and is_secret_pair(name, "word")
+    has_more = _GOES_ON.match(match.string, match.end(3)) and is_secret_pair(name, "word")
     is_harmless = value and is_setting(value) and not is_secret_pair(name, value) and not has_more
     return "x" * len(whole) if is_harmless else whole
 
 
 def _is_secret_field(name: str, value: str) -> bool:
-    """Whether a field of a connection string or of JSON is a key: `AccountKey=…`. `mask` has the other names."""
-    if name.lower() == "key" and is_setting(value):
+    """Whether an option or a field, such as `AccountKey` in a connection string, is a key. `mask` has the rest."""
+    if name.lower().lstrip("-") == "key" and is_setting(value):
         return False
     return name.lower().endswith("key") and is_secret_pair(name, value)
 
@@ -136,7 +140,7 @@ def _in_argument(text: str, earlier: Sequence[str]) -> list[Span]:
     lead = "".join(f"{word} " for word in (*earlier[:1], *earlier[1:][-_CONTEXT:]))
     line = lead + text
     starts = [start - len(lead) for span in _suspects(line) for start, _ in _literal(line, *span)] if lead else []
-    return [(start, len(text)) for start in starts if start == 0 or (start == 2 and text[0] == "-")]
+    return [(start, len(text)) for start in starts if start >= 0 and re.fullmatch("(?:-.|['\"])?", text[:start])]
 
 
 def _is_secret_option(name: str, value: str) -> bool:

@@ -20,7 +20,11 @@ def lines(report: ExportReport) -> Iterator[str]:
         for cause in causes:
             yield from _with_remarks(report, cause)
         if report.proposals:
-            yield from ("proposed for decisions.yml:", *report.proposed_decisions.splitlines(), "")
+            yield from (
+                "proposed for decisions.yml; merge it if you have `all_apps` already:",
+                *report.proposed_decisions.splitlines(),
+                "",
+            )
     elif causes:
         yield from _table(causes)
     yield from _accepted(report)
@@ -56,8 +60,10 @@ def _accepted(report: ExportReport) -> Iterator[str]:
     by_field = [cause for cause in report.causes if cause.accepted_by_field]
     if by_field:
         yield "closed because their field is accepted; check that you meant these, and accept the cause to confirm it:"
-    for cause in by_field:
+    for cause in by_field[:_EXAMPLES]:
         yield f"  {cause.name} (risk: {cause.harm}): {cause.title}: {first(cause.accepted_by_field, 2)}"
+    if len(by_field) > _EXAMPLES:
+        yield f"  also: {', '.join(cause.name for cause in by_field[_EXAMPLES:])}"
 
 
 def _by_hand(report: ExportReport) -> Iterator[str]:

@@ -145,7 +145,7 @@ class DefinitionReader:
         content = description = f"the value of {at.name}"
         if value != text:
             content = f"characters {start + 1} to {end} of {at.name}"
-            description = f"what stands for <?> in {at.name}: {literals.excerpt(text, spans, index)}"
+            description = f"<VALUE> in {at.name}: {literals.excerpt(text, spans, index)}"
         for span, origin in self._known.find(value).items():
             if at.name not in origin.split():
                 description += f" ({'the same as' if span == (0, len(value)) else 'all of it; it contains'} {origin})"
@@ -196,7 +196,8 @@ class DefinitionReader:
         else:
             named = set(protocol.choice("tcp", *_OTHER_PROTOCOLS).split(","))
         at["networkNames"].whole().mapped("the one network of the target")
-        virtual = tuple(address for name, label in at["labels"].pairs() for address in _virtual(name, label))
+        labels = [(name, label) for name, label in at["labels"].pairs() if self.is_public(label, label.word(), name)]
+        virtual = tuple(address for name, label in labels for address in _virtual(name, label))
         protocols = tuple(sorted(named or {"tcp"}))
         return AppPort(number, protocols, at["name"].text(), on_host, service, virtual, at, is_assigned=not number)
 

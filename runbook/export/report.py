@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import html
+import re
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Sequence
 from pathlib import Path
@@ -191,12 +193,18 @@ class ExportReport(msgspec.Struct, frozen=True):
     def files(self) -> dict[str, str]:
         """Return report.html and report.json."""
         environment = jinja2.Environment(autoescape=True, undefined=jinja2.StrictUndefined, trim_blocks=True)
+        environment.filters["code"] = _with_code
         template = environment.from_string((_HERE / "report.html.j2").read_text(encoding="utf-8"))
         style = Markup((_HERE.parent / "records" / "page.css").read_text(encoding="utf-8"))
         data = msgspec.json.format(msgspec.json.encode(self), indent=1).decode()
         numbers = {item.id: number for number, item in enumerate(self.items, 1)}
         page = template.render(report=self, style=style, numbers=numbers, plural=plural)
         return {"report.html": page, "report.json": f"{data}\n"}
+
+
+def _with_code(text: str) -> Markup:
+    """Return a text as HTML, in which backticks mark code."""
+    return Markup(re.sub("`([^`]+)`", r"<code>\1</code>", html.escape(text)))
 
 
 def aligned(rows: Sequence[Sequence[str]]) -> Iterator[str]:

@@ -39,8 +39,8 @@ _SETTING = re.compile(
 )
 _SWITCHES = ("", "true", "false", "yes", "no", "on", "off", "0", "1", "none", "null", "enabled", "disabled")
 _LOGIN_METHODS = re.compile(r"basic|digest|plain|login|simple|ldap|kerberos|oauth2?|oidc|jwt|token|htpasswd|required")
-_LOCATION = re.compile(r"(?:https?:/)?/[\w.:-]+/[\w./-]*|https?://[\w.:-]+")
-_WORD = re.compile(r"(?:[a-z]{1,15}+|[A-Z]{1,15}+)?(?:[A-Z][a-z]{2,14}+)*")
+_LOCATION = re.compile(r"(?:https?:/)?/[\w.:-]+/[\w./-]*|https?://[\w.:-]+|[\w./-]+\.(?:pem|key|pub|crt|jks|json)")
+_WORD = re.compile(r"(?:[a-z]{1,15}+|[A-Z]{1,15}+)?(?:[A-Z][a-z]{2,14}+|Id)*")
 _UNSPEAKABLE = re.compile(r"[b-df-hj-np-tv-xz]{6}", re.IGNORECASE)
 _PASSPHRASE = 20  # characters
 

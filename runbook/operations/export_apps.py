@@ -9,9 +9,10 @@ import pandas as pd
 
 from runbook.chapter import Chapter, section
 from runbook.export import run, sources
-from runbook.export.report import ItemReport
+from runbook.export.report import ExportReport
 from runbook.site.arguments import OperationArguments, one_of
 from runbook.views.tables import Table
+from runbook.wording import first
 
 
 class ExportApps(Chapter):
@@ -22,7 +23,7 @@ class ExportApps(Chapter):
     needs = ("marathon",)
     takes_lock = False
 
-    _items: tuple[ItemReport, ...] = ()
+    _report = ExportReport("", [], [], [], [])
 
     class Arguments(OperationArguments):
         target: Annotated[run.Target, one_of(("kubernetes", "compose"), "target")] = "kubernetes"
@@ -38,29 +39,56 @@ class ExportApps(Chapter):
         to = self.arguments.to
         directory = self.site.file.parent / Path(to).expanduser() if to else self.directory / "export"
         report = run.export(self.arguments.target, sources.of_site(self.site), directory)
-        self._items = tuple(report.items)
+        self._report = report
         heading, *rows = report.table
-        caption = "; ".join([report.summary, *report.notes, f"open {directory / 'report.html'}"])
+        caption = "; ".join([report.summary, *report.notes, *report.warnings, f"open {directory / 'report.html'}"])
         return Table(pd.DataFrame(rows, columns=heading), caption)
+
+    @section("1.1", "Causes")
+    def causes(self) -> Table:
+        """Return the causes of the remarks, worst first, and then what differs for all apps."""
+        rows = [
+            (cause.harm, cause.name, cause.title, state, first(ids, 3))
+            for cause in self._report.causes
+            for state, ids in cause.apps.items()
+            if ids
+        ]
+        rows += [("", "", sentence, "note", "all") for sentence in self._report.differences.values()]
+        return Table(pd.DataFrame(rows, columns=["risk", "cause", "meaning", "state", "apps"]))
 
     @section("2", "What is not exact")
     def remarks(self) -> Table:
-        """Return each field that was approximated or refused, or is unknown."""
+        """Return each field that was approximated or refused, or is unknown, in the order of the causes."""
+        rows = []
+        for item in self._report.items:
+            for remark in item.remarks:
+                state = "" if remark.state == "note" else remark.state
+                rows.append((item.id, remark.field, remark.treatment, state, remark.reason, remark.hint, remark.cause))
+        order = [cause.name for cause in self._report.causes]
+        rows.sort(key=lambda row: order.index(row[-1]))
+        return Table(
+            pd.DataFrame(rows, columns=["app", "field", "treatment", "decision", "why", "what to do", "cause"])
+        )
+
+    @section("2.1", "Old and new addresses")
+    def addresses(self) -> Table:
+        """Return the old names, addresses and ports with their successors, and the proposed replacements."""
         rows = [
-            (item.id, remark.field, remark.treatment, "open" if remark.open else "", remark.reason, remark.hint)
-            for item in self._items
-            for remark in item.remarks
+            (app.id, change.kind, change.old, change.new or "no successor")
+            for app in self._report.apps
+            for change in app.addresses
         ]
-        return Table(pd.DataFrame(rows, columns=["app", "field", "treatment", "decision", "why", "what to do"]))
+        rows += [("all", "proposed replacement", old, new) for old, new in self._report.proposals.items()]
+        return Table(pd.DataFrame(rows, columns=["app", "kind", "old", "new"]))
 
     @section("3", "Secrets and data")
     def by_hand(self) -> Table:
         """Return the secrets to create and the data to move."""
         rows = []
-        for item in self._items:
-            rows += [(item.id, "create", secret.content, secret.place) for secret in item.secrets]
+        for item in self._report.items:
+            rows += [(item.id, "create", secret.description, secret.place) for secret in item.secrets]
             for move in item.data:
-                rows.append(
-                    (item.id, "move", f"{', '.join(move.hosts) or 'unknown host'}: {move.path}", move.destination)
-                )
-        return Table(pd.DataFrame(rows, columns=["app", "action", "from", "to"]))
+                source = f"{', '.join(move.hosts) or 'unknown host'}: {move.path}"
+                rows.append((item.id, "move", source, move.destination))
+        caption = f"in the directory of the export, run: {self._report.command}" if self._report.command else ""
+        return Table(pd.DataFrame(rows, columns=["app", "action", "from", "to"]), caption)

@@ -57,7 +57,7 @@ def test_an_export_is_decided_and_repeated() -> None:
     text = (
         Path("out/decisions.yml").read_text().replace("#base_image", "base_image").replace("#namespace:", "namespace:")
     )
-    decide(text := text + "apps: {/web: {accept: [acceptedResourceRoles]}, /old: {skip: true}, /job: {ports: [], accept: [memory]}}\n")
+    decide(text := text + "apps: {/web: {accept: [acceptedResourceRoles]}, /old: {skip: true}, /job: {ports: []}}\n")
     Path("out/notes.txt").write_text("mine")
     assert "2 of 3 apps written; ready: 2, skipped: 1" in export(apps).output
     assert sorted(map(str, Path("out").rglob("apps/**/*.yaml"))) == ["out/apps/apps/job.yaml", "out/apps/apps/web.yaml"]

@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator, Sequence
 import yaml
 
 from runbook.errors import BackupError
-from runbook.export import literals
+from runbook.export import literals, secret_words
 from runbook.operations.backup.archives import ChunkReader
 from runbook.operations.backup.software.harvest import entry_name
 from runbook.operations.backup.software.rebuilding import edited_files
@@ -81,7 +81,7 @@ def _places(data: object, place: str = "", earlier: Sequence[str] | None = None)
         has_variables = place.rpartition(".")[2] in ("env", "labels")
         for name, value in data.items():
             inner = f"{place}.{name}".removeprefix(".")
-            if has_variables and isinstance(value, str) and literals.is_secret_pair(name, value):
+            if has_variables and isinstance(value, str) and secret_words.is_secret_pair(name, value):
                 yield inner
             else:
                 yield from _places(value, inner)
@@ -90,5 +90,5 @@ def _places(data: object, place: str = "", earlier: Sequence[str] | None = None)
         for index, item in enumerate(data):
             yield from _places(item, f"{place}[{index}]", texts)
             texts += [item] if isinstance(item, str) else []
-    elif isinstance(data, str) and literals.spans(data, (), (), earlier):
+    elif isinstance(data, str) and literals.spans(data, (), earlier):
         yield place

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import socket
 import subprocess
 from collections.abc import Iterator
@@ -34,6 +35,18 @@ def dry_run(server: Endpoint, item: dict[str, Any]) -> Answer:
     path = f"{group}/namespaces/{item['metadata'].get('namespace', 'default')}/{plural}"
     query = {"dryRun": "All", "fieldValidation": "Strict"}
     return server.request("POST", path, params=query, body=item, headers=_HEADERS, expect=range(200, 600))
+
+
+def write_kubeconfig(server: Endpoint, home: Path) -> None:
+    """Make the server the current context of a kubectl that runs with this HOME."""
+    config = {
+        "clusters": [{"name": "test", "cluster": {"server": server.url, "insecure-skip-tls-verify": True}}],
+        "users": [{"name": "test", "user": {"token": _TOKEN}}],
+        "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test"}}],
+        "current-context": "test",
+    }
+    (home / ".kube").mkdir()
+    (home / ".kube" / "config").write_text(json.dumps(config))
 
 
 @contextmanager

@@ -1,0 +1,2 @@
+include:
+  - apps/web.yaml
