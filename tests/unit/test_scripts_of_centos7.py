@@ -75,6 +75,7 @@ NOT_SENT = {
     "if command -v curl >/dev/null; then curl -fsS": "an exported health check, which runs in the app's container",
     'set -eu\ncd "$1"': "fills an exported volume, in a container",
     "check() {": "checks an exported volume, in a container",
+    "tar -x\0f ": "prepares an exported sandbox, in a container",
     "[ -e \0 ] || mkdir -p ": "prepares an exported sandbox, in a container",
     "[`;&|": "a regular expression",
     "re_match(": "a regular expression",
@@ -83,6 +84,8 @@ NOT_SENT = {
     "for name in ": "the command of MySQL's container, whose own shell reads it",
     "while sleep 10; do date": "the document's app, which Mesos runs",
     "while date -u +%T; do": "the temporary app, which Mesos runs",
+    "\0: (cd ": "the export's hint for the operator's own shell",
+    'sh \0 "$HOME/': "runs the export's secrets.sh, in the operator's own shell",
     "next: cd ": "a hint for the operator's own shell",
 }
 """The beginnings of strings that look like sh but are not sent in scripts."""
