@@ -377,7 +377,8 @@ class Scheduler:
                 live = [task for task in self.tasks_of(app_id) if task.live]
                 crowd = Counter(task.host for task in live)
                 free = sorted((o for o in offers if len(o.launches) < most), key=lambda offer: crowd[offer.host])
-                task = next(filter(None, (offer.place(self.apps[app_id], live) for offer in free)), None)
+                current = [task for task in live if task.current(self.apps[app_id])]  # ResourceMatcher.scala
+                task = next(filter(None, (offer.place(self.apps[app_id], current) for offer in free)), None)
                 if task is None:
                     break
                 task.since = time.monotonic()

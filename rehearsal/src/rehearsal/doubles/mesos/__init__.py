@@ -6,5 +6,6 @@ master and slave talk to each other in their own way, in JSON over HTTP under `/
 nodes with tens of tasks.
 
 Not implemented: the web UI and its file browser, quota, reservations, volumes, inverse offers, custom
-executors, fetching of URIs, authentication, and protobuf. Malformed calls are refused, but not in Mesos' words.
+executors, images without Docker, URIs beyond loopback, authentication, and protobuf. Malformed calls are refused, but
+not in Mesos' words.
 """

@@ -19,6 +19,7 @@ import contextlib
 import ctypes
 import json
 import os
+import pwd
 import select
 import signal
 import subprocess
@@ -49,9 +50,15 @@ def main() -> None:
     signal.set_wakeup_fd(waker)
     signal.signal(signal.SIGTERM, lambda number, frame: None)
     try:
+        group = pwd.getpwnam(order["user"]).pw_gid if order["user"] else None  # as `os::su` of stout
         # In a session of its own, all processes of the task can be signalled at once.
         child = subprocess.Popen(
-            order["argv"], env=order["env"], user=order["user"], stdin=subprocess.DEVNULL, start_new_session=True
+            order["argv"],
+            env=order["env"],
+            user=order["user"],
+            group=group,
+            stdin=subprocess.DEVNULL,
+            start_new_session=True,
         )
     except (OSError, LookupError, ValueError) as error:
         _write_outcome(order, {"error": str(error)})

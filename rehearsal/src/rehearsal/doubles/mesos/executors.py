@@ -20,6 +20,7 @@ from .checkpoint import Run, keep_pid, live_pid, read, write
 from .daemon import Address
 from .docker import PREFIX, Docker, DockerError
 from .executor import pidfd_open
+from .fetcher import fetch
 from .flags import Flags
 from .glog import Log
 from .systemd import extend_lifetime
@@ -193,8 +194,6 @@ class Launcher:
                 "for the provided TaskInfo/ExecutorInfo message"
             )
             raise _NotLaunched(cause, status="Abnormal executor termination")
-        if info.get("command", {}).get("uris"):
-            raise _NotLaunched("Failed to launch container: the rehearsal double fetches no URIs")
         command = info.get("command", {})
         variables = {v["name"]: v["value"] for v in command.get("environment", {}).get("variables", [])}
         order: Json = {
@@ -207,6 +206,7 @@ class Launcher:
         }
         if containerizer == "docker" and self._docker:
             name = executor.container_name(slave_id)
+            _fetch(executor, None)  # src/slave/containerizer/docker.cpp passes no user
             self._provide_image(executor, self._docker)
             if info["container"]["docker"].get("port_mappings") and not executor.task.resources.ranges.get("ports"):
                 raise _NotLaunched("Docker container run error: Port mappings require port resources")
@@ -218,6 +218,7 @@ class Launcher:
         shell = command.get("shell", True)
         order["argv"] = ["sh", "-c", command["value"]] if shell else command.get("arguments") or [command["value"]]
         order["user"] = self._user(executor)
+        _fetch(executor, order["user"] or pwd.getpwuid(os.geteuid()).pw_name)
         return order | {"banner": [*order["banner"], f"sh -c '{command['value']}'"]}
 
     def _environment(self, executor: Executor, slave_id: str) -> dict[str, str]:
@@ -365,6 +366,13 @@ class Launcher:
         timer = threading.Timer(self._flags.seconds("docker_remove_delay"), remove)
         timer.daemon = True
         timer.start()
+
+
+def _fetch(executor: Executor, user: str | None) -> None:
+    try:
+        fetch(executor.task.info.get("command", {}).get("uris", []), executor.run.sandbox, user)
+    except (OSError, subprocess.CalledProcessError) as error:
+        raise _NotLaunched(f"Failed to launch container: Failed to fetch all URIs: {error}") from error
 
 
 def _failed_to_start(run: Run) -> bool:
