@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from runbook.export import compose_data, compose_network, differences, mentions, shell_secrets, users
-from runbook.export.causes import CHECK, DETAIL, NO_EQUIVALENT
+from runbook.export.causes import ADDRESS, CHECK, DETAIL, NO_EQUIVALENT
 from runbook.export.compose_options import apply_option, escaped, resources
 from runbook.export.fetching import fetch_script
 from runbook.export.ledger import Cause, Harm
@@ -21,6 +21,7 @@ from runbook.export.yaml_text import documents
 
 Json = dict[str, Any]
 
+OLD_ENGINE = Cause("docker-engine", "An old Docker Engine mounts more files than before", Harm.EXPOSURE)
 SHARED = Cause("shared-by-instances", "Instances share a name or files that each had for itself", Harm.DATA_LOSS)
 
 
@@ -105,8 +106,7 @@ class ProjectBuilder:
                 "Compose cannot replicate a group of containers", "run one, or copy the file", NO_EQUIVALENT
             )
             replicas = 1
-        if replicas > 1:
-            _report_shared_names(self.app)
+        _report_instance_variables(self.app, replicas)
         if workload.upgrade.into("the old containers end first") != (0, 0):
             reason = "Compose stops a container before it starts its successor"
             workload.upgrade.at.approximated(reason, "expect a short outage at each upgrade", DETAIL)
@@ -236,8 +236,12 @@ class ProjectBuilder:
 
     def _storage(self, mount: MountedVolume, sandbox: Json) -> Json:
         if mount.kind == "sandbox":
-            part = None if mount.source == "." else {"subpath": escaped(mount.source)}
-            return {"type": "volume", "source": sandbox["source"], "volume": part}
+            options: Json = {"nocopy": True}  # Mesos' bind mount hid the files of the image
+            if mount.source != ".":
+                options["subpath"] = escaped(mount.source)
+                reason = "before release 26, Docker Engine silently mounts the whole sandbox here"
+                mount.at.approximated(reason, "check the server's release with `docker version`", OLD_ENGINE)
+            return {"type": "volume", "source": sandbox["source"], "volume": options}
         if not mount.read_only and self.app.workload.instances.value > 1:
             mount.at.approximated("all instances share the volume", "run one instance, or copy the file", SHARED)
         if mount.kind == "host":
@@ -265,12 +269,15 @@ def _test(check: HealthProbe) -> str:
     return f"if command -v curl >/dev/null; then curl -fsS{curl} {url}; else wget -q{wget} -O - {url}; fi >/dev/null"
 
 
-def _report_shared_names(app: PlannedApp) -> None:
+def _report_instance_variables(app: PlannedApp, replicas: int) -> None:
     """Remark on the use of variables that told instances apart: all replicas of a service have one environment."""
     environment = app.workload.containers[0].environment
     names = [name for name, item in environment.items() if item.value in (OfInstance.ADDRESS, OfInstance.NAME)]
     for text in app.workload.texts:
         used = [f"${name}" for name in names if mentions.uses(text.value, name)]
-        if used:
+        if "$HOST" in used and not text.is_check and not app.decided.host_network:
+            reason = "$HOST is the name of the service: no IP address, and unknown outside the project"
+            text.at.approximated(reason, "if the program needs an address, `replace` it by $(hostname -i)", ADDRESS)
+        if used and replicas > 1:
             reason = f"all instances get the same {' and '.join(used)}"
-            text.at.approximated(reason, "`replace` it by $HOSTNAME, which names one container", SHARED)
+            text.at.approximated(reason, "`replace` it by $(hostname), which names one container", SHARED)

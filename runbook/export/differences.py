@@ -36,6 +36,7 @@ GENERAL = {
     "compose": {
         **_COMMON,
         "restart": "After a crash the same container restarts, with all its files. $MESOS_TASK_ID is the app's name.",
+        "update": "A sandbox outlives updates. Each `docker compose up` fetches URIs again, over the files in it.",
         "stop": "Without taskKillGracePeriodSeconds, an app has 10 s to stop. Mesos gave it 3 s, or none with Docker.",
     },
 }

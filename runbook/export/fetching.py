@@ -7,7 +7,7 @@ import shlex
 
 from runbook.export.model import SANDBOX, Executable, FetchedFile, SecretKey
 
-_TAR = (".tar", ".tgz", ".tar.gz", ".tbz2", ".tar.bz2", ".txz", ".tar.xz")
+_COMPRESSIONS = {"z": (".tgz", ".tar.gz"), "j": (".tbz2", ".tar.bz2"), "J": (".txz", ".tar.xz")}
 
 
 def fetch_script(container: Executable, owner: str) -> str:
@@ -37,9 +37,13 @@ def _fetch(download: FetchedFile) -> list[str]:
     lines = [f"mkdir -p {_path(directory)}"] if directory else []
     # Compose fetches at each `up`, while the app may be running or reading the file.
     lines += [f"wget -q -O .fetching {url}", f"mv -f .fetching {file}"]
+    compression = next((flag for flag, ends in _COMPRESSIONS.items() if name.endswith(ends)), "")
     if download.executable:
         lines.append(f"chmod 755 {file}")
-    elif download.extract and name.endswith(_TAR):
+    elif download.extract and compression:
+        # BusyBox does not always detect a compression. Mesos' tar did, even if the name was wrong.
+        lines.append(f"tar -x{compression}f {file} || tar -xf {file}")
+    elif download.extract and name.endswith(".tar"):
         lines.append(f"tar -xf {file}")
     elif download.extract and name.endswith(".zip"):
         lines.append(f"unzip -oq {file}")

@@ -78,7 +78,8 @@ def test_exported_apps_answer_as_before(
     directory = tmp_path / "export"
     directory.mkdir()
     like_a_slave = lab.engine.client.containers.get(lab.nodes[0].container).image.tags[0]  # hello needs their `nc`
-    (directory / "decisions.yml").write_text(f"base_image: {like_a_slave}\n")
+    decisions = {"base_image": like_a_slave, "apps": {"/mysql": {"may_be_empty": [mysql.DATA, mysql.SECRETS]}}}
+    (directory / "decisions.yml").write_text(json.dumps(decisions))
     assert operate("export_apps", mode="plan", target="compose", to=str(directory)).outcome == "ok"
     assert not [path for path in directory.rglob("*") if path.is_file() and TOKEN in path.read_text()]
     apps = {app["id"]: app for app in json.loads((directory / "report.json").read_text())["apps"]}

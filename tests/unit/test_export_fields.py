@@ -268,7 +268,7 @@ def test_the_fetcher_downloads_unpacks_and_makes_executable(tmp_path: Path) -> N
 def test_dependencies_order_the_apps_and_a_circle_is_refused() -> None:
     order = yaml.safe_load(convert("kubernetes", SAMPLES)[0]["kustomization.yaml"])["resources"]
     assert order[-2:] == ["apps/shop-db.yaml", "apps/shop-web.yaml"]
-    assert services(SAMPLES)["shop-db"]["depends_on"] == {"queue": {"condition": "service_healthy"}}
+    assert services(SAMPLES)["shop-db"]["depends_on"]["queue"] == {"condition": "service_healthy"}
     circle = services([docker("/a", dependencies=["b"]), docker("/b", dependencies=["a"])])
     assert sum("depends_on" in service for service in circle.values()) == 1
 

@@ -91,7 +91,9 @@ def test_fetched_files_keep_their_modes_in_every_run(tmp_path: Path) -> None:
 
 
 def test_compose_creates_a_mounted_directory_of_the_sandbox() -> None:
-    project = services(with_volume({"containerPath": "/logs", "hostPath": "logs"}))
+    app = with_volume({"containerPath": "/logs", "hostPath": "logs"})
+    project = services(app)
+    assert "docker-engine" in causes(app, "compose")
     assert "mkdir -p ./logs" in project["a-fetch"]["entrypoint"][2]
     assert "a-fetch" in project["a"]["depends_on"]
 
@@ -102,6 +104,10 @@ def test_the_user_owns_fetched_files_only_without_docker(target: run.Target) -> 
     assert causes(app, target) - causes(app, target, apps=decided) == {"user-id"}
     assert "chown -hR 7:8 ." in convert(target, app, apps=decided)[0]["apps/a.yaml"]
     assert "chown" not in convert(target, docker("/a", uris=[URI]), apps=decided)[0]["apps/a.yaml"]
+
+
+def test_compose_reports_that_host_is_no_address() -> None:
+    assert causes(docker("/a", cmd="httpd -p $HOST:80"), "compose") == {"address"}
 
 
 def test_a_secret_variable_becomes_no_file_for_all() -> None:

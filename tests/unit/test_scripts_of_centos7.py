@@ -86,6 +86,8 @@ NOT_SENT = {
     "while date -u +%T; do": "the temporary app, which Mesos runs",
     "\0: (cd ": "the export's hint for the operator's own shell",
     'sh \0 "$HOME/': "runs the export's secrets.sh, in the operator's own shell",
+    "if the program needs an address": "a hint for an exported command",
+    "`replace` it by $(": "a hint for an exported command",
     "next: cd ": "a hint for the operator's own shell",
 }
 """The beginnings of strings that look like sh but are not sent in scripts."""
