@@ -15,7 +15,7 @@ from runbook.errors import CheckFailed, GateRefused
 from runbook.remote.gates import Approval
 from runbook.remote.modes import Mode, Status
 from runbook.remote.step import Change
-from runbook.services.marathon.app_data import MOVE_DATA, RESTART_STATEFUL
+from runbook.services.marathon.app_data import MOVE_DATA, RESTART_STATEFUL, AppTransition
 from runbook.services.marathon.apps import App, tied_to
 from runbook.services.marathon.client import AppChange, Marathon
 from runbook.services.marathon.deployments import AbsentApp, DeployedApp, NamedAppStep, ScaledApp
@@ -206,3 +206,10 @@ def test_rollback_drops_a_volume_that_the_previous_definition_lacks(cluster: Clu
     fake.deployments = [{"id": "d7", "affectedApps": ["/db"], "version": VERSION, "steps": []}]
     change = planned(site, RollBack(site, "d7"))
     assert (change.gate, "afterwards it uses no volume" in change.consequence) == (MOVE_DATA, True)
+
+
+@pytest.mark.parametrize(("only", "shares"), [(None, True), (frozenset({"t"}), False)])
+def test_unique_does_not_keep_a_new_version_from_the_old_one(only: frozenset[str] | None, shares: bool) -> None:
+    unique = {"constraints": [["hostname", "UNIQUE"]], "upgradeStrategy": {}, "tasks": [{"id": "t", "host": "a"}]}
+    transition = AppTransition(DB | unique, DB | unique, only=only)
+    assert (SHARED in transition.describe({})) is shares

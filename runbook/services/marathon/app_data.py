@@ -137,13 +137,23 @@ class AppTransition:
         if self.desired is None or not self.starts:
             return False
         apart = ["hostname", "UNIQUE"] in [list(words[:2]) for words in self.desired.get("constraints") or ()]
-        common = {(v.storage, v.name) for v in self._after if not v.is_per_task and not (apart and v.is_per_host)}
-        if self._instances > 1:
-            return bool(common)
-        strategy = self.desired.get("upgradeStrategy") or {}
-        overlaps = any(strategy.get(name, 1) > 0 for name in ("minimumHealthCapacity", "maximumOverCapacity"))
+        common = [volume for volume in self._after if not volume.is_per_task]
+        if self._instances > 1 and any(not (apart and volume.is_per_host) for volume in common):
+            return True
         in_use = {(volume.storage, volume.name) for volume in self._before}
-        return overlaps and self.only is None and bool(self.ending) and bool(common & in_use)
+        return self._mixes_versions and any((volume.storage, volume.name) in in_use for volume in common)
+
+    @property
+    def _mixes_versions(self) -> bool:
+        """Whether a new task may start while one of an older version runs.
+
+        `UNIQUE` does not keep these apart (Marathon 1.1.1, `ResourceMatcher.scala`).
+        """
+        if not self.restarts:
+            return any(DEFINITION in task for task in self._tasks)
+        strategy = (self.desired or {}).get("upgradeStrategy") or {}
+        overlaps = any(strategy.get(name, 1) > 0 for name in ("minimumHealthCapacity", "maximumOverCapacity"))
+        return self.only is None and bool(self.ending) and (overlaps or len(self._tasks) > 1)
 
     def adds_writer(self, volume: DataVolume) -> bool:
         """Return whether more tasks than now write to a volume of the desired app, or may do so on other hosts."""
