@@ -424,8 +424,26 @@ def test_preflight_judges_pinned_installed_and_newest_versions(
     member, versions = described.hosts[position], HostVersions.read(output)
     hops = pending(Inventory(described, {member.name: versions}))
     findings = review.review(described, member, output, versions, hops)
+    findings = [finding for finding in findings if not finding.cause.startswith("proof of")]
     expected = [] if severity is None else [(severity, True)]
     assert [(finding.severity, evidence in finding.evidence) for finding in findings] == expected
+
+
+@pytest.mark.parametrize(
+    ("described", "position", "output", "named"),
+    [
+        (site(), 0, OLD + "zookeeper_version=3.4.6.jar\n", []),
+        (site(), 0, "zookeeper_version=3.6.3.jar\n", ["ZooKeeper 3.6.3"]),
+        (site("1.4.3-1", marathon="1.4.13-1"), 0, "", ["Mesos 1.4.3", "Marathon 1.4.13"]),
+        (site("1.4.3-1"), 0, host("1.3.0-1"), ["Mesos 1.3.0", "Mesos 1.4.3"]),
+        (site(), 3, OLD + offered("24.0.9-1.el7"), ["Docker 24.0.9"]),
+        (site(), 3, OLD + DOCKER_26, []),  # it is refused instead
+    ],
+)
+def test_preflight_warns_of_versions_that_never_ran(described: Site, position: int, output: str, named: list) -> None:
+    findings = review.review(described, described.hosts[position], output, HostVersions.read(output), {})
+    warnings = [finding.evidence for finding in findings if finding.severity is Severity.WARNING]
+    assert {text.partition(" was never run")[0] for text in warnings if "only its source" in text} == set(named)
 
 
 def test_an_archive_of_an_unsupported_zookeeper_is_not_installed(tmp_path: Path) -> None:

@@ -12,7 +12,7 @@ from runbook.services.versions import inventory
 from runbook.services.versions.inventory import PACKAGED, UNREADABLE, HostVersions, Inventory, package_of
 from runbook.services.versions.order import hop_refusals, lacks_cgroups, pending
 from runbook.services.versions.routes import Hop, is_older, lost_storage, route
-from runbook.services.versions.table import CGROUP_V2, Component, Refusal, conflict, of_image, unsupported
+from runbook.services.versions.table import CGROUP_V2, Component, Refusal, conflict, is_only_read, of_image, unsupported
 from runbook.site import HostParameters, Site, zookeeper_archive
 
 _ZOOKEEPER = """\
@@ -66,14 +66,42 @@ def review(
     for component, version in _of_images(site, host):
         if component is Component.MARIADB and (untried := unsupported(component, version)):
             yield Finding(host.name, component, f"MariaDB {version} was never tried", untried.hint, Severity.WARNING)
+    yield from _unproved(site, host, output, versions, refused={component for component, _ in refusals})
+
+
+def _unproved(
+    site: Site, host: HostParameters, output: str, versions: HostVersions, refused: set[Component]
+) -> Iterator[Finding]:
+    """Yield a warning for each version, installed or desired, that never ran under the runbook and is not refused."""
+    used = _of_images(site, host)
+    if "zookeeper" in host.roles:
+        used.append((Component.ZOOKEEPER, _jar(site, output) or site.zookeeper.version or ""))
+    for component in _packaged(host):
+        used.append((component, versions.installed.get(component, "")))
+        used.append((component, _target(site, component, output, versions)))
+    for component, version in dict.fromkeys((component, version.partition("-")[0]) for component, version in used):
+        if component not in refused and is_only_read(component, version):
+            evidence = f"{component} {version} was never run with the runbook: only its source was read"
+            hint = "rehearse with this version first (docs/reference/versions.md)"
+            yield Finding(host.name, f"proof of {component}", evidence, hint, Severity.WARNING)
+
+
+def _packaged(host: HostParameters) -> list[Component]:
+    return list(dict.fromkeys(PACKAGED[role] for role in host.roles if role in PACKAGED))
+
+
+def _target(site: Site, component: Component, output: str, versions: HostVersions) -> str:
+    """Return the version that a host has after a rollout; empty if it is unknown."""
+    package, pinned = package_of(site, component)
+    return pinned or versions.installed.get(component) or inventory.newest(package, output)
 
 
 def _refusals(site: Site, host: HostParameters, output: str, own: Inventory) -> Iterator[tuple[Component, Refusal]]:
     versions = own.hosts[host.name]
-    for component in dict.fromkeys(PACKAGED[role] for role in host.roles if role in PACKAGED):
-        package, pinned = package_of(site, component)
+    for component in _packaged(host):
+        package, _ = package_of(site, component)
         installed = versions.installed.get(component, "")
-        target = pinned or installed or inventory.newest(package, output)
+        target = _target(site, component, output, versions)
         if not target:
             yield from [(component, unknown_newest(package, output))] if "offered" in facts(output) else []
             continue
@@ -129,7 +157,7 @@ def installed_findings(cluster: Inventory) -> Iterator[Finding]:
     site = cluster.site
     for host in (host for host in site.hosts if host.name in cluster.hosts):
         versions = cluster.hosts[host.name]
-        for component in dict.fromkeys(PACKAGED[role] for role in host.roles if role in PACKAGED):
+        for component in _packaged(host):
             if (version := versions.installed.get(component)) and (refusal := _unfit(site, host, component, version)):
                 yield Finding(host.name, f"the version of {component} is unfit", refusal.cause, refusal.hint)
         if roles := [role for role in host.roles if role in versions.outdated]:

@@ -166,6 +166,12 @@ def unsupported(component: Component, version: str) -> Refusal | None:
     return None
 
 
+def is_only_read(component: Component, version: str) -> bool:
+    """Return whether the support of a version rests on its source alone."""
+    proofs = [support.proof for support in SUPPORTED if support.component is component and version in support.span]
+    return proofs == [Proof.READ]
+
+
 def conflict(component: Component, version: str, others: Mapping[Component, str]) -> Refusal | None:
     """Return why a version must not meet the versions of `others`, or None if it may."""
     for rule in CONFLICTS:
