@@ -50,7 +50,7 @@ def needed_budget(history: FleetHistory) -> int:
     budget = history.budget
     errors = done = needed = 0
     is_blocked = False
-    if all(state.result is not None for state in history.included):
+    if not any(state.is_new for state in history.included):
         return 0
     for wave in history.waves:
         if not all(state.is_done for state in wave):

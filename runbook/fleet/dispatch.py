@@ -87,8 +87,8 @@ class Dispatcher:
     def run(self, sites: Sequence[SiteState]) -> None:
         """Run sites until all have ended, or no further one may start. Raises SchedulerLost and RecordError."""
         self._waiting, self._unserved = {}, {}
-        self._doubtful = {state.site.name for state in sites if state.result is not None}
-        for state in sorted(sites, key=lambda state: state.result is None):
+        self._doubtful = {state.site.name for state in sites if not state.is_new}
+        for state in sorted(sites, key=lambda state: state.is_new):
             self._queue_of(state).append(state)
         while self._sent or any(sites and self._may_start(sites[0]) for sites in self._waiting.values()):
             self._look()
@@ -116,7 +116,7 @@ class Dispatcher:
 
         For a new site the errors of earlier attempts count too. Otherwise each resumption would reach further sites.
         """
-        errors = len(self.errors) + (len(self._doubtful) if state.result is None else 0)
+        errors = len(self.errors) + (len(self._doubtful) if state.is_new else 0)
         return not self._stop.signal and (state.site.name in self._losses or not self.budget.exceeded(errors))
 
     def _start(self, destination: Destination, waiting: deque[SiteState]) -> None:

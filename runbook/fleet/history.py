@@ -30,6 +30,7 @@ class SiteState:
     `result` is None before the first job, and while one runs. `doing` is the chapter that its worker last announced.
     `has_record` is whether any job has brought a record home. `record_names` has the name that each job would give it.
     A site that `is_left_out` of the last attempt keeps the `result` of an earlier one.
+    It `is_requeued` from when it gets a new place in the waves until its turn comes.
     """
 
     site: FleetSite
@@ -45,6 +46,7 @@ class SiteState:
     has_record: bool = False
     record_names: tuple[str, ...] = ()
     is_left_out: bool = False
+    is_requeued: bool = False
 
     @property
     def outcome(self) -> str:
@@ -56,6 +58,11 @@ class SiteState:
     def is_done(self) -> bool:
         """Whether the site ended without an error: a resumed run leaves it alone."""
         return self.result is not None and not self.result.is_error
+
+    @property
+    def is_new(self) -> bool:
+        """Whether starting the site would take the change to a further one. It then waits for the errors of others."""
+        return self.result is None or self.is_requeued
 
     @property
     def has_error(self) -> bool:
@@ -111,6 +118,7 @@ class FleetHistory:
                 for name, state in self.states.items():
                     state.is_left_out = name in entry["sites"]
                     state.wave = entry["waves"].get(name, state.wave)
+                    state.is_requeued |= name in entry["waves"]
                 self.approved -= set(entry["waves"].values())  # the approval was for other sites
             case "wave_approved":
                 self.approved.add(entry["wave"])
@@ -118,6 +126,7 @@ class FleetHistory:
                 state = self.states[entry["site"]]
                 state.jobs, state.record, state.station = entry["job"], entry["record"], entry["station"]
                 state.worker, state.started, state.seconds, state.result = entry["worker"], entry["time"], None, None
+                state.is_requeued = False
                 if state.record and state.record not in state.record_names:
                     state.record_names += (state.record,)
             case "site_finished":
@@ -126,6 +135,7 @@ class FleetHistory:
                     began, ended = map(datetime.fromisoformat, (state.started, entry["time"]))
                     state.seconds = (ended - began).total_seconds()
                 state.result, state.doing = msgspec.convert(entry["result"], SiteResult), ""
+                state.is_requeued = False
                 if state.result.record:
                     state.record, state.has_record = state.result.record, True
             case "note":
@@ -174,7 +184,9 @@ class FleetHistory:
         """Return whether this run changed a site, or cannot tell how it ended."""
         if state.result is None or not self.order.changes:
             return False
-        return state.result.changed > 0 or state.result.outcome in (UNKNOWN, UNHEALTHY, Outcome.DIED)
+        if state.result.changed or state.result.change_started:
+            return True
+        return state.result.outcome in (UNKNOWN, UNHEALTHY, Outcome.DIED)
 
     @property
     def counts(self) -> dict[str, int]:

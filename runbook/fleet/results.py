@@ -33,6 +33,7 @@ class SiteResult(msgspec.Struct, frozen=True, omit_defaults=True):
     limits: what qualifies the outcome: skipped sections, a scope, changes without a result.
     versions: the versions of each program on its hosts.
     findings: all that `check` found, each with its hint.
+    change_started: of a site that failed, whether a change was started. One that fails is not counted as `changed`.
     """
 
     outcome: str
@@ -47,6 +48,7 @@ class SiteResult(msgspec.Struct, frozen=True, omit_defaults=True):
     limits: tuple[str, ...] = ()
     versions: dict[str, list[str]] = {}
     findings: tuple[str, ...] = ()
+    change_started: bool = False
 
     @classmethod
     def unknown(cls, reason: str) -> SiteResult:
@@ -79,6 +81,7 @@ class SiteResult(msgspec.Struct, frozen=True, omit_defaults=True):
             gates=tuple(map(describe_gate, expected_gates(history.sections))),
             limits=(*history.unknown, *Coverage.of(history).lines()),
             versions={program: sorted(values) for program, values in versions.items()},
+            change_started=history.outcome.is_failure and _has_started_change(directory),
         )
 
     @property
@@ -90,6 +93,10 @@ class SiteResult(msgspec.Struct, frozen=True, omit_defaults=True):
 def worst(statuses: Iterable[int]) -> int:
     """Return the worst exit status; 0 if there is none."""
     return max(statuses, key=STATUSES.index, default=0)
+
+
+def _has_started_change(directory: Path) -> bool:
+    return any(entry["event"] == "change_started" for entry in journal.read(directory / journal.NAME))
 
 
 def _subject(number: str) -> str:

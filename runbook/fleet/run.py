@@ -225,7 +225,7 @@ class FleetAttempt:
                 with display.table_shown(history, self.console):
                     self.dispatcher.run(left)
                 reason = self._interruption() or budget.exceeded(len(errors))
-                if reason and any(state.result is None for state in history.included):
+                if reason and any(state.is_new for state in history.included):
                     return self._interruption() or self._with_budget(reason), 0
             done += len(wave)
         return self._interruption(), 0

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Collection, Iterator
 
 from runbook.fleet import waves
-from runbook.fleet.history import FleetHistory
+from runbook.fleet.history import FleetHistory, SiteState
 from runbook.fleet.order import refusal, require_site
 from runbook.fleet.record import FleetRecord
 from runbook.fleet.results import LEFT_OUT
@@ -39,15 +39,19 @@ def leave_out(fleet: FleetRecord, skip: Collection[str]) -> None:
 def _placed(history: FleetHistory, skip: Collection[str]) -> dict[str, int]:
     """Return the wave of each site that moves to another one, or takes part again.
 
-    A site that was started stays in its wave. The others fill the waves in their order, from the last that has begun.
-    So a first wave keeps its size, and no site gets ahead of an error.
+    A site that was started stays in its wave, unless it was left out unchanged. The others fill the waves in their
+    order, from the last that has begun. So a first wave keeps its size, and no site gets ahead of an error.
     """
+
+    def stays(state: SiteState) -> bool:
+        return history.may_have_changed(state) if state.is_left_out else not state.is_new
+
     included = [state for name, state in history.states.items() if name not in skip]
-    taken = Counter(state.wave for state in included if state.result is not None)
+    taken = Counter(state.wave for state in included if stays(state))
     wave = max(taken, default=1)
     placed = {}
     for state in included:
-        if state.result is not None:
+        if stays(state):
             continue
         if taken[wave] >= waves.capacity(history.order, len(included), wave):
             wave += 1

@@ -11,6 +11,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
+import sample_records as samples
 from click.testing import CliRunner
 from fleet_scheduler import FAILED, OK, SOFTWARE, Scheduler, worker
 from fleet_sites import working_directory
@@ -20,7 +21,9 @@ from runbook.findings import Finding
 from runbook.fleet import FleetRun, cluster, dispatch, health, station
 from runbook.fleet.job import SiteAnswer
 from runbook.fleet.order import FleetOrder
+from runbook.fleet.results import SiteResult
 from runbook.fleet.waves import ErrorBudget
+from runbook.remote.modes import Mode
 
 PAYLOADS = Path(__file__).parents[1] / "payloads/fleet"
 SITES = "abcdefghijkl"
@@ -104,6 +107,31 @@ def test_a_site_that_is_caught_up_does_not_get_ahead_of_an_error(operator):
     operator.answers = {"c": FAILED}
     assert operator.run("apply sites --waves 1 --skip a", 1).sent == "bc"
     assert operator.run("apply --resume last", 1).sent == "c"
+
+
+@pytest.mark.parametrize(("broken", "rest"), [("c", "ab" + SITES[3:]), ("e", "ab" + SITES[5:]), ("l", "ab")])
+def test_sites_that_were_down_do_not_get_a_change_that_fails_elsewhere(operator, broken, rest):
+    operator.answers = dict.fromkeys(("a", "b", broken), FAILED)
+    operator.run("apply sites --waves 1,rest", 1)
+    operator.run("apply --resume last --skip a", 1)
+    assert operator.run("apply --resume last --skip a --skip b", 1).sent.endswith(broken)
+    operator.answers = {broken: FAILED}
+    for _ in range(2):
+        assert operator.run("apply --resume last", 1).sent == broken
+        assert operator.record.history().stopped
+    operator.answers = {}
+    assert operator.run("apply --resume last", 0).sent == broken + rest
+
+
+@pytest.mark.parametrize("is_begun", [True, False])
+def test_a_site_whose_first_change_failed_may_have_been_changed(operator, tmp_path, is_begun):
+    events = [{"event": "change_started", "host": "node1", "steps": ["restart"]}] if is_begun else []
+    section = samples.section("1.1", "Start", "failed", *events, samples.step("node1", "restart", "failed"))
+    directory = samples.begin(tmp_path / "records")
+    samples.write(directory, *samples.chapter("1", "ZooKeeper", Mode.APPLY, "failed", *section))
+    operator.answers = {"a": SiteAnswer(result=SiteResult.of(directory, ""))}
+    assert ("this run may have changed a" in operator.run("apply sites", 1).output) is is_begun
+    assert ("may have changed it" in operator.run("apply --resume last --skip a", 1).output) is is_begun
 
 
 def test_an_approval_does_not_cover_a_site_that_moves_into_its_wave(operator):
