@@ -5,7 +5,15 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Sequence
 
-from runbook.export.secret_words import ENDINGS, NAMES_FILE, WORDS, is_secret_pair, is_setting, is_suspect
+from runbook.export.secret_words import (
+    ENDINGS,
+    NAMES_FILE,
+    WORDS,
+    is_secret_pair,
+    is_setting,
+    is_suspect,
+    may_be_secret_pair,
+)
 from runbook.secrets import MASK, mask
 
 Span = tuple[int, int]
@@ -42,6 +50,9 @@ _POSITIONAL = re.compile(
             | openssl\ +passwd(?:\ +-salt\ +\S+|\ +-\w+)*+\ +
             | ldap(?:search|add|modify|delete|whoami)\b[^|;\n]{0,200}?\ -w\ *
             | (?:sqlcmd|bcp|ipmitool|mosquitto_[ps]ub)\b[^|;\n]{0,200}?\ -P\ *
+            | masterauth[ =]+  # Redis
+            | (?:consul|nomad|serf)\b[^|;\n]{0,400}?\ --?encrypt[ =]+
+            | discord(?:app)?\.com/api/webhooks/ | office\.com/webhook\w*/ | api\.telegram\.org/bot
             | (?i:identified\ +(?:with\ +\w+\ +)?by)\ +
           ) ('[^']*'|"[^"]*"|[^\s&;|<>'"]+)""",
     re.VERBOSE,
@@ -67,23 +78,26 @@ _CONTEXT = 12  # arguments
 _EXCERPT = 30  # characters
 
 
-def spans(text: str, known: Iterable[Span], earlier: Sequence[str] | None = None) -> list[Span]:
+def spans(
+    text: str, known: Iterable[Span], earlier: Sequence[str] | None = None, *, strict: bool = False
+) -> list[Span]:
     """Return where a text has secrets, in order and without overlap.
 
     `known`: where it has values that are known as secrets. `earlier`: if the text is an argument, those before it.
+    `strict`: also return what looks like a setting, such as the value of `--token-ttl`.
     """
     before = earlier[-1] if earlier else ""
     lead = f"{before} " if before.startswith("-") and "=" not in before else ""
     whole = lead + text
     found = [
         (max(start - len(lead), 0), end - len(lead))
-        for span in _suspects(whole)
+        for span in _suspects(whole, strict)
         for start, end in _literal(whole, *span)
         if end > len(lead)
     ]
     if lead and found and found[0][0] == 0:
         return [(0, len(text))]  # no shell splits an argument at its blanks
-    found += _in_argument(text, earlier) if earlier is not None else []
+    found += _in_argument(text, earlier, strict) if earlier is not None else []
     found += known
     merged: list[Span] = []
     for start, end in sorted(found):
@@ -104,9 +118,10 @@ def excerpt(text: str, secrets: Sequence[Span], index: int) -> str:
     return "".join(char if char.isprintable() else " " for char in shown)
 
 
-def _suspects(text: str) -> list[Span]:
+def _suspects(text: str, strict: bool) -> list[Span]:
     found = [match.span(1) for rule in (URL_PASSWORD, _POSITIONAL, _PIPED, _BY_FORM) for match in rule.finditer(text)]
-    text = _NAMED.sub(_without_harmless_name, text)
+    if not strict:
+        text = _NAMED.sub(_without_harmless_name, text)
     for match in (*_ASSIGNED.finditer(text), *_KEY_OPTION.finditer(text)):
         if _is_secret_field(match[1], match[2].strip("'\"")):
             found.append(match.span(2))
@@ -130,21 +145,24 @@ def _is_secret_field(name: str, value: str) -> bool:
     return name.lower().endswith("key") and is_secret_pair(name, value)
 
 
-def _in_argument(text: str, earlier: Sequence[str]) -> list[Span]:
+def _in_argument(text: str, earlier: Sequence[str], strict: bool) -> list[Span]:
     """Return the secret of an argument that no shell reads: a blank does not end it, and `$` begins no variable."""
-    if (option := _OPTION.fullmatch(text)) and _is_secret_option(option[1], option[2]):
+    if (option := _OPTION.fullmatch(text)) and _is_secret_option(option[1], option[2], strict):
         return [option.span(2)]
-    if earlier and re.fullmatch(r"-[\w.-]+", earlier[-1]) and text[:1] != "-" and _is_secret_option(earlier[-1], text):
+    follows_option = earlier and re.fullmatch(r"-[\w.-]+", earlier[-1]) and text[:1] != "-"
+    if follows_option and _is_secret_option(earlier[-1], text, strict):
         return [(0, len(text))]
     # `-p` is known only by its program, or by the user before it. The value is the argument, or follows the letter.
     lead = "".join(f"{word} " for word in (*earlier[:1], *earlier[1:][-_CONTEXT:]))
     line = lead + text
-    starts = [start - len(lead) for span in _suspects(line) for start, _ in _literal(line, *span)] if lead else []
+    suspects = _suspects(line, strict) if lead else []
+    starts = [start - len(lead) for span in suspects for start, _ in _literal(line, *span)]
     return [(start, len(text)) for start in starts if start >= 0 and re.fullmatch("(?:-.|['\"])?", text[:start])]
 
 
-def _is_secret_option(name: str, value: str) -> bool:
-    return is_secret_pair(name, value) and not value.startswith("/")  # `--key /etc/tls.key`; `mask` has the rest
+def _is_secret_option(name: str, value: str, strict: bool) -> bool:
+    is_secret = may_be_secret_pair if strict else is_secret_pair
+    return is_secret(name, value) and not value.startswith("/")  # `--key /etc/tls.key`; `mask` has the rest
 
 
 def _masked_spans(text: str) -> list[Span]:

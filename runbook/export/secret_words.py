@@ -37,7 +37,9 @@ _SETTING = re.compile(
       | (?:secrets|tokens?|credentials)_(?:backend|store|bucket|table)$""",
     re.VERBOSE,
 )
-_SWITCHES = ("", "true", "false", "yes", "no", "on", "off", "0", "1", "none", "null", "enabled", "disabled")
+_SWITCHES = ("", "true", "false", "yes", "no", "on", "off", "0", "1")
+_STATES = ("none", "null", "enabled", "disabled")
+_PLAINLY_SECRET = re.compile(r"(?:password|passwd|passphrase|_pwd|secret|secret_key|api_key|token)$")
 _LOGIN_METHODS = re.compile(r"basic|digest|plain|login|simple|ldap|kerberos|oauth2?|oidc|jwt|token|htpasswd|required")
 _LOCATION = re.compile(r"(?:https?:/)?/[\w.:-]+/[\w./-]*|https?://[\w.:-]+|[\w./-]+\.(?:pem|key|pub|crt|jks|json)")
 _WORD = re.compile(r"(?:[a-z]{1,15}+|[A-Z]{1,15}+)?(?:[A-Z][a-z]{2,14}+|Id)*")
@@ -50,6 +52,13 @@ def is_suspect(name: str) -> bool:
     return bool(_SUSPECT.search(name))
 
 
+def may_be_secret_pair(name: str, value: str) -> bool:
+    """Whether a name is suspect, and its value is neither a switch nor the path that the name announces."""
+    if not is_suspect(name) or value.lower() in _SWITCHES:
+        return False
+    return not (value.startswith("/") and NAMES_FILE.search(name))
+
+
 @functools.lru_cache(maxsize=4096)
 def is_secret_pair(name: str, value: str) -> bool:
     """Whether the name of a variable, label or option marks its value as a secret.
@@ -57,13 +66,15 @@ def is_secret_pair(name: str, value: str) -> bool:
     A name that only resembles that of a secret (`BYPASS_CACHE`), or names a setting of one (`TOKEN_TTL`), does so
     unless the value looks like a setting too.
     """
-    if not is_suspect(name) or value.lower() in _SWITCHES:
+    if not may_be_secret_pair(name, value) or value.lower() in _STATES:
         return False
-    if value.startswith("/") and (NAMES_FILE.search(name) or name == "PWD"):
+    if value.startswith("/") and name == "PWD":
         return False
     if not is_setting(value):
         return True
     words = re.sub(r"(?<=[a-z])(?=[A-Z])|[.-]", "_", name).lower()
+    if _PLAINLY_SECRET.search(words):
+        return True
     if words.endswith("auth") and _LOGIN_METHODS.fullmatch(value.lower()):
         return False
     if _SETTING.search(words) or _LOCATION.fullmatch(value):

@@ -76,12 +76,15 @@ def _parsed(content: bytes) -> object:
 
 
 def _places(data: object, place: str = "", earlier: Sequence[str] | None = None) -> Iterator[str]:
-    """Yield the place of each value that an export would take for a secret. `earlier`: preceding list items."""
+    """Yield the place of each value that may be a secret. `earlier`: preceding list items.
+
+    The rules are stricter than those of an export, whose files the operator reads before they leave the machine.
+    """
     if isinstance(data, dict):
         has_variables = place.rpartition(".")[2] in ("env", "labels")
         for name, value in data.items():
             inner = f"{place}.{name}".removeprefix(".")
-            if has_variables and isinstance(value, str) and secret_words.is_secret_pair(name, value):
+            if has_variables and isinstance(value, str) and secret_words.may_be_secret_pair(name, value):
                 yield inner
             else:
                 yield from _places(value, inner)
@@ -90,5 +93,5 @@ def _places(data: object, place: str = "", earlier: Sequence[str] | None = None)
         for index, item in enumerate(data):
             yield from _places(item, f"{place}[{index}]", texts)
             texts += [item] if isinstance(item, str) else []
-    elif isinstance(data, str) and literals.spans(data, (), earlier):
+    elif isinstance(data, str) and literals.spans(data, (), earlier, strict=True):
         yield place
