@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import replace
 
 from runbook.export import reading
@@ -20,6 +21,10 @@ from runbook.export.reading import DefinitionReader
 from runbook.export.unmatched import network_policy
 
 _PORT = 65_535
+_OWN_PORT = re.compile(
+    r"(?:--port|(?:admin|https?|jmx|jmxremote|management|metrics|server|listen|rpc|debug)[._-]?port)[ =]([0-9]{2,5})\b",
+    re.IGNORECASE,
+)
 
 
 def network(reader: DefinitionReader) -> Sourced[bool]:
@@ -53,7 +58,8 @@ def read(reader: DefinitionReader, on_host: Sourced[bool], container: Executable
     ports = reader.finder.settle(ports, followed, checked, on_host, container.facts)
     is_opaque = container.image.value and not app["cmd"].text()
     fixed = {port.number for port in ports if not port.is_assigned}
-    if on_host.value and (is_opaque or not ports or checked - fixed):
+    stated = {int(number) for number in _OWN_PORT.findall(app["cmd"].text())}
+    if on_host.value and (is_opaque or not ports or (checked | stated) - fixed):
         reader.finder.report_undeclared(on_host.at)
     return ports
 

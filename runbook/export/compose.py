@@ -31,6 +31,7 @@ def write(plan: ExportPlan) -> dict[str, str]:
     for app in plan.apps:
         differences.report_restart(app.workload, keeps_container=True)
         project = ProjectBuilder(app, plan.decisions.fetch_image, names, published if app.is_written else set()).build()
+        _report_awaited_checks(app)
         compose_data.prepare(app, plan.decisions, project, names)
         if app.is_written:
             files[app.file] = documents(project, comment=f"Exported from Marathon's {app.item.kind} {app.item.id}.")
@@ -212,7 +213,7 @@ class ProjectBuilder:
         needs = {"command": "sh", "tcp": "sh and grep"}.get(check.kind, "sh, and curl or wget")
         reason = "the check runs inside the container, and Compose replaces no unhealthy container"
         hint = f"check that the image has {needs}; watch the health from outside"
-        check.at.approximated(reason, hint, differences.UNHEALTHY)
+        check.at.approximated(reason, hint, DETAIL)
         test = shell_secrets.script(check.command, check.at) if check.kind == "command" else _test(check)
         return {
             "test": ["CMD-SHELL", escaped(test)],
@@ -254,6 +255,15 @@ class ProjectBuilder:
         if (kind, source) not in self._volumes:
             self._volumes[kind, source] = unused(dns_label(f"{self.app.name}-{source}"), self.names)
         return self._volumes[kind, source]
+
+
+def _report_awaited_checks(app: PlannedApp) -> None:
+    """Remark on the checks of dependencies that need a program which the image may lack."""
+    for other in app.after:
+        for check in other.workload.containers[0].health[:1]:
+            if check.kind in ("http", "https"):
+                reason = "other apps start only after this check passes, and it now runs inside the container"
+                check.at.approximated(reason, "check that the image has sh, and curl or wget", differences.UNHEALTHY)
 
 
 def _condition(app: PlannedApp) -> Json:

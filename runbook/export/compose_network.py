@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from runbook.export import addresses, mentions
-from runbook.export.causes import ADDRESS, BALANCER
+from runbook.export.causes import ADDRESS, BALANCER, NEW_ADDRESS
 from runbook.export.model import AppPort, OfInstance
 from runbook.export.plan import PlannedApp, dns_label
 
@@ -55,7 +55,8 @@ def _publish(app: PlannedApp, port: AppPort, published: set[tuple[int, str]]) ->
         addresses.note(app, "published port", f"port {old}", f"{_HOST}:{old}" if is_kept else "")
     if old and not is_kept:
         reason = f"only one container can have port {old} of the host; a random one is published"
-        port.at.approximated(reason, "put a proxy in front", ADDRESS)
+        # Marathon gives every app service ports. Only a load balancer opened them, and that has its own remark.
+        port.at.approximated(reason, "put a proxy in front", ADDRESS if port.old_number else NEW_ADDRESS)
     prefix = f"{old}:" if is_kept else ""
     return [f"{prefix}{port.number}/{protocol}" for protocol in port.protocols]
 

@@ -6,7 +6,8 @@ import math
 import re
 from typing import Any
 
-from runbook.export.causes import DETAIL, NO_EQUIVALENT
+from runbook.export import unmatched
+from runbook.export.causes import DETAIL
 from runbook.export.differences import memory_limit
 from runbook.export.ledger import Cursor
 from runbook.export.model import Executable
@@ -69,7 +70,5 @@ def apply_option(key: str, value: str, at: Cursor, service: Json) -> None:
     elif key == "sysctl" and name and equals:
         service.setdefault("sysctls", {})[name] = setting
     else:
-        at.refused(
-            f"no equivalent is written for Docker's option {key}", "carry it over by hand if it matters", NO_EQUIVALENT
-        )
+        unmatched.docker_option(key, value, at)
     at.mapped("a setting of the service")

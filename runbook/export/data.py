@@ -13,8 +13,11 @@ from pathlib import Path
 from runbook.errors import ParameterError, Problem
 from runbook.export.causes import DATA
 from runbook.export.decisions import FILE
-from runbook.export.model import SANDBOX, MountedVolume
-from runbook.export.plan import DataMove, PlannedApp, dns_label, has_data, unused
+from runbook.export.ledger import Cause, Harm
+from runbook.export.model import SANDBOX, MountedVolume, has_data
+from runbook.export.plan import DataMove, PlannedApp, dns_label, unused
+
+MERGED = Cause("merged-data", "The data of several slaves has only one destination", Harm.DATA_LOSS)
 
 FILL = """\
 set -eu
@@ -98,7 +101,10 @@ def data_volumes(app: PlannedApp) -> list[DataVolume]:
             place = f"apps.{app.item.id}.may_be_empty"
             hint = f"name one of {', '.join(known)}" if known else "remove it"
             raise ParameterError([Problem(Path(FILE), 0, place, f"the app has no volume with data at {path}", hint)])
-    return list(volumes.values())
+    # A directory inside another one moves with it. Mounting it would create it, and the outer one would seem filled.
+    checked = [volume for volume in volumes.values() if volume.is_on_host and not volume.may_be_empty]
+    outer = tuple(f"{volume.mounts[0].source}/" for volume in checked)
+    return [volume for (kind, source), volume in volumes.items() if kind != "host" or not source.startswith(outer)]
 
 
 def check_script(volumes: Iterable[DataVolume]) -> str:
@@ -121,3 +127,6 @@ def note_move(app: PlannedApp, volume: DataVolume, destination: str, commands: S
         reason += "; the app does not start without it"
         hint += f"; or decide `may_be_empty: [{volume.path}]`"
     volume.mounts[0].at.approximated(reason, hint, DATA)
+    if 0 < len(commands) < len(set(hosts)) and not all(mount.read_only for mount in volume.mounts):
+        reason = f"{len(set(hosts))} slaves each have their own {path}, but only {len(commands)} can be filled"
+        volume.mounts[0].at.approximated(reason, "give each its own destination, or merge the data by hand", MERGED)

@@ -36,13 +36,17 @@ GENERAL = {
     "compose": {
         **_COMMON,
         "restart": "After a crash the same container restarts, with all its files. $MESOS_TASK_ID is the app's name.",
+        "checks": "Compose replaces no unhealthy container: watch the health from outside. Checks run inside the "
+        "container, and one over HTTP needs sh, and curl or wget.",
         "update": "A sandbox outlives updates. Each `docker compose up` fetches URIs again, over the files in it.",
         "stop": "Without taskKillGracePeriodSeconds, an app has 10 s to stop. Mesos gave it 3 s, or none with Docker.",
     },
 }
 """For each target, the differences that apply to all apps. The report prints them."""
 
-_LEAVES_FILES = re.compile(r"\b(?:mkdir|mkfifo|mv|ln|rm|touch|unzip|gunzip|wget|clone|sed|pid|pidfile|lock)\b|>>")
+_LEAVES_FILES = re.compile(
+    r"\b(?:mkdir(?! -p)|mkfifo|mv|ln(?! -s?f)|rm|touch|unzip|gunzip|wget|clone|sed|pid|pidfile|lock)\b|>>"
+)
 
 
 def memory_limit(container: Executable) -> float:
@@ -59,7 +63,7 @@ def report_restart(workload: Deployable, *, keeps_container: bool) -> None:
     texts = [text for text in workload.texts if not text.is_check]
     for container in workload.containers:
         works_in_sandbox = container.working_directory.startswith(SANDBOX)
-        places = [text.at for text in texts if mentions.uses(text.value, "MESOS_SANDBOX") or SANDBOX in text.value]
+        places = [text.at for text in texts if _may_write_sandbox(text.value, container)]
         places += [
             mount.at for mount in container.mounts if mount.kind in ("sandbox", "scratch") and not mount.read_only
         ]
@@ -71,3 +75,11 @@ def report_restart(workload: Deployable, *, keeps_container: bool) -> None:
             reason = "Marathon began each restart with a new sandbox; now files stay, and nothing is fetched again"
             hint = "check that the app can start with what its last run left, such as a PID file"
             places[0].approximated(reason, hint, RESTART)
+
+
+def _may_write_sandbox(text: str, container: Executable) -> bool:
+    """Whether a text names the sandbox, other than to pass on a fetched file."""
+    if not _LEAVES_FILES.search(text):
+        for download in container.downloads:
+            text = re.sub(rf"(?:\$\{{?MESOS_SANDBOX\}}?|{SANDBOX})/{re.escape(download.file)}(?![\w./-])", "", text)
+    return mentions.uses(text, "MESOS_SANDBOX") or SANDBOX in text

@@ -11,7 +11,7 @@ import re
 from runbook.export.causes import DATA, DETAIL, NO_EQUIVALENT, OLD_CLUSTER
 from runbook.export.decisions import IMAGE, AppDecisions, Decisions
 from runbook.export.ledger import Cause, Harm, Need
-from runbook.export.model import SANDBOX, Executable
+from runbook.export.model import SANDBOX, Executable, has_data
 from runbook.export.sources import SourceContent
 
 NO_IMAGE = Cause("no-image", "The app has no usable image", Harm.OUTAGE, Need.DECISION)
@@ -73,9 +73,10 @@ def _report_kind(container: Executable, decided: AppDecisions) -> None:
         at.approximated(
             "by its name, the image works with Mesos or Marathon", "`skip` it if it needs them", OLD_CLUSTER
         )
-    has_volume = any(not mount.read_only for mount in container.mounts) or (container.facts and container.facts.volumes)
+    lasting = [mount for mount in container.mounts if mount.kind in ("persistent", "external") or has_data(mount)]
+    has_volume = any(not mount.read_only for mount in lasting) or (container.facts and container.facts.volumes)
     if words & _STORES and "exporter" not in words and not has_volume:
-        reason = "by its name, the image keeps data, but the app has no volume: its successor starts empty"
+        reason = "by its name, the image keeps data, but the app has no lasting volume: its successor starts empty"
         at.approximated(reason, "dump what you need before you stop the app", DATA)
 
 

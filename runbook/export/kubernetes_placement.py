@@ -12,8 +12,8 @@ from typing import Any
 from runbook.export.causes import DATA, DETAIL, NO_EQUIVALENT
 from runbook.export.kubernetes_network import LABEL, selector
 from runbook.export.ledger import Cause, Harm
-from runbook.export.model import PlacementRule
-from runbook.export.plan import ExportPlan, PlannedApp, has_data
+from runbook.export.model import PlacementRule, has_data
+from runbook.export.plan import ExportPlan, PlannedApp
 
 Json = dict[str, Any]
 

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Any
 
-from runbook.export import shell_secrets, users
+from runbook.export import shell_secrets, unmatched, users
 from runbook.export.causes import ADDRESS, CHECK, DATA, DETAIL, NO_EQUIVALENT, OLD_CLUSTER
 from runbook.export.decisions import Decisions
 from runbook.export.differences import UNHEALTHY, memory_limit
@@ -202,11 +202,7 @@ class PodBuilder:
         elif key == "read-only":
             security["readOnlyRootFilesystem"] = value != "false"
         else:
-            at.refused(
-                f"no equivalent is written for Docker's option {key}",
-                "carry it over by hand if it matters",
-                NO_EQUIVALENT,
-            )
+            unmatched.docker_option(key, value, at)
         at.mapped("a setting of the pod or container")
 
 

@@ -21,6 +21,11 @@ _OF_REGISTRATOR = re.compile(r"SERVICE_(?:[0-9]+_(?:NAME|TAGS)|TAGS|(?:[0-9]+_)?
 _OF_MESOS = re.compile(r"\$\{?((?:MESOS|LIBPROCESS)_(?!SANDBOX\b|TASK_ID\b)\w+)")
 _PORT = r"""["']?(?::| (?=[0-9]{2,5}\b))["']?(?P<port>[0-9]{1,5}\b|\$\{?\w+\}?)"""
 _OF_HOST = re.compile(rf"\$\{{?HOST\}}?{_PORT}")
+_HOST_SETTING = re.compile(r"""(?<![\w.-])(-[\w.-]++ |[\w.-]++=)["']?(?:\w+://)?\$\{?HOST\b\}?+(?!["']?:)""")
+_OF_ITSELF = re.compile(
+    r"bind|listen|advert|announce|broadcast|(?:name|\bid|_id).$|^-*(?:.|host|ip|addr|address).$", re.IGNORECASE
+)
+_BINDS = re.compile(r"""(?:bind|listen)[\w.-]*[ =]["']?(?:\w+://)?\Z""", re.IGNORECASE)
 _LOOPBACK = re.compile(rf"{_START}(?:localhost|127\.0\.0\.1|\[::1\]){_END}(?:{_PORT})?")
 _DOCKER_BRIDGE = re.compile(rf"{_START}172\.17\.(?:0|42)\.1{_END}")
 _NODE_HINT = (
@@ -105,6 +110,7 @@ def provide_node_address(workload: Deployable) -> None:
 def report_node_services(workload: Deployable) -> None:
     """Remark on each text that reached another program on the slave. For an app that gets a network of its own."""
     own = {str(port.number) for port in workload.ports}
+    inner_only = {str(port.number) for port in workload.ports if port.is_published and port.old_number != port.number}
     variables = {name: item.value for one in workload.containers for name, item in one.environment.items()}
     for text in workload.texts:
         if str(text.at.location[-1]).lower() == "no_proxy":
@@ -114,11 +120,17 @@ def report_node_services(workload: Deployable) -> None:
         if workload.on_host_network.value or is_fetched:
             matches += _LOOPBACK.finditer(text.value)
         foreign = set(_DOCKER_BRIDGE.findall(text.value))
+        if variables.get("HOST") is OfInstance.ADDRESS and not text.is_check:
+            foreign |= {f"{name}$HOST" for name in _HOST_SETTING.findall(text.value) if not _OF_ITSELF.search(name)}
         for match in matches:
             port = match["port"] or ""
             # A port that the export chose may by chance have the number of another program's.
             by_chance = any(other.is_assigned and str(other.number) == port for other in workload.ports)
             is_own = variables.get(port.strip("${}"), port) in own and not by_chance
+            if match.re is _LOOPBACK and _BINDS.search(text.value, max(0, match.start() - 60), match.start()):
+                is_own = False  # its clients were on the slave
+            if match.re is _OF_HOST and port in inner_only:
+                is_own = False
             if is_fetched or not (is_own or (text.is_check and not port)):
                 foreign.add(match[0])
         if foreign:

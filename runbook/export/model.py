@@ -5,6 +5,7 @@ Each part has the place `at` from which it was read. A writer notes there what b
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import Enum
@@ -13,6 +14,10 @@ from typing import Any, Generic, Literal, TypeVar
 from runbook.export.ledger import Cursor
 
 T = TypeVar("T")
+
+_OF_THE_SYSTEM = re.compile(
+    r"/|/(?:proc|sys|dev|(?:var/)?run(?!/media|/mount|/secrets)|etc/localtime|etc/timezone)(?:/.*)?"
+)
 
 SANDBOX = "/mnt/mesos/sandbox"
 """Where Mesos mounts the sandbox in a container (the default of the slave's flag `sandbox_directory`)."""
@@ -271,3 +276,8 @@ class Deployable:
     def ports(self) -> list[AppPort]:
         """The ports of all containers."""
         return [port for container in self.containers for port in container.ports]
+
+
+def has_data(mount: MountedVolume) -> bool:
+    """Whether a path on the host may hold data, unlike a socket or a device."""
+    return mount.kind == "host" and not _OF_THE_SYSTEM.fullmatch(mount.source)

@@ -19,14 +19,15 @@ from runbook.export.causes import (
     BALANCER,
     DETAIL,
     EXPOSURE,
+    OLD_CLUSTER,
 )
 from runbook.export.decisions import FILE, LONGEST_NAME, AppDecisions, CommonDecisions, Decisions
 from runbook.export.ledger import Cause, Cursor, Harm, Need
 from runbook.export.listening import PortFinder
 from runbook.export.model import (
     Deployable,
-    MountedVolume,
     Sourced,
+    has_data,
 )
 from runbook.export.pods import read_pod
 from runbook.export.reading import DefinitionReader
@@ -35,8 +36,6 @@ from runbook.site.app_files import resolved
 from runbook.site.errors import did_you_mean
 
 DEPENDENCY = Cause("dependency", "A dependency is not exported", Harm.OUTAGE)
-
-_OF_THE_SYSTEM = re.compile(r"/|/(?:proc|sys|dev|run|var/run|etc/localtime|etc/timezone)(?:/.*)?")
 
 
 @dataclass(frozen=True)
@@ -146,6 +145,7 @@ def plan(content: SourceContent, decisions: Decisions) -> ExportPlan:
     for app in apps:
         app.all_names = names
         mentions.report_old_cluster(app.workload, result.old_hosts)
+        _report_shared_files(app.workload)
         mentions.provide_node_address(app.workload)
         if not app.decided.host_network:
             mentions.report_node_services(app.workload)
@@ -196,11 +196,6 @@ def unused(name: str, taken: set[str]) -> str:
     return candidate
 
 
-def has_data(mount: MountedVolume) -> bool:
-    """Whether a path on the host may hold data, unlike a socket or a device."""
-    return mount.kind == "host" and not _OF_THE_SYSTEM.fullmatch(mount.source)
-
-
 def _refuse_collisions(apps: Iterable[PlannedApp]) -> None:
     problems, first = [], dict[str, PlannedApp]()
     for app in apps:
@@ -236,6 +231,15 @@ def _idle_texts(place: str, decided: CommonDecisions, workloads: Sequence[Deploy
         message = f"{old} occurs in no command, argument, variable, label or URI"
         hint = "write the whole name, or remove it; nothing is replaced inside a secret"
         yield Problem(Path(FILE), 0, f"{place}.replace", message, hint)
+
+
+def _report_shared_files(workload: Deployable) -> None:
+    """Remark on the sockets and other files that a program on the slave provided. They are not moved."""
+    for mount in (mount for container in workload.containers for mount in container.mounts):
+        is_shared = mount.kind == "host" and mount.source.startswith(("/run/", "/var/run/", "/dev/shm/"))
+        if is_shared and not has_data(mount) and not mount.source.endswith("docker.sock"):
+            reason = f"the app shared {mount.source} with other programs on its slave"
+            mount.at.approximated(reason, "run these programs on the same new host", OLD_CLUSTER)
 
 
 def _report_networks(apps: Sequence[PlannedApp]) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import posixpath
 import shlex
 from dataclasses import replace
 
@@ -157,7 +158,7 @@ def _volume(reader: DefinitionReader, at: Cursor) -> MountedVolume:
         return MountedVolume("secret", reader.stored_secret(at["secret"], name).key, "", True, at)
     if (host := at["host"].text()) and not host.startswith("/"):
         at["host"].invalid("expected an absolute path")
-    return MountedVolume("host" if host else "scratch", host or name, "", False, at)
+    return MountedVolume("host" if host else "scratch", posixpath.normpath(host) if host else name, "", False, at)
 
 
 def _mount(at: Cursor, volumes: dict[str, MountedVolume]) -> list[MountedVolume]:

@@ -49,6 +49,7 @@ NOT_FETCHED = Cause("not-fetched", "A file is not fetched", Harm.OUTAGE)
 LOGIN = Cause("registry-login", "The image needs a login to its registry", Harm.OUTAGE)
 
 _VIP = re.compile(r"(?i:vip)(?:_?[0-9]+)?")
+_ANNOUNCES = re.compile(r"DCOS_SERVICE_PORT_INDEX|consul|urlprefix-.*")
 _URI = re.compile(r"(?:https?|ftp)://[^\s/<>{}]+(/[^\s?#]*)?(?:[?#]\S*)?")
 _OPERATORS = ("UNIQUE", "CLUSTER", "GROUP_BY", "LIKE", "UNLIKE", "MAX_PER", "IS")
 _OTHER_PROTOCOLS = ("udp", "udp,tcp", "tcp,udp")
@@ -182,6 +183,9 @@ class DefinitionReader:
         labels = {name: Sourced(item.word(), item) for name, item in at.pairs()}
         if (framework := labels.get("DCOS_PACKAGE_FRAMEWORK_NAME")) is not None:
             framework.at.approximated("the app is a Mesos framework", "replace it: it needs Mesos", OLD_CLUSTER)
+        for name in filter(_ANNOUNCES.fullmatch, labels):
+            reason = "Admin Router or Consul found the app by this label; nothing announces the successor"
+            labels[name].at.approximated(reason, "give its clients the new address", OLD_CLUSTER)
         return {
             name: Sourced(self.rewriter.public(label.at, label.value), label.at)
             for name, label in labels.items()

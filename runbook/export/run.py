@@ -33,6 +33,7 @@ def export(target: Target, content: SourceContent, to: Path) -> ExportReport:
     planned = plan(content, decisions.load(path, target, ids) if os.path.lexists(path) else Decisions())
     files, result = convert(target, planned)
     result.warnings.extend([*acceptance.warnings(planned, result, path), *_changed_secrets(to, result)])
+    result.warnings.extend(_idle_decisions(planned))
     directory.write(to, target, ids, {**files, **result.files()}, _template(target, planned, result.proposals))
     return result
 
@@ -42,6 +43,17 @@ def convert(target: Target, planned: ExportPlan) -> tuple[dict[str, str], Export
     write, secret_name = _WRITERS[target]
     files = {**write(planned), **secret_script.write(planned, target)}
     return files, report.of(planned, target, secret_name)
+
+
+def _idle_decisions(planned: ExportPlan) -> list[str]:
+    """Return a warning on decisions that change nothing. It is no error: earlier releases accepted them."""
+    decided = planned.decisions
+    images = [container.image.value for app in planned.apps for container in app.workload.containers]
+    idle = [f"registries.{old}" for old in decided.registries if not any(i.startswith(f"{old}/") for i in images)]
+    for app in planned.apps:
+        if decided.own(app.item.id).service_type and not app.workload.offered_ports:
+            idle.append(f"apps.{app.item.id}.service_type")
+    return [f"{first(idle, 10)}: matches no image or port; correct or remove it"] if idle else []
 
 
 def _changed_secrets(to: Path, result: ExportReport) -> list[str]:

@@ -16,6 +16,8 @@ _SHELLS = ("sh", "ash", "bash", "dash", "ksh", "zsh")
 _SECOND_SHELL = re.compile(rf"\b(?:eval|ssh)\s|\b(?:{'|'.join(_SHELLS)}|su|runuser)\s(?:[^;&|\n]*\s)?-[a-z]*c\s")
 _REFERENCE = {"": '"${%s}"', '"': "${%s}", "'": "'\"${%s}\"'"}
 _SYNTAX = {"": "'\"\\$`;&|<>() \t\n", '"': '"\\$`', "'": "'"}
+_OPEN_VARIABLE = re.compile(r"\$\w*")
+_QUOTED_TOKEN = re.compile(r"\\.?|\$\{\w+\}|\$[({]|.", re.DOTALL)
 _TOKEN = re.compile(r"\\.?|\$\{\w+\}|\$[({']|\$\w*\Z|<<|(?<![^\s;&|(])#[^\n]*|\bcase\b|.", re.DOTALL)
 
 
@@ -41,18 +43,19 @@ def secrets_in(*texts: Pieces) -> list[SecretKey]:
 
 def script(text: Pieces, at: Cursor) -> str:
     """Return shell text that takes each secret from the variable with its key. Remark if one remains code."""
-    result = ""
+    result, position, quotes = "", 0, [""]
     for piece in text:
         if isinstance(piece, str):
             result += piece
             continue
-        quote = _open_quote(result)
+        quote = _open_quote(result, position, quotes)
         if quote is None or set(piece.punctuation) & set(_SYNTAX[quote]):
             _report(at)
             return _evaluated(text)
-        if _SECOND_SHELL.search(result):
-            _report(at)
         result += _REFERENCE[quote] % piece.key
+        position = len(result)
+    if _SECOND_SHELL.search(result, 0, position):
+        _report(at)
     return result
 
 
@@ -62,20 +65,24 @@ def _script_follows(words: Sequence[Pieces]) -> bool:
     return has_shell and bool(re.fullmatch("-[a-z]*c[a-z]*", texts[-1]))
 
 
-def _open_quote(text: str) -> str | None:
-    """Return the quote that is open at the end of `text`, or an empty text; None after syntax that is not parsed."""
-    quotes, position = [""], 0  # one for each level of parentheses
-    while match := _TOKEN.match(text, position):
+def _open_quote(text: str, position: int, quotes: list[str]) -> str | None:
+    """Return the quote that is open at the end of `text`, or an empty text; None after syntax that is not parsed.
+
+    Reads from `position`, and updates `quotes`: the open quote for each level of parentheses.
+    """
+    while match := (_QUOTED_TOKEN if quotes[-1] else _TOKEN).match(text, position):
         quote, token = quotes[-1], match[0]
-        if quote == "'" or (quote and token.startswith(("#", "<<", "$'", "case"))):
+        if quote == "'":
             token = token[0]
         position += len(token)
         if token == quote:
             quotes[-1] = ""
         elif quote == "'":
             continue
-        elif token in ("`", "${", "$'", "<<", "\\", "case") or re.fullmatch(r"\$\w*", text[match.start() :]):
+        elif token in ("`", "${", "$'", "<<", "\\", "case") or _OPEN_VARIABLE.fullmatch(text, match.start()):
             return None
+        elif not quote and token.startswith("#") and position == len(text):
+            return None  # a comment may go on after the secret
         elif token == "$(" or (token == "(" and not quote):
             quotes.append("")
         elif token == ")" and not quote and len(quotes) > 1:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import Any
 
 from runbook.export.causes import (
@@ -9,7 +10,16 @@ from runbook.export.causes import (
     EXPOSURE,
     NO_EQUIVALENT,
 )
-from runbook.export.ledger import Cause, Cursor
+from runbook.export.ledger import Cause, Cursor, Harm
+
+LOST_VOLUME = Cause("lost-volume", "A volume is not exported, and the app starts without it", Harm.DATA_LOSS)
+
+_STORAGE_OPTIONS = ("volume", "v", "volumes-from", "volume-driver", "mount")
+_CONFINING_OPTIONS = ("security-opt", "net", "network")
+_HARMLESS_OPTION = re.compile(
+    r"(?:name|rm)=.*|log-driver=json-file|log-opt=max-(?:size|file)=.*|(?:oom-kill-disable|privileged|init)=false"
+    r"|label=(?!SERVICE_|traefik\.).*"  # Registrator and Traefik read the labels of containers
+)
 
 
 def state(at: Cursor, *names: str) -> None:
@@ -57,3 +67,15 @@ def disk_choice(persistent: Cursor) -> None:
 def network_policy(at: Cursor) -> None:
     """Account for the groups or labels by which the plugin of a network may have restricted traffic."""
     without_equivalent(at, "all apps share one network", "restrict the traffic if this setting did", cause=EXPOSURE)
+
+
+def docker_option(key: str, value: str, at: Cursor) -> None:
+    """Account for an option of `docker run` that is not exported, by the harm of its loss."""
+    reason, hint = f"no equivalent is written for Docker's option {key}", "carry it over by hand if it matters"
+    if key in _STORAGE_OPTIONS:
+        reason += ": the app starts without this data, and what it writes there ends with its container"
+        at.refused(reason, "add the volume and copy its data by hand, before you start the app", LOST_VOLUME)
+    elif key in _CONFINING_OPTIONS and not value.endswith(("host", "bridge", "unconfined")):
+        at.refused(reason, "confine the app in the same way by hand", EXPOSURE)
+    else:
+        at.refused(reason, hint, DETAIL if _HARMLESS_OPTION.fullmatch(f"{key}={value}") else NO_EQUIVALENT)

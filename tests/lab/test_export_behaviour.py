@@ -69,7 +69,7 @@ ANNOUNCED = {
         Announced(r"\$ANNOUNCE: .* -> probe-plain", "address", "cmd"),
         Announced("identities: 3 -> 1", "shared-by-instances", "cmd"),
         Announced("instances per node: .*", "no-equivalent", "constraints[0]"),
-        Announced("restarted: True -> False", "unhealthy", "healthChecks[0]"),
+        Announced("restarted: True -> False", "checks"),
         Announced(UPDATE_ENDS, "address", "container.docker.portMappings[0]", "fixed"),
     ],
 }

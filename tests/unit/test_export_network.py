@@ -316,7 +316,7 @@ def test_a_persistent_volume_is_reported_once(target: run.Target) -> None:
     [
         (docker("/a", cmd="http_proxy=$HOST:4140 x"), ["cmd"]),
         (docker("/a", cmd='x "${HOST}":$P', env={"P": "8500"}), ["cmd"]),
-        (docker("/a", cmd="x $HOST:$PORT0 $HOST:80 localhost:9 $HOSTNAME:1"), []),
+        (docker("/a", cmd="x $HOST:$PORT0 localhost:9 $HOSTNAME:1"), []),
         (docker("/a", env={"AGENT": "172.17.0.1"}), ["env.AGENT"]),
         (on_host("x localhost:8500 $PORT0"), ["cmd"]),
         (on_host("x --marathon localhost:8080 $PORT0"), ["cmd"]),

@@ -107,7 +107,7 @@ def test_the_user_owns_fetched_files_only_without_docker(target: run.Target) -> 
 
 
 def test_compose_reports_that_host_is_no_address() -> None:
-    assert causes(docker("/a", cmd="httpd -p $HOST:80"), "compose") == {"address"}
+    assert causes(docker("/a", cmd="httpd -p $HOST:$PORT0"), "compose") == {"address"}
 
 
 def test_a_secret_variable_becomes_no_file_for_all() -> None:
@@ -178,7 +178,7 @@ def test_commands_arguments_and_checks_take_secrets_from_the_environment() -> No
 def test_a_pod_stays_in_its_service_as_long_as_marathon_kept_the_task() -> None:
     app = docker("/a", healthChecks=[{"maxConsecutiveFailures": 5}])
     assert objects(app)["container"]["readinessProbe"]["failureThreshold"] == 5
-    assert (causes(app), causes(app, "compose")) == (set(), {"unhealthy"})
+    assert (causes(app), causes(app, "compose")) == (set(), set())
     assert causes(docker("/a", healthChecks=[{"maxConsecutiveFailures": 0}])) == {"unhealthy"}
     app = {"id": "/a", "cmd": "run", "portDefinitions": [{"name": "http-api"}], "readinessChecks": [{"path": "/"}]}
     assert objects(app)["container"]["readinessProbe"]["failureThreshold"] == 2**31 - 1
