@@ -164,7 +164,7 @@ def template(
     proposals: Mapping[str, str],
 ) -> str:
     """Return the file with every decision as a comment, and what the export found for each."""
-    nodes = _examples(hosts or ["192.0.2.1"], "worker-1")
+    nodes = "".join(_examples([host], f"worker-{number}") for number, host in enumerate(hosts or ["192.0.2.1"], 1))
     return _TEMPLATE.format(
         without_image="".join(f"#   {id}\n" for id in without_image),
         registries=_examples(registries or ["old.example.org:5000"], "registry.example.org/team"),

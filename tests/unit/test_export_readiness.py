@@ -13,6 +13,7 @@ from export_samples import Json, docker
 
 from runbook.errors import BackupError
 from runbook.export import run, sources
+from runbook.export.decisions import template
 from runbook.export.report import ExportReport
 from runbook.operations.bundle.archive import Member
 from runbook.operations.bundle.screening import require_no_secrets
@@ -116,6 +117,11 @@ def test_a_directory_of_a_pod_moves_with_one_that_ends_in_a_slash() -> None:
 def test_the_data_of_two_slaves_needs_two_nodes(second: str, is_merged: bool) -> None:
     definition = app("/srv/db", instances=2, tasks=[{"host": "s1"}, {"host": "s2"}])
     assert ("merged-data" in causes(export("kubernetes", definition, nodes={"s1": "w1", "s2": second}))) == is_merged
+
+
+def test_the_template_proposes_a_node_for_each_slave() -> None:
+    lines = template("kubernetes", [], [], ["s1", "s2"], {}).splitlines()
+    assert [line.split()[-1] for line in lines if "worker-" in line] == ["worker-1", "worker-2"]
 
 
 def test_a_decision_that_matches_nothing_gets_a_warning() -> None:
