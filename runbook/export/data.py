@@ -24,6 +24,7 @@ set -eu
 cd "$1"
 if ls -A | grep -qvxF -e lost+found -e .incomplete-copy; then
   echo "$1 is not empty; nothing was changed" >&2
+  echo "the app would start with these files; if they are from a trial, stop it, empty the volume and repeat" >&2
   exit 1
 fi
 mkdir -p .incomplete-copy
