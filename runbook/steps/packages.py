@@ -199,5 +199,7 @@ class Rpm(DaemonStep):
         return Change(summary, diff, actions=("replace" if installed else "install",), uploads=uploads)
 
     def script(self, change: Change) -> str:
-        options = "-Uvh --oldpackage" if "replace" in change.actions else "-ivh"
-        return f"rpm {options} {quote(self._remote)}\n"
+        return f"rpm {self._options(change)} {quote(self._remote)}\n"
+
+    def _options(self, change: Change) -> str:
+        return "-Uvh --oldpackage" if "replace" in change.actions else "-ivh"

@@ -441,6 +441,14 @@ RECORDED = ("1.1.1", "1.4.13", "1.6.590", "1.11")
 """The versions of Marathon whose fields are known, oldest first."""
 ANYTHING = "*"
 """The last part of a field's path if the field accepts any key: `env.*`."""
+_SINCE = {
+    "check": (1, 8),
+    "container.linuxInfo": (1, 8),
+    "container.linuxInfo.ipcInfo": (1, 9),
+    "role": (1, 9),
+    "resourceLimits": (1, 10),
+}
+"""Fields that came between two recorded versions. Source: the RAML types at the last tag of each minor version."""
 
 
 @cache
@@ -453,11 +461,14 @@ def fields_of(version: str) -> frozenset[str]:
 def dropped_fields(app: App, version: str) -> tuple[str, ...]:
     """Return the fields that a version of Marathon ignores: `container.forcePullImage`, `healthChecks[0].x`.
 
-    For a version between two recorded ones, these are the fields that neither of the two has.
+    For a version between two recorded ones, these are the fields that neither of the two has, or that came later.
     """
     known = frozenset[str]().union(*map(fields_of, _nearest(version)))
     if minor_version(version) >= (1, 5) and (app.get("ipAddress") or {}).get("groups"):
         known -= {"ipAddress.groups"}  # still in the schema, but lost in the translation to `networks`
+    known -= {name for name, since in _SINCE.items() if minor_version(version) < since}
+    if minor_version(version) >= (1, 6) and not any("persistent" in volume for volume in volumes_of(app)):
+        known -= {"residency"}  # derived from the volumes (AppConversion.scala)
     return tuple(name for name, path in _paths(app) if not _is_known(path, known))
 
 

@@ -159,7 +159,7 @@ class MesosMasters(MesosChapter):
         return self.members.apply(lambda host: fit(host, settings(host)), name=name)
 
     def _fitting(self) -> Fit:
-        return fitting(flag_source(MASTER), self.members)
+        return fitting(flag_source(MASTER, self.site), self.members)
 
     @section("2.2.6", "Start, one master at a time")
     def start(self) -> ApplyResult:
@@ -198,7 +198,7 @@ class MesosMasters(MesosChapter):
             order = UpgradeOrder(site, "mesos_master", self.members, can_spare)
             planned = (*steps.install(site, order), *configuration)
         return (
-            *([OwnUnit(flag_source(MASTER))] if upgrade else []),
+            *([OwnUnit(flag_source(MASTER, self.site))] if upgrade else []),
             *planned,
             *steps.drift(site, MASTER),
             steps.flag_directory(MASTER),

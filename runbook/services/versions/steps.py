@@ -11,10 +11,14 @@ from runbook.remote.step import Change
 from runbook.services.versions.inventory import CGROUP
 from runbook.services.versions.order import UpgradeOrder
 from runbook.services.versions.routes import UPGRADE, Hop, refuse, require_hop
-from runbook.services.versions.table import CGROUP_V2, Component, conflict
+from runbook.services.versions.table import CGROUP_V2, Component, VersionRange, conflict
 from runbook.steps import Package, Rpm
 
 _RESTART = Change("restart", actions=("restart",))
+
+_STOPS_IN_PREUN = VersionRange((1, 7))
+"""The packages of Marathon whose %preun stops and disables the unit, also in an upgrade, where that would bypass the
+guards of the restart. The script does nothing else. Source: tools/packager/scripts/systemd.disable."""
 
 # Mesosphere's package enables both units, also in an upgrade. After a reboot, a host without the role would run a
 # master with the package's quorum of 1, and the steps that disable it again may never be reached.
@@ -94,3 +98,8 @@ class MarathonPackage(Rpm):
             f'[ "$v" = {quote(self.version)} ] || {{ echo {message} "${{v:-no package}}" >&2; exit 1; }}\n'
             f"{super().script(change)}"
         )
+
+    def _options(self, change: Change) -> str:
+        if "replace" in change.actions and self.version in _STOPS_IN_PREUN:
+            return f"{super()._options(change)} --nopreun"
+        return super()._options(change)
