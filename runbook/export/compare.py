@@ -25,6 +25,7 @@ from runbook.site.errors import did_you_mean
 
 _ASSIGNMENT = re.compile(r"([^:=]+)(?::([0-9]{1,3}))?=(?:(https?)://)?([\w.-]+|\[[0-9a-fA-F:]+\]):([0-9]{1,5})/?")
 _TIMEOUT = 20  # seconds, as for Marathon's checks
+_HANG_UP = 1.0  # seconds in which a proxy closes a connection that it cannot pass on
 
 
 @dataclass(frozen=True)
@@ -43,6 +44,7 @@ class ProbeAnswer:
     status: int | None
     text: str
     body: bytes = b""
+    hangs_up: bool = False
 
     @property
     def is_healthy(self) -> bool:
@@ -197,7 +199,7 @@ def _probes(
 
 
 def _of_health(id: str, name: str, old: ProbeAnswer, new: ProbeAnswer) -> ProbePair:
-    if old.is_healthy != new.is_healthy:
+    if old.is_healthy != new.is_healthy or old.hangs_up != new.hangs_up:
         return ProbePair(id, name, old.text, new.text, "differs")
     return ProbePair(id, name, old.text, new.text, "same" if old.is_healthy else "both fail")
 
@@ -206,8 +208,7 @@ def _ask(address: PortAddress, kind: str, path: str, host: str, timeout: int) ->
     """Probe one side. Like Marathon, follow no redirect and verify no certificate."""
     try:
         if kind == "tcp":
-            open_connection(address.host.strip("[]"), address.port, timeout).close()
-            return ProbeAnswer(0, "connected")
+            return _connect(address, timeout)
         url = f"{address.scheme or kind}://{address.host}:{address.port}"
         headers = {"Host": host} if re.fullmatch(r"[\w.-]+", host, re.ASCII) else {}
         with Endpoint(url, timeouts=Timeouts(timeout, timeout, timeout), verify=False) as endpoint:
@@ -217,3 +218,16 @@ def _ask(address: PortAddress, kind: str, path: str, host: str, timeout: int) ->
         return ProbeAnswer(None, error.strerror or str(error))
     except RunbookError as error:
         return ProbeAnswer(None, error.message)
+
+
+def _connect(address: PortAddress, timeout: int) -> ProbeAnswer:
+    """Connect, and see whether the peer hangs up: Docker's proxy and `kubectl port-forward` accept for a dead app."""
+    with open_connection(address.host.strip("[]"), address.port, timeout) as connection:
+        connection.settimeout(_HANG_UP)
+        try:
+            hangs_up = not connection.recv(1)
+        except TimeoutError:
+            hangs_up = False
+        except ConnectionResetError:
+            hangs_up = True
+    return ProbeAnswer(0, "connected, and closed at once" if hangs_up else "connected", hangs_up=hangs_up)

@@ -15,6 +15,7 @@ from runbook.export.model import SANDBOX, Executable, has_data
 from runbook.export.sources import SourceContent
 
 NO_IMAGE = Cause("no-image", "The app has no usable image", Harm.OUTAGE, Need.DECISION)
+BASE_IMAGE = Cause("base-image", "The base image may lack programs or files of the slaves", Harm.OUTAGE)
 DIRECTORY = Cause("working-directory", "The app may start in another directory, and miss its files", Harm.DATA_LOSS)
 
 _CHANGES_DIRECTORY = re.compile(r"""\s*cd\s+["']?(?:/|\$\{?MESOS_SANDBOX\b)""")
@@ -100,9 +101,7 @@ def reference(container: Executable, decided: AppDecisions, decisions: Decisions
     if not old:
         reason = "the app ran directly on a slave, without an image"
         if decisions.base_image:
-            at.approximated(
-                f"{reason}; it gets the base image", "check that the image has all that the app calls", DETAIL
-            )
+            at.approximated(f"{reason}; it gets the base image", "try the app's command in that image", BASE_IMAGE)
         else:
             at.refused(reason, "decide `base_image`, or the app's `image`", NO_IMAGE)
         return decisions.base_image or ""

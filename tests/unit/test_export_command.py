@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import socket
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -57,7 +58,9 @@ def test_an_export_is_decided_and_repeated() -> None:
     text = (
         Path("out/decisions.yml").read_text().replace("#base_image", "base_image").replace("#namespace:", "namespace:")
     )
-    decide(text := text + "apps: {/web: {accept: [acceptedResourceRoles]}, /old: {skip: true}, /job: {ports: []}}\n")
+    text += "apps: {/web: {accept: [acceptedResourceRoles]}, /old: {skip: true}, /job: {ports: []}}\n"
+    text += "all_apps: {accept: [base-image]}\n"
+    decide(text)
     Path("out/notes.txt").write_text("mine")
     assert "2 of 3 apps written; ready: 2, skipped: 1" in export(apps).output
     assert sorted(map(str, Path("out").rglob("apps/**/*.yaml"))) == ["out/apps/apps/job.yaml", "out/apps/apps/web.yaml"]
@@ -246,3 +249,17 @@ def test_compare_passes_over_no_check_and_no_side(
         sides = "--old", f"web={old.address}", "--new", f"web={(old if is_one_server else new).address}"
         result = command("compare", "web.json", *sides)
     assert (result.exit_code, summary in result.output) == (expected, True), result.output
+
+
+def test_compare_sees_a_proxy_that_hangs_up(monkeypatch: pytest.MonkeyPatch) -> None:
+    Path("db.json").write_text(json.dumps({"id": "/db", "cmd": "x", "healthChecks": [{"protocol": "TCP"}]}))
+
+    def connected(host: str, port: int, timeout: float) -> socket.socket:
+        ours, peer = socket.socketpair()
+        with peer:
+            peer.sendall(b"greeting" if port == 1 else b"")
+        return ours
+
+    monkeypatch.setattr("runbook.export.compare.open_connection", connected)
+    result = command("compare", "db.json", "--old", "db=127.0.0.1:1", "--new", "db=127.0.0.1:2")
+    assert (result.exit_code, "differs" in result.output) == (3, True), result.output
