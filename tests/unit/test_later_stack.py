@@ -10,12 +10,16 @@ from docker_payloads import answer
 from local_host import PRESENT
 from mesos_site import site
 
+from runbook.operations.backup.znode_summary import StoredTasks
+from runbook.operations.backup.znode_tree import parsed
 from runbook.remote.step import Change
 from runbook.services.common.flags import Flags, ForeignFlags
 from runbook.services.marathon import steps as marathon
 from runbook.services.marathon.apps import differences, dropped_fields, without_fields
+from runbook.services.marathon.client import AppChange, Marathon
 from runbook.services.mesos.chapter import MesosMasters
 from runbook.services.mesos.flags import MASTER, flag_source
+from runbook.services.zookeeper.marathon import CANARY, MarathonProbe
 
 PAYLOADS = Path(__file__).parents[1] / "payloads" / "later-stack"
 
@@ -55,3 +59,26 @@ def test_an_upgrade_skips_the_script_that_disables_marathon(tmp_path: Path, vers
     rpm = f'case $1 in (-qp) echo {version};; (*) echo "$@";; esac'
     output = answer(tmp_path, PRESENT[0], step.script(Change("", actions=("replace",))), rpm=rpm)
     assert (output.status, "--nopreun" in output.stdout) == (0, is_skipped)
+
+
+@pytest.mark.parametrize(
+    ("task", "survives"),
+    [
+        ("hello.instance-63ea2639-0252-11f2-ab6b-02420d24fdfc._app.2", True),
+        ("hello.instance-63ea2639-0252-11f2-ab6b-02420d24fdfc._app.3", False),
+        ("pod.instance-a3b37ebf-0252-11f2-ab6b-02420d24fdfc.b.1", True),
+        ("pod.instance-a3b37ebf-0252-11f2-ab6b-02420d24fdfc.b.2", False),
+    ],
+)
+def test_saved_znodes_do_not_list_a_later_task_of_the_same_instance(task: str, survives: bool) -> None:
+    stored = StoredTasks(parsed([recorded("instances.jsonl").encode()]))
+    assert (task in stored) == survives
+
+
+def test_an_ended_task_of_the_canary_proves_no_offer(monkeypatch: pytest.MonkeyPatch) -> None:
+    app = json.loads(recorded("../marathon-1.8.222/http/app-failing.json"))["body"]["app"]
+    monkeypatch.setattr(Marathon, "tasks", lambda self, name: app["tasks"])
+    probe = MarathonProbe(site())
+    probe._canary = AppChange(CANARY, "created", version=app["version"])
+    with Marathon({"node1": "http://127.0.0.1:1"}) as client:
+        assert not probe._check_offers(client, "", "").holds

@@ -17,6 +17,8 @@ _WORKLOAD_ZNODE = re.compile(r"/state/(app:|tasks?:|(apps|pods|instance)/[^/]+/)
 _FRAMEWORK_ZNODE = re.compile(r"/state/(framework:id|framework-id/.+)")
 _FRAMEWORK_ID = re.compile(rf"(?:{_UUID}|\d{{8}}-\d{{6}}-\d+-\d+-\d+)-\d{{4,}}".encode())
 """The id of a master and a number. The first form is that from Mesos 0.25 on."""
+_TASK_ID = re.compile(rb'"taskId":"([^"]+)"')
+"""A task in the znode of an instance, which is JSON from Marathon 1.4 on."""
 
 
 @dataclass
@@ -52,6 +54,27 @@ class StateSummary:
         return (
             f"{plural(self.count, 'znode')}, {f'framework {self.framework}' if self.framework else 'no framework id'}"
         )
+
+
+class StoredTasks:
+    """The tasks that a state of Marathon lists. Marathon kills the other tasks of its framework.
+
+    In 1.8 the successor of a task has the same instance and UUID: `web.instance-UUID._app.2`. So the UUID in the path
+    of a znode counts only if it has no map of tasks. Source: `TaskStatusUpdateProcessorImpl.scala`.
+    """
+
+    def __init__(self, znodes: Iterable[SavedZnode]) -> None:
+        self._ids: set[bytes] = set()
+        self._uuids: set[int] = set()
+        for znode in znodes:
+            data = znode.data or b""
+            if znode.path.startswith("/state/instance/") and b'"tasksMap"' in data:
+                self._ids.update(_TASK_ID.findall(data))
+            else:
+                self._uuids |= uuids_in(znode.path)
+
+    def __contains__(self, task_id: str) -> bool:
+        return task_id.encode() in self._ids or bool(uuids_in(task_id) & self._uuids)
 
 
 def uuids_in(text: str) -> set[int]:

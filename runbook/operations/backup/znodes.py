@@ -19,7 +19,7 @@ from kazoo.exceptions import BadArgumentsError, InvalidACLError, NoAuthError, No
 from runbook.errors import ApplyFailed, BackupError, CheckFailed, HostUnreachable, ServiceError, StepFailed
 from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
 from runbook.operations.backup.scratch_zookeeper import scratch_zookeeper
-from runbook.operations.backup.znode_summary import StateSummary, uuids_in
+from runbook.operations.backup.znode_summary import StateSummary, StoredTasks
 from runbook.operations.backup.znode_tree import HiddenAcl, SavedZnode, TreeChanged, ZnodeTree, parsed, require_writable
 from runbook.remote.checks import CheckOutcome, Precondition, require, wait_for
 from runbook.remote.diff import before_after
@@ -196,11 +196,11 @@ class MarathonZnodes(RestorablePart):
         _require_framework(state, saved.framework, current.framework if current else None)
         names = host_names(self.site, state)
         hosts = {slave["id"]: names.get(slave["hostname"], slave["hostname"]) for slave in state["slaves"]}
-        listed = {uuid for znode in parsed(backup.chunks(ENTRY)) for uuid in uuids_in(znode.path)}
+        listed = StoredTasks(parsed(backup.chunks(ENTRY)))
         killed = sorted(
             (task["id"], hosts.get(task["slave_id"], task["slave_id"]), ", ".join(host_data(task)))
             for task in _live_tasks(state, {saved.framework})
-            if not uuids_in(task["id"]) & listed
+            if task["id"] not in listed
         )
         question = (
             f"replace Marathon's state in {self.site.marathon.zk_path}. When Marathon starts, all apps are as in the "

@@ -98,7 +98,7 @@ def _networks(app: Json, stored: Json) -> list[Json]:
     networks: list[Json] = [{"mode": CONTAINER, "name": None, "labels": {}} | _without(network) for network in given]
     for network, other in zip(networks, stored.get("networks") or (), strict=False):
         if network["mode"] == CONTAINER and not network["name"]:
-            network["name"] = other.get("name")  # from Marathon's --default_network_name, which no answer has
+            network["name"] = other.get("name")  # from Marathon's --default_network_name
     return networks
 
 

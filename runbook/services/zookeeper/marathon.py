@@ -168,7 +168,8 @@ class MarathonProbe:
             if not fit_table(app, slaves_of(self.site))["fits"].any():
                 return CheckOutcome.not_evaluated(f"{text}; offers were not tested: no slave has room for a task")
             self._canary = marathon.put(app, force=True)
-        if any(task["version"] >= self._canary.version for task in marathon.tasks(CANARY)):
+        tasks = [task for task in marathon.tasks(CANARY) if "version" in task]  # 1.8 lists ended ones without it
+        if any(task["version"] >= self._canary.version for task in tasks):
             return CheckOutcome(True, f"{text}; the temporary app {CANARY} received an offer")
         return CheckOutcome(False, f"{text}; the temporary app {CANARY} receives no offer", hint=hint)
 
