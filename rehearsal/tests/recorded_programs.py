@@ -31,3 +31,13 @@ MESOS = Program(
     ),
 )
 REGISTRY = Program("registry-2.3.0", unordered=("tags",))
+
+LATER_MARATHON = Program(
+    "marathon-1.8.222",
+    (*MARATHON.varying, "processed", "declined", "processedOffersCount", "unusedOffersCount"),
+    MARATHON.unordered,
+)
+LATER_MESOS = Program(
+    "mesos-1.11.0", (*MESOS.varying, "leader_info.port", "slaves[].port", "estimated_drain_start_time_seconds")
+)
+LATER_REGISTRY = Program("registry-3.0.0", unordered=("tags",))

@@ -12,6 +12,9 @@ CONVERSATION: list[dict[str, Any]] = [
     json.loads(line) for line in (MESOS / "one-node" / "scheduler-v1.jsonl").read_text(encoding="utf-8").splitlines()
 ]
 """Calls, responses and events of a framework on Mesos' scheduler API."""
+_VERDICTS = (PAYLOADS / "marathon-1.8.222" / "verdicts.jsonl").read_text(encoding="utf-8").splitlines()
+LATER_VERDICTS: dict[str, Any] = {verdict["name"]: verdict for verdict in map(json.loads, _VERDICTS)}
+"""What Marathon 1.8.222 made of each definition, by name."""
 
 
 def recorded(*names: str) -> list[Any]:

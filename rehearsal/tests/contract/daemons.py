@@ -23,7 +23,8 @@ from rehearsal.rpms import DOUBLES
 
 Json = dict[str, Any]
 T = TypeVar("T")
-TIMEOUT = 120.0 if programs.is_real("marathon") else 30.0  # seconds; a JVM starts slowly
+HAS_JVM = any(map(programs.real_command, ("marathon", "later_marathon")))
+TIMEOUT = 120.0 if HAS_JVM else 30.0  # seconds; a JVM starts slowly
 FIRST_PORT = 10000 + 2500 * int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
 """Each worker of a parallel run has 2,000 ports for daemons, and 500 for tasks."""
 TASK_PORTS = FIRST_PORT + 2000

@@ -6,7 +6,11 @@ import os
 import shlex
 import subprocess
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
+
+import pytest
 
 from rehearsal.rpms import DOUBLES
 
@@ -19,14 +23,11 @@ def real_command(program: str) -> list[str]:
 
 
 def start(program: str, flags: list[str], log: Path) -> subprocess.Popen[bytes]:
-    """Start `master`, `slave` or `marathon`. A double starts as on a node, where `doubles` is a package of its own.
-
-    The later releases exist only as doubles.
-    """
+    """Start `master`, `slave` or `marathon`. A double starts as on a node, where `doubles` is a package of its own."""
     code = (
         f"import sys; sys.path.insert(0, {str(DOUBLES.parent)!r}); from doubles.{MODULES[program]} import main; main()"
     )
-    command = real_command(program) if is_real(program) else [sys.executable, "-c", code]
+    command = _of_release(program) or [sys.executable, "-c", code]
     environment = {key: value for key, value in os.environ.items() if not key.startswith(("MESOS_", "MARATHON_"))}
     environment["LIBPROCESS_IP"] = "127.0.0.1"
     with log.open("ab") as output:
@@ -34,4 +35,16 @@ def start(program: str, flags: list[str], log: Path) -> subprocess.Popen[bytes]:
 
 
 def is_real(program: str) -> bool:
-    return bool(real_command(program)) and "REHEARSAL_RELEASES" not in os.environ
+    return bool(_of_release(program))
+
+
+def _of_release(program: str) -> list[str]:
+    return real_command(f"later_{program}" if "REHEARSAL_RELEASES" in os.environ else program)
+
+
+@contextmanager
+def later_releases() -> Iterator[None]:
+    """Start Mesos 1.11.0 and Marathon 1.8.222 meanwhile: doubles, or RUNBOOK_CONTRACT_LATER_PROGRAM_COMMAND."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("REHEARSAL_RELEASES", "later")
+        yield

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Callable
 from fnmatch import fnmatch
 from pathlib import Path
@@ -78,6 +79,8 @@ def test_each_known_difference_names_a_recording() -> None:
 
 def test_each_recording_is_replayed() -> None:
     files = [*PAYLOADS.parent.glob("contract/*/test_*_recorded.py"), *Path(__file__).parents[1].rglob("*_recorded.py")]
-    tests = {file.name.split("_")[1]: file.read_text(encoding="utf-8") for file in files}
+    tests: dict[str, str] = defaultdict(str)
+    for file in files:
+        tests[file.name.split("_")[1]] += file.read_text(encoding="utf-8")
     unused = [name for name in RECORDINGS if f'"{name.partition("/")[2]}"' not in tests[name.partition("-")[0]]]
     assert unused == []

@@ -10,6 +10,8 @@ import pytest
 import requests
 from daemons import Mesos, eventually
 from marathons import SLEEP, Marathons, fresh
+from programs import later_releases
+from recordings import LATER_VERDICTS
 
 from runbook.services.common.logs import find_milestones
 from runbook.services.marathon.checks import members_of
@@ -26,8 +28,7 @@ from runbook.site import Site
 @pytest.fixture(scope="module")
 def later(zookeeper_for_doubles: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Marathons]:
     """Three masters, a slave and two instances of Marathon."""
-    with pytest.MonkeyPatch.context() as patch, Mesos(zookeeper_for_doubles, tmp_path_factory.mktemp("later")) as mesos:
-        patch.setenv("REHEARSAL_RELEASES", "later")
+    with later_releases(), Mesos(zookeeper_for_doubles, tmp_path_factory.mktemp("later")) as mesos:
         for _ in range(3):
             mesos.master("--max_slave_ping_timeouts=4", "--agent_ping_timeout=2secs", "--hostname=127.0.0.1", quorum=2)
         mesos.slave("--hostname=127.0.0.1")
@@ -74,6 +75,18 @@ def test_marathon_has_not_the_faults_of_1_1_1(later: Marathons) -> None:
     assert requests.post(f"{later.standby().url}/v2/apps{name}/restart", timeout=20).ok
     assert leader.ask("DELETE", f"/v2/apps{name}").ok
     leader.settle()
+
+
+@pytest.mark.parametrize("name", ["network-old-bridge", "network-bridge", "network-named", "network-old-user"])
+def test_an_update_of_an_app_keeps_its_network(later: Marathons, name: str) -> None:
+    app = {**LATER_VERDICTS[name]["app"], "id": fresh(name)}
+    with Marathon({"leader": later.leader().url}) as marathon:
+        follow(marathon, marathon.put(app), deadline=60)
+        follow(marathon, marathon.set_image(app["id"], "t:2"), deadline=60)
+        assert [difference.field for difference in marathon.compare(app)[1]] == ["container.docker.image"]
+        follow(marathon, marathon.put(app), deadline=60)
+        assert marathon.put(app).outcome == "unchanged"
+        follow(marathon, marathon.delete(app["id"]), deadline=60)
 
 
 def test_a_standby_master_leads_to_the_state_and_its_flags(masters: Masters) -> None:

@@ -2,17 +2,14 @@
 
 from __future__ import annotations
 
-import json
-import threading
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from typing import Any
-from urllib.parse import urlsplit
 
 import pytest
 from recorded_programs import MARATHON
+from recorded_server import serving
 
-from rehearsal.doubles.common.http import Request, Response, Server
 from runbook import errors
 from runbook.board.readers import event_of
 from runbook.services.marathon.apps import differences, outdated_tasks
@@ -26,37 +23,14 @@ Serve = Callable[..., Marathon]
 REFUSALS = sorted(file.stem for file in MARATHON.directory.glob("*-[45]??.json") if "locked" not in file.stem)
 
 
-def response(exchange: Json) -> Response:
-    body = exchange["body"]
-    headers = {name: value for name, value in exchange["headers"] if name not in ("Date", "Content-Length")}
-    if exchange["request"]["path"] == "/v2/events":
-        body = "".join(f"event: {event['eventType']}\r\ndata: {json.dumps(event)}\r\n\r\n" for event in body)
-    return Response(exchange["status"], (body if isinstance(body, str) else json.dumps(body)).encode(), headers)
-
-
 @pytest.fixture
 def serve() -> Iterator[Serve]:
-    """Return a client of a server that has these recordings.
-
-    A request gets the next recording with its method and path, and the last one repeatedly. `otherwise` answers all
-    other requests. `path` replaces the recorded paths.
-    """
+    """Return a client of a server that has these recordings (`serving`)."""
     with ExitStack() as stack:
 
         def start(*names: str, otherwise: str = "app-unknown-404", path: str = "") -> Marathon:
-            by_route: dict[tuple[str, str], list[Json]] = {}
-            for exchange in map(MARATHON.load, names):
-                request = exchange["request"]
-                by_route.setdefault((request["method"], path or urlsplit(request["path"]).path), []).append(exchange)
-
-            def answer(request: Request) -> Response:
-                left = by_route.get((request.method, request.path), [MARATHON.load(otherwise)])
-                return response(left.pop(0) if len(left) > 1 else left[0])
-
-            server = stack.enter_context(Server(("127.0.0.1", 0), answer, {}))
-            threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
-            stack.callback(server.shutdown)
-            return stack.enter_context(Marathon({"recorded": f"http://127.0.0.1:{server.server_port}"}))
+            url = stack.enter_context(serving(MARATHON, names, otherwise, path))
+            return stack.enter_context(Marathon({"recorded": url}))
 
         yield start
 

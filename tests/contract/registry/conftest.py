@@ -43,6 +43,19 @@ def is_2_3(binary: Path) -> bool:
 
 
 @pytest.fixture(scope="session")
+def is_3(binary: Path) -> bool:
+    """Whether that program is registry 3, which has no schema 1, and lists the repositories that have manifests."""
+    version = subprocess.run([binary, "--version"], capture_output=True, text=True, check=True).stdout.split()[-1]
+    return version.removeprefix("v").startswith("3.")
+
+
+@pytest.fixture
+def with_schema_1(is_3: bool) -> None:
+    if is_3:
+        pytest.skip("registry 3 has no schema 1")
+
+
+@pytest.fixture(scope="session")
 def pusher(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pusher]:
     """Pushes to the registry under test."""
     given, ca = (os.environ.get(f"RUNBOOK_CONTRACT_REGISTRY{suffix}") for suffix in ("", "_CA"))

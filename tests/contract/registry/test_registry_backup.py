@@ -182,6 +182,7 @@ def push_schema1(pusher: Pusher, repository: str, tag: str) -> None:
     assert answer.status_code == 201, answer.text
 
 
+@pytest.mark.usefixtures("with_schema_1")
 def test_empty_registry_gets_every_digest_back(daemon: Daemon, binary: Path, tmp_path: Path) -> None:
     push_schema1(Pusher(daemon.url), "old", "1")
     backup = saved(part(daemon), tmp_path / "store")
@@ -342,7 +343,9 @@ def test_directory_with_an_invalid_name_is_no_repository(daemon: Daemon, tmp_pat
         assert all_tags(registry, StorageDirectory(part(daemon).hosts), ()) == before
 
 
-def test_repository_that_the_catalog_omits_is_saved_and_moved(daemon: Daemon, tmp_path: Path) -> None:
+def test_repository_that_the_catalog_omits_is_saved_and_moved(daemon: Daemon, tmp_path: Path, is_3: bool) -> None:
+    if is_3:
+        pytest.skip("the catalog of registry 3 omits no repository that has manifests")
     before = tags(daemon)
     shutil.rmtree(daemon.storage / "repositories/a/_layers")
     assert tags(daemon).keys() == {"team/b:all"}
@@ -356,7 +359,7 @@ def test_repository_that_the_catalog_omits_is_saved_and_moved(daemon: Daemon, tm
 def test_pages_of_the_catalog_skip_and_repeat_nothing(daemon: Daemon) -> None:
     names = ["shop/api", "shop/db", "shop-web", "shop.old"]
     for name in names:
-        Pusher(daemon.url).blob(name, OWN)
+        Pusher(daemon.url).image(name, "1", (OWN,))
     with Registry(daemon.url) as registry:
         for size in range(1, 8):
             assert sorted(registry.repositories(size)) == sorted(["a", "team/b", *names])
@@ -386,6 +389,7 @@ def test_without_the_files_images_are_linked_and_read_back(daemon: Daemon, tmp_p
     assert summaries(part(daemon).plan(backup)).keys() == ONE
 
 
+@pytest.mark.usefixtures("with_schema_1")
 def test_schema_1_is_repaired_but_is_an_obstacle_on_registry_3(daemon: Daemon, tmp_path: Path) -> None:
     push_schema1(Pusher(daemon.url), "old", "1")
     backup = saved(part(daemon), tmp_path / "store")

@@ -87,6 +87,7 @@ def test_oci_images_and_indexes_are_read(client: Registry, pusher: Pusher, group
     assert client.digest(name, "index") == pushed["digest"]
 
 
+@pytest.mark.usefixtures("with_schema_1")
 def test_an_image_converted_to_schema_1_has_the_digest_of_its_content(pusher: Pusher, group: str) -> None:
     """Docker before 1.10 gets it. Its digest is that of the signed content, without the signatures.
 
@@ -160,7 +161,7 @@ def test_a_deletion_removes_all_tags_of_the_digest(client: Registry, pusher: Pus
     assert client.tags(name) == []
     assert name in client.repositories()
     answer: Json = pusher.session.get(f"{pusher.url}/v2/{name}/tags/list", timeout=10).json()
-    assert answer["tags"] is None
+    assert answer["tags"] in (None, [])  # a list from registry 3 on
     with pytest.raises(ManifestUnknown):
         client.digest(name, "latest")
 

@@ -1,4 +1,4 @@
-"""The registry's answers, compared with those of 2.3.0 in tests/payloads/registry-2.3.0/http (see replay.py)."""
+"""The registry's answers, compared with those of 2.3.0 and 3.0.0 in tests/payloads (see replay.py)."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from recorded_programs import REGISTRY
+from recorded_programs import LATER_REGISTRY, REGISTRY
 from registry_daemon import DOCKER_LIST, DOCKER_MANIFEST, OCI_INDEX, Pusher, digest, running
 from replay import Replay, replaying
 
@@ -16,9 +16,12 @@ NOWHERE = "sha256:" + "0" * 64
 ACCEPT = {"Accept": DOCKER_MANIFEST}
 
 
-@pytest.fixture
-def replay(is_2_3: bool) -> Iterator[Replay]:
-    with replaying(REGISTRY, real=is_2_3) as replay:
+@pytest.fixture(params=[REGISTRY, LATER_REGISTRY], ids=lambda program: program.name)
+def replay(request: pytest.FixtureRequest, is_2_3: bool, is_3: bool) -> Iterator[Replay]:
+    real = {REGISTRY: is_2_3, LATER_REGISTRY: is_3}
+    if any(real.values()) and not real[request.param]:
+        pytest.skip("a recorded release is compared only with its own answers")
+    with replaying(request.param, real=real[request.param]) as replay:
         yield replay
 
 

@@ -10,6 +10,7 @@ tens of tasks.
 - `scheduler`: the state of the leader and what follows from it, with `deployments`, `tasks`, `health`, `readiness` and
   `mesos`
 - `apps` and `groups`: definitions with defaults and updates; `schema` and `validation` check them
+- `later`: the form in which the later release shows apps and tasks
 
 Its answers are compared with recordings of 1.1.1 (rehearsal/tests/contract/test_marathon_recorded.py). It has the
 faults of that release, too; `common/releases.py` lists those that the later release lacks.

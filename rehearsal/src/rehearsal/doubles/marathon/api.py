@@ -10,7 +10,8 @@ from datetime import datetime
 from urllib.parse import unquote
 
 from ..common.http import CHUNKED, JSON_TYPE, Json, Request, Response
-from . import validation
+from ..common.releases import LATER
+from . import later, validation
 from .apps import created, read, updated
 from .deployments import Deployment
 from .errors import Refused, malformed, refuse_invalid, unknown_app
@@ -59,6 +60,8 @@ class Api:
             "/metrics": {"GET": self._metrics},
             "/": {"GET": self._front},
         }
+        if LATER:
+            routes["/v2/pods"] = {"GET": lambda request: reply([])}
         self._routes = [(re.compile(f"{path}/?"), handlers) for path, handlers in routes.items()]
 
     def answer(self, request: Request) -> Answer:
@@ -110,7 +113,7 @@ class Api:
         app = {**app, "version": deployment.version}  # without service ports
         self._publish_post(request, app)
         counts = dict.fromkeys(("tasksStaged", "tasksRunning", "tasksHealthy", "tasksUnhealthy"), 0)
-        shown = {**app, **counts, "deployments": [{"id": deployment.id}], "tasks": []}
+        shown = {**later.definition(app), **counts, "deployments": [{"id": deployment.id}], "tasks": []}
         return reply_created(shown, request, app_id)
 
     def _put(self, request: Request, name: str) -> Answer:
@@ -156,7 +159,7 @@ class Api:
         app_id = self._scheduler.app(absolute(name))["id"]
         if (definition := self._find_version(app_id, version)) is None:
             raise unknown_app(app_id, version)
-        return reply(definition)
+        return reply(later.definition(definition))
 
     def _find_version(self, app_id: str, version: str) -> Json | None:
         try:
@@ -169,7 +172,7 @@ class Api:
         tasks = self._scheduler.tasks_of(app["id"])
         embeds = set(embeds)
         shown = {
-            **app,
+            **later.definition(app),
             "tasksStaged": sum(task.started_at is None for task in tasks),
             "tasksRunning": sum(task.started_at is not None for task in tasks),
             "tasksHealthy": sum(task.healthy() for task in tasks),
@@ -179,10 +182,17 @@ class Api:
         if "readiness" in embeds:
             shown["readinessCheckResults"] = self._scheduler.readiness_of(app["id"])
         if embeds & {"tasks", "failures"}:
-            shown["tasks"] = [task.to_json() for task in tasks]
+            shown["tasks"] = [task.to_json() for task in tasks] + self._ended_tasks(app)
         if embeds & {"lastTaskFailure", "failures"} and app["id"] in self._scheduler.failures:
             shown["lastTaskFailure"] = self._scheduler.failures[app["id"]]
         return shown
+
+    def _ended_tasks(self, app: Json) -> list[Json]:
+        failure = self._scheduler.failures.get(app["id"])
+        if not LATER or failure is None or failure["version"] != app["version"]:
+            return []
+        is_replaced = len(self._scheduler.tasks_of(app["id"])) >= app["instances"]
+        return [] if is_replaced else [later.ended_task(failure)]
 
     def _publish_post(self, request: Request, app: Json) -> None:
         events, client = self._scheduler.events, request.client[0]
@@ -199,7 +209,11 @@ class Api:
             task for task in self._scheduler.tasks.values() if ("running" if task.started_at else "staging") in selected
         ]
         ports = {app["id"]: app["ports"] for app in self._scheduler.apps.values()}
-        return reply({"tasks": [task.to_json(ports.get(task.app_id)) for task in tasks]})
+        shown = [task.to_json(ports.get(task.app_id)) for task in tasks]
+        if selected == states:
+            for app in self._scheduler.apps.values():
+                shown += [{**task, "servicePorts": app["ports"]} for task in self._ended_tasks(app)]
+        return reply({"tasks": shown})
 
     def _endpoints(self) -> Answer:
         """Answer with a line for each service port, which lists the addresses of the running tasks."""
@@ -212,8 +226,7 @@ class Api:
         return Response(200, "".join(lines).encode(), {"Content-Type": "text/plain", **CHUNKED})
 
     def _tasks_of(self, request: Request, name: str) -> Answer:
-        tasks = self._scheduler.tasks_of(self._scheduler.app(absolute(name))["id"])
-        return reply({"tasks": [task.to_json() for task in tasks]})
+        return reply({"tasks": self._show_app(self._scheduler.app(absolute(name)), ["tasks"])["tasks"]})
 
     def _kill_tasks_of(self, request: Request, name: str) -> Answer:
         app_id = self._scheduler.app(absolute(name))["id"]
@@ -285,7 +298,11 @@ class Api:
 
     def _queue(self, request: Request) -> Answer:
         queue = [
-            {"app": app, "count": count, "delay": {"timeLeftSeconds": round(seconds), "overdue": seconds == 0}}
+            {
+                "app": later.definition(app),
+                "count": count,
+                "delay": {"timeLeftSeconds": round(seconds), "overdue": seconds == 0},
+            }
             for app, count, seconds in self._scheduler.waiting()
         ]
         return reply({"queue": queue})

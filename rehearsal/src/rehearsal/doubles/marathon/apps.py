@@ -12,6 +12,8 @@ from itertools import chain, repeat
 from typing import Any
 
 from ..common.http import Json
+from ..common.releases import LATER
+from . import later
 from .errors import Refused, malformed
 from .ids import absolute
 from .schema import check_types
@@ -70,6 +72,8 @@ DOCKER: Json = {"image": None, "privileged": False, "parameters": [], "forcePull
 FETCH: Json = {"extract": True, "executable": False, "cache": False}
 ARCHIVES = (".tgz", ".tar.gz", ".tbz2", ".tar.bz2", ".txz", ".tar.xz", ".zip")  # FetchUri.scala
 PORT_MAPPING: Json = {"containerPort": 0, "hostPort": 0, "servicePort": 0, "protocol": "tcp", "labels": {}}
+if LATER:
+    DEFAULTS |= later.DEFAULTS
 
 
 class Clock:
@@ -131,6 +135,9 @@ def updated(before: Json | None, app_id: str, update: Json) -> Json:
     """
     given = {name: value for name, value in update.items() if value is not None}
     check_types(given)
+    if LATER:
+        before = before and later.with_defaults(before)
+        given = later.with_both_forms(given, before)
     app = {"id": app_id, **(before or DEFAULTS), **{name: value for name, value in given.items() if name in DEFAULTS}}
     app["container"] = _container(app["container"])
     app["readinessChecks"] = [_readiness_check(check) for check in app["readinessChecks"]]
@@ -186,6 +193,7 @@ def port_mappings(app: Json) -> list[Json] | None:
 
 def is_upgrade(before: Json, after: Json) -> bool:
     """Return whether the definitions differ in anything but `instances`, so that tasks must be replaced."""
+    before, after = later.definition(before), later.definition(after)
     ignored = {"instances", "version", "versionInfo"}
     return any(_comparable(before, name) != _comparable(after, name) for name in (before | after).keys() - ignored)
 
@@ -244,5 +252,8 @@ def _container(given: Json | None) -> Json | None:
     if (docker := given.get("docker")) is not None:
         container["docker"] = _filled(DOCKER, docker)
         if docker.get("portMappings") is not None:
-            container["docker"]["portMappings"] = [_filled(PORT_MAPPING, mapping) for mapping in docker["portMappings"]]
+            defaults = dict(PORT_MAPPING)
+            if LATER and docker["network"] == "USER":
+                del defaults["hostPort"]
+            container["docker"]["portMappings"] = [_filled(defaults, mapping) for mapping in docker["portMappings"]]
     return container

@@ -6,6 +6,7 @@ from collections.abc import Callable, Collection
 from dataclasses import asdict, dataclass, field
 
 from ..common.http import Json
+from ..common.releases import LATER
 from .apps import is_upgrade
 from .groups import Root
 from .tasks import Task
@@ -66,6 +67,7 @@ class Deployment:
             "id": self.id,
             "version": self.version,
             "affectedApps": list(self.target),
+            **({"affectedPods": []} if LATER else {}),
             "steps": [_show_step(step) for step in self.steps],
             "currentActions": [
                 {"action": action, "app": app_id, "readinessCheckResults": readiness(app_id)}
@@ -91,7 +93,7 @@ class Deployment:
 
 
 def _show_step(step: dict[str, str]) -> Json:
-    return {"actions": [{"type": action, "app": app_id} for app_id, action in step.items()]}
+    return {"actions": [{"action" if LATER else "type": action, "app": app_id} for app_id, action in step.items()]}
 
 
 @dataclass(frozen=True)

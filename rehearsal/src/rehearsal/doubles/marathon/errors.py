@@ -3,6 +3,7 @@
 from collections.abc import Iterable
 
 from ..common.http import Json
+from ..common.releases import LATER
 
 Violation = tuple[str, str]
 """A broken rule: the path of a field, such as `/id`, and the error."""
@@ -23,7 +24,7 @@ class Refused(Exception):
 
 def malformed(path: str, error: str) -> Refused:
     """Return the error for a JSON field of the wrong type or form. `path` names the field, such as `/id`."""
-    return Refused(400, {"message": "Invalid JSON", "details": [{"path": path, "errors": [error]}]})
+    return Refused(422 if LATER else 400, {"message": "Invalid JSON", "details": [{"path": path, "errors": [error]}]})
 
 
 def refuse_invalid(violations: Iterable[Violation], *, thrown: bool = True) -> None:

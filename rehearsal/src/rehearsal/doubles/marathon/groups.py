@@ -4,6 +4,7 @@ from dataclasses import dataclass, field, replace
 from graphlib import TopologicalSorter
 
 from ..common.http import Json
+from . import later
 from .apps import created
 from .errors import Refused
 from .ids import absolute, is_within, parent
@@ -83,7 +84,7 @@ class Root:
             "id": group,
             "dependencies": self.groups[group],
             "version": self.version,
-            "apps": [app for app_id, app in self.apps.items() if parent(app_id) == group],
+            "apps": [later.definition(app) for app_id, app in self.apps.items() if parent(app_id) == group],
             "groups": [self.to_json(child) for child in self.children(group)],
         }
 

@@ -366,8 +366,7 @@ class Scheduler:
 
     def _disconnected(self) -> None:
         log.warning("Disconnected")
-        if not LATER:
-            self.leadership.abdicate()
+        self.leadership.abdicate()
 
     def _match(self, offers: list[Offer]) -> None:
         """Launch the missing tasks, each on the host with the fewest tasks of its app."""

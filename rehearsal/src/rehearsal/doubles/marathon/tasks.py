@@ -11,6 +11,7 @@ from typing import Any
 from ..common.http import Json
 from ..common.releases import LATER
 from ..common.resources import Resources, show_attribute
+from . import later
 from .apps import persistent_volumes, port_mappings, timestamp
 
 TERMINAL = ("TASK_FINISHED", "TASK_FAILED", "TASK_KILLED", "TASK_LOST", "TASK_ERROR")
@@ -104,7 +105,7 @@ class Task:
             shown["servicePorts"] = service_ports
         if results := [health.to_json(self.id) for health in self.health if health.answered]:
             shown["healthCheckResults"] = results
-        return shown
+        return later.task(shown) if LATER else shown
 
     def bare(self) -> Json:
         """Return the task as the API shows it in the answer to its DELETE (TaskWrites)."""
@@ -142,7 +143,8 @@ class Offer:
         if not self.left.contains(needed) or not all(self._meets(c, others) for c in app["constraints"]):
             return None
         self.left = self.left - needed
-        task_id = f"{app['id'].strip('/').replace('/', '_')}.{uuid.uuid1()}"
+        unique = f"instance-{uuid.uuid1()}._app.1" if LATER else uuid.uuid1()
+        task_id = f"{app['id'].strip('/').replace('/', '_')}.{unique}"
         version = app["version"]
         task = Task(task_id, app["id"], version, self.host, self.slave_id, self.attributes, ports, timestamp())
         self.launches.append(_task_info(app, task, resources))

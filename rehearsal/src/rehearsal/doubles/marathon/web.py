@@ -18,7 +18,7 @@ HOP_BY_HOP = {"host", "connection", "content-length", "date", "server"}
 SERVER = {"Server": "Jetty(9.3.z-SNAPSHOT)"}
 NO_CACHE = {"Cache-Control": "no-cache, no-store, must-revalidate", "Pragma": "no-cache", "Expires": "0"}
 JETTY_NO_CACHE = {"Cache-Control": "must-revalidate,no-cache,no-store"}
-PREFERRED_JSON = f"{JSON_TYPE}; qs=2"
+PREFERRED_JSON = JSON_TYPE if LATER else f"{JSON_TYPE}; qs=2"
 PIECE = 65536
 
 

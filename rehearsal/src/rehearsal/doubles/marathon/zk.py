@@ -24,6 +24,8 @@ from ..common.zookeeper import PATIENCE, ZooKeeperUrl
 
 RECONNECT = 5.0
 """Seconds for which a leader that has lost ZooKeeper may reconnect. Marathon ends at its first failed attempt."""
+LAST_ANSWER = 0.5  # seconds in which the request to abdicate is answered (LeaderResource.scala)
+LEADERSHIP_LOST = 103  # an exit status of the later release
 
 log = logging.getLogger(__name__)
 
@@ -91,10 +93,17 @@ class Election(threading.Thread):
                     self._wake.set()
 
     def abdicate(self) -> None:
-        """Leave the election and join it again behind the other instances."""
+        """Leave the election and join it again behind the other instances. The later release ends instead."""
         log.info("Abdicating")
+        if LATER:
+            threading.Timer(LAST_ANSWER, self._end).start()
+            return
         self._abdicates = True
         self._wake.set()
+
+    def _end(self) -> None:
+        self.leave()
+        os._exit(LEADERSHIP_LOST)
 
     def give_up(self, reason: str) -> None:
         """End the process with the status of Marathon's suicide. Its member stays until the session expires."""

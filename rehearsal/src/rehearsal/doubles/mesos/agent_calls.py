@@ -7,6 +7,7 @@ from collections.abc import Callable
 
 from ..common.http import Json, Request, Response
 from .http import not_allowed, text
+from .maintenance import Maintenance, machine_of
 from .state import Cluster, RegisteredSlave
 
 CALLS = ("DEACTIVATE_AGENT", "DRAIN_AGENT", "REACTIVATE_AGENT")
@@ -15,8 +16,9 @@ CALLS = ("DEACTIVATE_AGENT", "DRAIN_AGENT", "REACTIVATE_AGENT")
 class AgentCalls:
     """The calls of a leader. `store` writes fields of the registry."""
 
-    def __init__(self, cluster: Cluster, store: Callable[[Json], None]) -> None:
+    def __init__(self, cluster: Cluster, maintenance: Maintenance, store: Callable[[Json], None]) -> None:
         self._cluster = cluster
+        self._maintenance = maintenance
         self._store = store
 
     def serve(self, request: Request) -> Response:
@@ -31,6 +33,10 @@ class AgentCalls:
             slave, deactivated = cluster.slaves.get(slave_id), dict(cluster.deactivated)
             if slave is None:
                 return text(400, "Unknown agent")
+            machine = machine_of(slave.info)
+            if kind == "DRAIN_AGENT" and self._maintenance.is_scheduled(machine):
+                where = f"Machine {machine['hostname']} ({machine['ip']})"
+                return text(400, f"Agent {slave_id} is part of a maintenance schedule under {where}")
             if kind != "REACTIVATE_AGENT":
                 deactivated[slave_id] = kind == "DRAIN_AGENT" or deactivated.get(slave_id, False)
             elif slave_id not in deactivated:

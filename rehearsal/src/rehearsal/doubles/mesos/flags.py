@@ -167,6 +167,13 @@ SLAVE: dict[str, str | None] = {
     ]
 )
 
+RENAMED = {
+    "authenticate": "authenticate_frameworks",
+    "authenticate_http": "authenticate_http_readwrite",
+    "user_sorter": "role_sorter",
+}
+"""The later names of flags, besides `agent` for `slave`."""
+
 
 class FlagError(Exception):
     """A command line that Mesos refuses, with Mesos' message."""
@@ -187,6 +194,7 @@ class Flags:
         exported = {key[6:].lower(): value for key, value in environ.items() if key.startswith("MESOS_")}
         self.values = {name: default for name, default in known.items() if default is not None}
         old_names = {name.replace("slave", "agent"): name for name in known if LATER}
+        old_names |= {new: old for old, new in RENAMED.items() if LATER and old in known}
         self._shown_as = {old: new for new, old in old_names.items()}
         for name, text in {**{k: v for k, v in exported.items() if k in known or k in old_names}, **given}.items():
             flag, value = self._load(old_names.get(name, name), text)

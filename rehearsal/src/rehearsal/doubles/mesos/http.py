@@ -15,6 +15,7 @@ from io import BufferedIOBase
 from typing import Any
 
 from ..common.http import JSON_TYPE, Json, Request, Response, Server, read_records
+from ..common.releases import LATER
 from .glog import Log
 
 INTERNAL = "/rehearsal/"  # paths that only doubles use
@@ -29,7 +30,8 @@ def ok(value: object) -> Response:
 
 
 def text(status: int, message: str = "") -> Response:
-    return Response(status, message.encode())
+    headers = {"Content-Type": "text/plain; charset=utf-8"} if LATER and message else {}
+    return Response(status, message.encode(), headers)
 
 
 def not_allowed(request: Request, method: str) -> Response:

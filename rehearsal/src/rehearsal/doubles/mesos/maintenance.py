@@ -40,6 +40,9 @@ class Maintenance:
     def down(self) -> list[Json]:
         return list(self._registrar.registry.get("down", ()))
 
+    def is_scheduled(self, machine: Json) -> bool:
+        return any(machine in window["machine_ids"] for window in self._windows)
+
     @property
     def _windows(self) -> list[Json]:
         return list(self._registrar.registry.get("windows", ()))

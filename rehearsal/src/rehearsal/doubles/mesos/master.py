@@ -50,7 +50,7 @@ class Master:
         self.registrar = Registrar(int(flags.get("quorum") or 1), self._replicas, log)
         self.scheduler = Scheduler(self.cluster, self.id, log, flags.seconds("allocation_interval"))
         self.maintenance = Maintenance(self.registrar, self._store_maintenance, self._shut_machine_down, self._machines)
-        self.agent_calls = AgentCalls(self.cluster, self._store_maintenance)
+        self.agent_calls = AgentCalls(self.cluster, self.maintenance, self._store_maintenance)
         self._admitting: set[str] = set()  # pids of slaves
         self.server = listen("master", flags, log)
         self._add_routes()
@@ -441,7 +441,8 @@ class Master:
             if leader is None:
                 return text(503, "No leader elected")
             if self.elected_time is None and not redirects:
-                return Response(307, headers={"Location": f"//{leader['hostname']}:{leader['port']}{request.target}"})
+                target = "/master" + request.target.removeprefix("/master")
+                return Response(307, headers={"Location": f"//{leader['hostname']}:{leader['port']}{target}"})
             return handler(request)
 
         return handle

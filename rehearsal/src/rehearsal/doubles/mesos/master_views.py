@@ -18,10 +18,10 @@ COUNTED = (
 
 
 def state(cluster: Cluster) -> Json:
-    connected = [slave.connected for slave in cluster.slaves.values()]
+    active = [cluster.is_active(slave) for slave in cluster.slaves.values()]
     return {
-        "activated_slaves": float(connected.count(True)),
-        "deactivated_slaves": float(connected.count(False)),
+        "activated_slaves": float(active.count(True)),
+        "deactivated_slaves": float(active.count(False)),
         "slaves": [_show_slave(cluster, slave) for slave in cluster.slaves.values()],
         "orphan_tasks": [task.to_state() for task in cluster.orphans()],
         **frameworks(cluster),
@@ -105,6 +105,8 @@ def _show_framework(cluster: Cluster, framework: Framework) -> Json:
         ],
         "executors": [],
     }
+    if LATER:
+        shown |= {"connected": framework.stream is not None, "recovered": False, "unreachable_tasks": []}
     if "principal" in info:
         shown["principal"] = info["principal"]
     if framework.reregistered_time is not None:
