@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 from mesos_site import site
 
@@ -32,6 +34,15 @@ def test_outage_of_zookeeper_adds_to_that_of_its_clients(drill: str, victims: li
 @pytest.mark.parametrize(("members", "frozen"), [(3, 2), (5, 3), (7, 4)])
 def test_quorum_drill_freezes_no_more_members_than_needed(members: int, frozen: int) -> None:
     assert len(Scenario.of(site(members), "quorum", None, BEFORE).victims) == frozen
+
+
+def test_later_marathon_is_down_until_its_unit_restarts_it() -> None:
+    measured = 102  # Marathon 1.8.222: all three instances exited with 101, and were started 60 s later
+    later = replace(BEFORE, marathon_exits=True)
+    scenario = Scenario.of(site(), "zookeeper-leader", None, later)
+    assert scenario.outage("marathon") >= measured
+    assert "instances of Marathon" in set(scenario.table()["subject"])
+    assert Scenario.of(site(), "marathon-leader", None, later).outage("marathon") == 24  # a standby takes over
 
 
 def test_lost_slave_costs_its_tasks_but_no_leader() -> None:

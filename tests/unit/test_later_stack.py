@@ -10,6 +10,8 @@ from docker_payloads import answer
 from local_host import PRESENT
 from mesos_site import site
 
+from runbook.findings import Severity
+from runbook.operations.adopt.apps import omitted_pods
 from runbook.operations.backup.znode_summary import StoredTasks
 from runbook.operations.backup.znode_tree import parsed
 from runbook.remote.step import Change
@@ -82,3 +84,8 @@ def test_an_ended_task_of_the_canary_proves_no_offer(monkeypatch: pytest.MonkeyP
     probe._canary = AppChange(CANARY, "created", version=app["version"])
     with Marathon({"node1": "http://127.0.0.1:1"}) as client:
         assert not probe._check_offers(client, "", "").holds
+
+
+def test_adopt_names_the_pods_that_it_leaves_out() -> None:
+    (finding,) = omitted_pods(json.loads(recorded("pods.json")))
+    assert (finding.evidence, finding.severity) == ("/pod", Severity.WARNING)

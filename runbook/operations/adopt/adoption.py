@@ -10,7 +10,7 @@ from typing import Any
 from runbook.errors import HostUnreachable, ParameterError, Problem, RunbookError
 from runbook.findings import Finding, Findings, Severity
 from runbook.operations.adopt import writing
-from runbook.operations.adopt.apps import mysql_id
+from runbook.operations.adopt.apps import mysql_id, omitted_pods
 from runbook.operations.adopt.differences import differences
 from runbook.operations.adopt.discovery import Access, Discovery, discover
 from runbook.operations.adopt.draft import Draft, Section
@@ -60,13 +60,13 @@ def adopt(addresses: Sequence[str], access: Access, path: Path) -> Adoption:
         raise HostUnreachable(
             f"no host answered\n{reasons}", "correct the addresses, or --user, --key and --known-hosts"
         )
-    apps, problems = _apps(discovery, access)
+    apps, pods, problems = _workload(discovery, access)
     draft = parameters(discovery, access, path.stem, apps)
     if not draft.hosts:
         message = f"{', '.join(addresses)}: neither ZooKeeper nor Mesos, Marathon or Docker runs there"
         raise RunbookError(message, "name a host of the cluster")
     text, site = accepted(draft, path)
-    findings = [*_unanswered(discovery, problems), *draft.findings]
+    findings = [*_unanswered(discovery, problems), *draft.findings, *omitted_pods(pods)]
     silent = {host.name for host in draft.hosts if host.survey is None}
     with Hosts.of(site, mode=Mode.VERIFY) as hosts:
         answering = hosts.only(*(host.name for host in site.hosts if host.name not in silent))
@@ -117,11 +117,11 @@ def _removed(data: Section, problem: Problem) -> bool:
             return False
 
 
-def _apps(discovery: Discovery, access: Access) -> tuple[Sequence[App], list[str]]:
-    """Return the apps of Marathon, or none and the reason."""
+def _workload(discovery: Discovery, access: Access) -> tuple[Sequence[App], Sequence[App], list[str]]:
+    """Return the apps and the pods of Marathon, or none and the reason."""
     hosts = [host for host in discovery.surveys if host.daemon("marathon").running]
     if not hosts:
-        return (), []
+        return (), (), []
     site = protected(access.site([host.login for host in hosts]), discovery.surveys, access.ca)
     protection = Protection.of_marathon(site)
     ports = {host.login: site.marathon.https_port or host.daemon("marathon").flag("http_port") for host in hosts}
@@ -131,9 +131,10 @@ def _apps(discovery: Discovery, access: Access) -> tuple[Sequence[App], list[str
             apps = marathon.apps()
             database = mysql_id(apps)
             # the list has no tasks, and MySQL's data is where its task runs
-            return [marathon.app(app["id"]) if app["id"] == database else app for app in apps], []
+            apps = [marathon.app(app["id"]) if app["id"] == database else app for app in apps]
+            return apps, marathon.pods(), []
     except RunbookError as error:
-        return (), [error.message]
+        return (), (), [error.message]
 
 
 def _unanswered(discovery: Discovery, problems: Sequence[str]) -> Iterator[Finding]:

@@ -75,6 +75,12 @@ def adopted(running: Sequence[App], slaves: Mapping[str, str]) -> AdoptedApps:
     return result
 
 
+def omitted_pods(pods: Sequence[App]) -> list[Finding]:
+    """Return a warning for each pod: parameters declare only apps."""
+    hint = "save its definition from Marathon's /v2/pods: a rollout neither deploys nor verifies it"
+    return [Finding("", "a pod is not in the parameters", pod["id"], hint, Severity.WARNING) for pod in pods]
+
+
 def _add(result: AdoptedApps, name: str, definition: App, variables: set[str]) -> None:
     """Add an app, with a reference in place of each text that has a secret. `variables`: the names used so far."""
     found = dict(_secrets(definition))

@@ -19,6 +19,7 @@ from runbook.operations.drain.plan import ending_tasks, leaving_data
 from runbook.operations.drills.removal import Removals
 from runbook.remote.gate_request import GateRequest
 from runbook.services.common.addresses import ip_of
+from runbook.services.marathon.apps import minor_version
 from runbook.services.marathon.checks import Instances
 from runbook.services.marathon.client import Marathon
 from runbook.services.mesos.checks import MasterEnsemble, Registrations
@@ -47,6 +48,10 @@ ON_A_HOST = ("slave", "host", "partition")
 """The drills whose host the operator chooses."""
 TAKEOVER = 10.0
 """Seconds allowed for an election and the recovery of its winner, after the fault was noticed."""
+MARATHON_RESTART = 90.0
+"""Seconds until Marathon 1.5 or later is back after an exit: RestartSec=60 in the package's unit, and the start.
+
+Each instance exits when its connection to ZooKeeper breaks (RichCuratorFramework.scala)."""
 LAB = ip_network("198.51.100.0/24")
 """The addresses of labs: reserved for documentation (RFC 5737), so no real site has them."""
 
@@ -62,7 +67,7 @@ class ClusterSnapshot:
 
     `leaders`: the leading host of each role. `detection`: for each role, the seconds until a silent daemon is
     considered dead. `tasks`: the host of each task, by its id. `reregistration`: the seconds for which a new leader of
-    Mesos waits for a slave. `removals`: those of the current leader.
+    Mesos waits for a slave. `removals`: those of the current leader. `marathon_exits`: see `MARATHON_RESTART`.
     """
 
     leaders: Mapping[Role, str]
@@ -70,6 +75,7 @@ class ClusterSnapshot:
     tasks: Mapping[str, str]
     reregistration: float = 600.0
     removals: Removals = field(default_factory=Removals)
+    marathon_exits: bool = False
 
     @classmethod
     def ask(cls, site: Site) -> ClusterSnapshot:
@@ -81,7 +87,8 @@ class ClusterSnapshot:
             raise NoLeader("ZooKeeper, Mesos or Marathon has no leader", "run the operation cluster_check")
         flags = registrations.state["flags"]
         with Marathon.of(site) as client:
-            session = client.info()["zookeeper_config"].get("zk_session_timeout", 10_000) / 1000
+            info = client.info()
+        session = info["zookeeper_config"].get("zk_session_timeout", 10_000) / 1000
 
         def expiry(timeout: float) -> float:
             return min(max(timeout, 2 * tick), 20 * tick) + tick  # minSessionTimeout, maxSessionTimeout
@@ -100,7 +107,8 @@ class ClusterSnapshot:
             removals = Removals.ask(leader)
         leaders: dict[Role, str] = {"zookeeper": zookeeper, "mesos_master": master, "marathon": marathon}
         reregistration = duration(flag_value(flags, "slave_reregister_timeout")).total_seconds()
-        return cls(leaders, detection, tasks, reregistration, removals)
+        marathon_exits = minor_version(info["version"]) >= (1, 5)
+        return cls(leaders, detection, tasks, reregistration, removals, marathon_exits)
 
 
 @dataclass(frozen=True)
@@ -146,6 +154,8 @@ class Scenario:
         inherited = 0.0 if role == "zookeeper" else self.outage("zookeeper")
         # Any client may be connected to the silent member, and lose its session before it finds another one.
         exposed = role != "zookeeper" and self.hosts("zookeeper")
+        if exposed and role == "marathon" and self.before.marathon_exits:
+            return inherited + detection[role] + MARATHON_RESTART
         if exposed or self.before.leaders[role] in self.hosts(role):
             return inherited + detection[role] + TAKEOVER
         # Marathon's leader abdicates when it loses the master, and its successor registers with the next one.
@@ -178,7 +188,9 @@ class Scenario:
         for role in ELECTED:
             effect = f"up to {self.outage(role):.0f} s without a leader" if self.outage(role) else "keeps its leader"
             rows.append(("", ROLES[role].title, effect))
-        if self.hosts("zookeeper") or self.hosts("marathon"):
+        if self.hosts("zookeeper") and self.before.marathon_exits:
+            rows.append(("", "instances of Marathon", "exit if they lose ZooKeeper, and are restarted by their unit"))
+        elif self.hosts("zookeeper") or self.hosts("marathon"):
             rows.append(("", "standbys of Marathon", "restarted afterwards if the end of their session stalls them"))
         rows.append(("", "tasks", f"up to {self.tasks} lost and started again" if self.tasks else "keep running"))
         if self.hosts("mesos_slave") and not self.awaits_removal:

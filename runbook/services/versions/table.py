@@ -72,6 +72,7 @@ class Support:
 
 
 _TOGETHER = "in the document's stack"
+_LATER = "in [a later stack](limits.md#a-later-stack)"
 
 SUPPORTED = (
     Support(Component.ZOOKEEPER, VersionRange((3, 4), (3, 4)), Proof.RUN, f"3.4.6 {_TOGETHER}"),
@@ -79,9 +80,12 @@ SUPPORTED = (
     Support(Component.ZOOKEEPER, VersionRange((3, 8), (3, 8)), Proof.RUN, "3.8.0 in the lab"),
     Support(Component.ZOOKEEPER, VersionRange((3, 9), (3, 9)), Proof.READ, ""),
     Support(Component.MESOS, VersionRange((0, 28), (0, 28)), Proof.RUN, f"0.28.0 {_TOGETHER}"),
-    Support(Component.MESOS, VersionRange((1, 0), (1, 11)), Proof.READ, "Mesosphere's and Apache's packages"),
+    Support(Component.MESOS, VersionRange((1, 0), (1, 10)), Proof.READ, "Mesosphere's and Apache's packages"),
+    Support(Component.MESOS, VersionRange((1, 11), (1, 11)), Proof.RUN, f"1.11.0 {_LATER}, in Apache's packaging"),
     Support(Component.MARATHON, VersionRange((1, 1), (1, 1)), Proof.RUN, f"1.1.1 {_TOGETHER}"),
-    Support(Component.MARATHON, VersionRange((1, 3), (1, 11)), Proof.READ, ""),
+    Support(Component.MARATHON, VersionRange((1, 3), (1, 7)), Proof.READ, ""),
+    Support(Component.MARATHON, VersionRange((1, 8), (1, 8)), Proof.RUN, f"1.8.222 {_LATER}"),
+    Support(Component.MARATHON, VersionRange((1, 9), (1, 11)), Proof.READ, ""),
     Support(Component.DOCKER, VersionRange((1, 11), (1, 11)), Proof.RUN, f"1.11.1 {_TOGETHER}"),
     Support(Component.DOCKER, VersionRange((1, 12), (19,)), Proof.READ, ""),
     Support(Component.DOCKER, VersionRange((20,), (20,)), Proof.RUN, "20.10.24 in the lab"),
@@ -91,14 +95,14 @@ SUPPORTED = (
     ),
     Support(Component.REGISTRY, VersionRange((2, 4), (2, 7)), Proof.READ, ""),
     Support(Component.REGISTRY, VersionRange((2, 8), (2, 8)), Proof.RUN, "2.8.2 in the lab"),
-    Support(Component.REGISTRY, VersionRange((3,), (3,)), Proof.READ, ""),
+    Support(Component.REGISTRY, VersionRange((3,), (3,)), Proof.RUN, f"3.0.0 {_LATER}"),
     Support(Component.MYSQL, VersionRange((5, 7), (5, 7)), Proof.RUN, f"5.7.20 {_TOGETHER}"),
     Support(Component.MYSQL, VersionRange((8, 0), (8, 3)), Proof.READ, "the official image"),
     Support(
         Component.MYSQL,
         VersionRange((8, 4), (9,)),
         Proof.RUN,
-        "servers 8.4.2 and 9.6.0, with the client, checks and diagnosis; the image was only read",
+        f"8.4.2 {_LATER}; of 9.6.0 only the server, with the client, checks and diagnosis",
     ),
     Support(Component.MARIADB, VersionRange((10, 11), (10, 11)), Proof.RUN, "in the lab, in place of MySQL"),
 )

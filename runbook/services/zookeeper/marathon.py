@@ -27,8 +27,10 @@ ABDICATE = "abdicate-marathon"
 """The gate for making Marathon's leader abdicate."""
 CANARY = "/runbook-canary"
 """The temporary app whose task proves that offers arrive."""
-PATIENCE = 90.0
-"""Seconds within which Marathon must work."""
+PATIENCE = 180.0
+"""Seconds within which Marathon must work.
+
+Marathon 1.8 exits when its member restarts. Its unit waits 60 s, and an offer can take another 60 s."""
 
 WORKS = "Marathon works with this ensemble"
 """The claim of the active check."""
