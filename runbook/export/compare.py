@@ -199,6 +199,8 @@ def _probes(
 
 
 def _of_health(id: str, name: str, old: ProbeAnswer, new: ProbeAnswer) -> ProbePair:
+    if old.hangs_up and new.hangs_up:
+        return ProbePair(id, name, old.text, new.text, "not evaluated")
     if old.is_healthy != new.is_healthy or old.hangs_up != new.hangs_up:
         return ProbePair(id, name, old.text, new.text, "differs")
     return ProbePair(id, name, old.text, new.text, "same" if old.is_healthy else "both fail")

@@ -251,15 +251,16 @@ def test_compare_passes_over_no_check_and_no_side(
     assert (result.exit_code, summary in result.output) == (expected, True), result.output
 
 
-def test_compare_sees_a_proxy_that_hangs_up(monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize(("greeting", "outcome"), [(b"hello", "differs"), (b"", "1 not evaluated")])
+def test_compare_sees_a_proxy_that_hangs_up(monkeypatch: pytest.MonkeyPatch, greeting: bytes, outcome: str) -> None:
     Path("db.json").write_text(json.dumps({"id": "/db", "cmd": "x", "healthChecks": [{"protocol": "TCP"}]}))
 
     def connected(host: str, port: int, timeout: float) -> socket.socket:
         ours, peer = socket.socketpair()
         with peer:
-            peer.sendall(b"greeting" if port == 1 else b"")
+            peer.sendall(greeting if port == 1 else b"")
         return ours
 
     monkeypatch.setattr("runbook.export.compare.open_connection", connected)
     result = command("compare", "db.json", "--old", "db=127.0.0.1:1", "--new", "db=127.0.0.1:2")
-    assert (result.exit_code, "differs" in result.output) == (3, True), result.output
+    assert (result.exit_code, outcome in result.output) == (3, True), result.output
