@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 import pytest
@@ -15,8 +15,9 @@ from runbook.errors import CheckFailed, GateRefused
 from runbook.remote.gates import Approval
 from runbook.remote.modes import Mode, Status
 from runbook.remote.step import Change
-from runbook.services.marathon.app_data import MOVE_DATA, RESTART_STATEFUL, AppTransition
-from runbook.services.marathon.apps import App, tied_to
+from runbook.services.common.host_data import data_volumes
+from runbook.services.marathon.app_data import MOVE_DATA, RESTART_STATEFUL, AppTransition, SharedVolume
+from runbook.services.marathon.apps import DEFINITION, App, tied_to
 from runbook.services.marathon.client import AppChange, Marathon
 from runbook.services.marathon.deployments import AbsentApp, DeployedApp, NamedAppStep, ScaledApp
 from runbook.site import Site
@@ -213,3 +214,17 @@ def test_unique_does_not_keep_a_new_version_from_the_old_one(only: frozenset[str
     unique = {"constraints": [["hostname", "UNIQUE"]], "upgradeStrategy": {}, "tasks": [{"id": "t", "host": "a"}]}
     transition = AppTransition(DB | unique, DB | unique, only=only)
     assert (SHARED in transition.describe({})) is shares
+
+
+def test_the_successor_of_an_outdated_task_may_meet_another_one() -> None:
+    tasks = [{"id": host, "host": host, DEFINITION: DB} for host in "ab"]
+    app = DB | {"instances": 2, "constraints": [["hostname", "UNIQUE"]], "tasks": tasks}
+    assert AppTransition.killing(app, "a").shares_data
+    assert not AppTransition.killing(app, "a", "b").shares_data
+
+
+def test_an_ended_task_that_is_still_listed_does_not_hide_a_new_writer() -> None:
+    ended = {"id": "t", "host": tied_to(DB), "state": "TASK_KILLED"}
+    scaling = AppTransition.scaling(DB | {"instances": 0, "tasks": [ended]}, 1)
+    beside = replace(scaling, shared=(SharedVolume("/other", "/opt/db", data_volumes(DB)[0]),))
+    assert (scaling.gate, beside.gate, beside.cost) == (None, MOVE_DATA, "starts 1 task")

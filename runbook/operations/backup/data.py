@@ -27,6 +27,7 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.probes import values
 from runbook.remote.shell import Facts, facts
 from runbook.remote.streams import SILENCE, write_stream
+from runbook.services.marathon.apps import without_ended
 from runbook.services.marathon.client import Marathon
 from runbook.services.mysql.host import overlap
 from runbook.store import Backup, BackupWriter
@@ -265,7 +266,7 @@ class DataPart(RestorablePart):
         def evaluate() -> CheckOutcome:
             with Marathon.of(self.site) as marathon:
                 apps = [app for name in names if (app := marathon.find(name))]
-            if active := [app["id"] for app in apps if app["instances"] or app.get("tasks")]:
+            if active := [app["id"] for app in apps if app["instances"] or without_ended(app.get("tasks"))]:
                 text = f"{', '.join(active)} has a task, or may start one"
                 return CheckOutcome(False, text, hint="scale it to 0, and wait until its tasks have ended", final=True)
             mounts = values(directory.ask(self.hosts, MOUNTS), "mount")

@@ -11,7 +11,7 @@ from runbook.operations.backup.archives import ARCHIVE_ERRORS, checked
 from runbook.operations.backup.data_directory import AppDirectory, objection_to
 from runbook.remote.hosts import Hosts
 from runbook.services.common.host_data import Storage, data_volumes
-from runbook.services.marathon.apps import App, tied_to
+from runbook.services.marathon.apps import App, tied_to, without_ended
 from runbook.services.marathon.client import Marathon
 from runbook.services.mesos.host_names import host_names
 from runbook.services.mysql.places import directories_of
@@ -148,4 +148,4 @@ class DataSurvey:
 
 
 def _running(apps: Iterable[App | None]) -> set[str]:
-    return {app["id"] for app in apps if app and app.get("tasks")}
+    return {app["id"] for app in apps if app and without_ended(app.get("tasks"))}

@@ -18,7 +18,7 @@ import pandas as pd
 from runbook.hashing import sha256
 from runbook.remote.step import Change
 from runbook.services.common.host_data import DataVolume, Storage, data_volumes, host_data
-from runbook.services.marathon.apps import DEFINITION, App, app_id, differences, hosts_of, tied_to
+from runbook.services.marathon.apps import DEFINITION, App, app_id, differences, hosts_of, tied_to, without_ended
 from runbook.site import Site
 from runbook.wording import plural
 
@@ -106,11 +106,12 @@ class AppTransition:
     @property
     def cost(self) -> str:
         """What happens to the tasks, such as `restarts 2 tasks, ends 1 task`."""
-        restarting = min(self.ending, self._instances) if self.restarts else 0
+        present = len(without_ended(self._tasks))
+        restarting = min(present, self._instances) if self.restarts else 0
         counts = {
             "restarts": restarting,
-            "ends": self.ending - restarting,
-            "starts": self._instances - len(self._tasks),
+            "ends": present - self._instances,
+            "starts": self._instances - present,
         }
         parts = [f"{verb} {plural(count, 'task')}" for verb, count in counts.items() if count > 0]
         return ", ".join(parts) or "affects no task"
@@ -149,17 +150,18 @@ class AppTransition:
 
         `UNIQUE` does not keep these apart (Marathon 1.1.1, `ResourceMatcher.scala`).
         """
-        if not self.restarts:
-            return any(DEFINITION in task for task in self._tasks)
+        if not self.restarts or self.only is not None:
+            outdated = {task["id"] for task in self.current.get("tasks") or () if DEFINITION in task}
+            return bool(outdated.difference(self.only or ()))
         strategy = (self.desired or {}).get("upgradeStrategy") or {}
         overlaps = any(strategy.get(name, 1) > 0 for name in ("minimumHealthCapacity", "maximumOverCapacity"))
-        return self.only is None and bool(self.ending) and (overlaps or len(self._tasks) > 1)
+        return bool(self.ending) and (overlaps or len(self._tasks) > 1)
 
     def adds_writer(self, volume: DataVolume) -> bool:
         """Return whether more tasks than now write to a volume of the desired app, or may do so on other hosts."""
         if self.only is not None:
             return False
-        if self._instances > len(self._tasks) or volume not in self._before:
+        if self._instances > len(without_ended(self._tasks)) or volume not in self._before:
             return True
         constraints = sorted((self.desired or {}).get("constraints") or ())
         return any(sorted(app.get("constraints") or ()) != constraints for app in self._in_force)

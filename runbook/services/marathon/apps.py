@@ -166,6 +166,15 @@ def is_instance(task: Mapping[str, Any]) -> bool:
     return bool(task.get("version")) and task.get("state", "TASK_RUNNING") in LIVE
 
 
+def without_ended(tasks: Iterable[Mapping[str, Any]] | None) -> list[Mapping[str, Any]]:
+    """Return the tasks that may still run, which includes lost ones.
+
+    Marathon 1.8 lists an ended task until its successor starts; with a persistent volume, also while it is suspended.
+    """
+    ended = ("TASK_FINISHED", "TASK_FAILED", "TASK_KILLED", "TASK_ERROR", "TASK_DROPPED", "TASK_GONE")
+    return [task for task in tasks or () if task.get("state") not in ended]
+
+
 def outdated_tasks(app: App) -> list[App]:
     """Return the instances that were started with an earlier definition; none if the app is listed without tasks."""
     changed = (app.get("versionInfo") or {}).get("lastConfigChangeAt")

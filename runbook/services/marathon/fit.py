@@ -16,7 +16,7 @@ import pandas as pd
 
 from runbook.errors import ServiceError
 from runbook.services.common.typed_table import Schema, typed_table
-from runbook.services.marathon.apps import App, docker_of, minor_version, port_mappings_of
+from runbook.services.marathon.apps import App, docker_of, minor_version, port_mappings_of, without_ended
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.tables import Task
 from runbook.services.mesos.checks import masters_of
@@ -98,7 +98,7 @@ def fit_rows(app: App, records: Sequence[Mapping[Any, Any]], tasks: Iterable[Tas
     """Return the rows of `fit_table` for the rows of `slaves_table`."""
     needed, needed_ports, gpus = resources_of(app), host_ports(app), float(app.get("gpus") or 0)
     attributes = {slave["id"]: _attributes(slave) for slave in records}
-    occupied = [attributes.get(task.get("slaveId"), _of_host(task["host"])) for task in tasks]
+    occupied = [attributes.get(task.get("slaveId"), _of_host(task["host"])) for task in without_ended(tasks)]
     rows = []
     for slave in records:
         free_ports = PortRanges.of_mesos(slave["ports_free"])

@@ -18,7 +18,7 @@ from functools import cached_property
 from runbook.errors import ServiceError, StepFailed
 from runbook.services.common.host_data import DataVolume, Storage, data_volumes, is_host_access
 from runbook.services.marathon.app_data import AppTransition, SharedVolume
-from runbook.services.marathon.apps import DEFINITION, App, app_id, app_of
+from runbook.services.marathon.apps import DEFINITION, App, app_id, app_of, without_ended
 from runbook.services.marathon.fit import registered_hostname
 from runbook.services.marathon.listing import AppListing
 from runbook.services.mesos.host_names import host_names
@@ -137,7 +137,7 @@ def _listed(listing: AppListing) -> Iterator[_Writer]:
     for app in map(listing.with_task_definitions, listing.apps()):
         for volume in data_volumes(app):
             yield _Writer(app["id"], volume, _constraints(app), runs=bool(app["instances"]))
-        for task in app["tasks"]:
+        for task in without_ended(app["tasks"]):
             definition = task.get(DEFINITION, app)
             used: Sequence[DataVolume | None] = data_volumes(definition) if definition else [None]
             of_attributes = [rule for rule in _constraints(definition or {}) if rule[0] != "hostname"]

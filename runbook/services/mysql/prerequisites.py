@@ -21,7 +21,7 @@ from runbook.findings import Finding, Severity
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
 from runbook.services.common.host_data import host_data
-from runbook.services.marathon.apps import App, app_id, hosts_of, image_of, tied_to
+from runbook.services.marathon.apps import App, app_id, hosts_of, image_of, tied_to, without_ended
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.diagnose import fit_table, slaves_of
 from runbook.services.mesos.flags import runs_docker
@@ -392,7 +392,7 @@ class Prerequisites:
     def _without_own_tasks(self) -> pd.DataFrame:
         """Return the slave with the data. Resources of the app's own tasks count as free: an upgrade releases them."""
         slaves = self._own_slave.copy()
-        for task in self._tasks:
+        for task in without_ended(self._tasks):
             for index in slaves.index[slaves["id"] == task.get("slaveId")]:
                 for name in SCALARS:
                     slaves.loc[index, f"{name}_free"] += float((self._deployed or {}).get(name, 0.0))
