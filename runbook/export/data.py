@@ -1,6 +1,6 @@
 """The volumes whose data the operator moves, and the scripts that fill and check them. Both targets use them.
 
-The scripts run as root in a container of `fetch_image`, which has each volume at `DataVolume.mounted_at`.
+The scripts run as root in a container of `fetch_image`, which has each volume at `MovedVolume.mounted_at`.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ check() {
 
 
 @dataclass
-class DataVolume:
+class MovedVolume:
     """A volume with data. `container` is the index of the container that has the first of its `mounts`."""
 
     name: str
@@ -82,9 +82,9 @@ class DataVolume:
         return f"/data/{self.name}"
 
 
-def data_volumes(app: PlannedApp) -> list[DataVolume]:
+def data_volumes(app: PlannedApp) -> list[MovedVolume]:
     """Return the volumes of an app that may hold data. Raises ParameterError if `may_be_empty` names another path."""
-    volumes: dict[tuple[str, str], DataVolume] = {}
+    volumes: dict[tuple[str, str], MovedVolume] = {}
     names: set[str] = set()
     for index, container in enumerate(app.workload.containers):
         paths = {SANDBOX}  # the writers refuse a second volume at the same path
@@ -92,7 +92,7 @@ def data_volumes(app: PlannedApp) -> list[DataVolume]:
             if mount.path not in paths and (has_data(mount) or mount.kind in ("persistent", "external")):
                 key = mount.kind, mount.source
                 if key not in volumes:
-                    volumes[key] = DataVolume(unused(dns_label(mount.source), names), index)
+                    volumes[key] = MovedVolume(unused(dns_label(mount.source), names), index)
                 volumes[key].mounts.append(mount)
                 volumes[key].may_be_empty |= mount.path in app.decided.may_be_empty
             paths.add(mount.path)
@@ -108,12 +108,12 @@ def data_volumes(app: PlannedApp) -> list[DataVolume]:
     return [volume for (kind, source), volume in volumes.items() if kind != "host" or not source.startswith(outer)]
 
 
-def check_script(volumes: Iterable[DataVolume]) -> str:
+def check_script(volumes: Iterable[MovedVolume]) -> str:
     """Return the script that fails if a volume is an empty directory, or if `FILL` has not completed in it."""
     return _CHECK + "".join(f"check {volume.mounted_at} {shlex.quote(volume.path)}\n" for volume in volumes)
 
 
-def note_move(app: PlannedApp, volume: DataVolume, destination: str, commands: Sequence[str]) -> None:
+def note_move(app: PlannedApp, volume: MovedVolume, destination: str, commands: Sequence[str]) -> None:
     """Note in the report where the data of a volume is, and the `commands` that bring it to `destination`."""
     kind, path, hosts = volume.mounts[0].kind, volume.mounts[0].source, tuple(app.data_hosts)
     if kind == "persistent":

@@ -9,7 +9,7 @@ import posixpath
 from dataclasses import dataclass
 from typing import Any
 
-from runbook.export.data import FILL, DataVolume, check_script, data_volumes, note_move
+from runbook.export.data import FILL, MovedVolume, check_script, data_volumes, note_move
 from runbook.export.decisions import Decisions
 from runbook.export.kubernetes_network import LABEL
 from runbook.export.kubernetes_pod import escaped
@@ -56,7 +56,7 @@ class _DataObjects:
         self.labels = {"app.kubernetes.io/name": self.name}  # the app's Services must not select these pods
         self.ordinals = range(min(self.app.workload.instances.value or 1, _MOST_INSTANCES))
 
-    def add_check(self, volumes: list[DataVolume]) -> None:
+    def add_check(self, volumes: list[MovedVolume]) -> None:
         """Add the init container. It also notices a missing hostPath, which becomes an empty directory."""
         if not volumes:
             return
@@ -85,7 +85,7 @@ class _DataObjects:
         """Return the ConfigMap with the script that fills a volume."""
         return {**self._head("ConfigMap", self.name, self.labels), "data": {"fill": FILL}}
 
-    def pods_on_nodes(self, volumes: list[DataVolume]) -> list[Json]:
+    def pods_on_nodes(self, volumes: list[MovedVolume]) -> list[Json]:
         """Return a pod for the successor of each host with data, and note the moves."""
         if not volumes:
             return []
@@ -102,7 +102,7 @@ class _DataObjects:
             for suffix, node in nodes.items()
         ]
 
-    def pods_with_claims(self, volumes: list[DataVolume]) -> list[Json]:
+    def pods_with_claims(self, volumes: list[MovedVolume]) -> list[Json]:
         """Return a pod for each instance, and note the moves."""
         for volume in volumes:
             destination = f"the claims {self._name(volume)}-{self.app.name}-N, one for each instance"
@@ -129,7 +129,7 @@ class _DataObjects:
         spread = _with_selector(self.pod.get("topologySpreadConstraints"), selector)
         return {"affinity": affinity or None, "topologySpreadConstraints": spread}
 
-    def _filler(self, suffix: str, volumes: list[DataVolume], sources: list[Json], place: Json, labels: Json) -> Json:
+    def _filler(self, suffix: str, volumes: list[MovedVolume], sources: list[Json], place: Json, labels: Json) -> Json:
         container = {
             "name": "fill",
             "image": self.decisions.fetch_image,
@@ -147,7 +147,7 @@ class _DataObjects:
         }
         return {**self._head("Pod", f"{self.name}-{suffix}", self.labels | labels), "spec": spec}
 
-    def _command(self, suffix: str, volume: DataVolume) -> str:
+    def _command(self, suffix: str, volume: MovedVolume) -> str:
         kubectl = f"kubectl -n {self.app.namespace}" if self.app.namespace else "kubectl"
         archive = f"{self.app.name}-{suffix}-{volume.name}.tgz"
         return f"{kubectl} exec -i {self.name}-{suffix} -- sh /script/fill {volume.mounted_at} < {archive}"
@@ -156,10 +156,10 @@ class _DataObjects:
         metadata = {"name": name, "namespace": self.app.namespace, "labels": labels}
         return {"apiVersion": "v1", "kind": kind, "metadata": metadata}
 
-    def _mount(self, volume: DataVolume) -> Json:
+    def _mount(self, volume: MovedVolume) -> Json:
         return {"name": self._name(volume), "mountPath": volume.mounted_at}
 
-    def _name(self, volume: DataVolume) -> str:
+    def _name(self, volume: MovedVolume) -> str:
         """Return the name of a volume in the app's pod."""
         mounts = self.pod["containers"][volume.container]["volumeMounts"]
         return next(str(mount["name"]) for mount in mounts if mount["mountPath"] == volume.path)
