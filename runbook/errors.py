@@ -102,6 +102,11 @@ class ParameterError(RunbookError):
         super().__init__("\n".join([heading, *map(str, self.problems)]))
         self.args = (self.problems,)  # the arguments with which pickle and copy call the class
 
+    @classmethod
+    def of(cls, file: Path, field: str, message: str, hint: str, *, line: int = 0) -> Self:
+        """Return the error for a single `Problem`. For an option, `file` is COMMAND_LINE and `field` its name."""
+        return cls([Problem(file, line, field, message, hint)])
+
 
 class SecretError(RunbookError):
     """A referenced secret cannot be read, or cannot be masked."""

@@ -8,7 +8,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-from runbook.errors import COMMAND_LINE, ParameterError, Problem, RunbookError
+from runbook.errors import COMMAND_LINE, ParameterError, RunbookError
 
 LIMIT = 103 if sys.platform == "darwin" else 107
 """Maximum length of a socket's path in bytes: `sun_path` of unix(7) without its final NUL."""
@@ -49,4 +49,4 @@ def check_port(host: str, port: int, option: str, hint: str) -> None:
             listener.bind(address)
     except OSError as error:
         message = f"cannot listen on {host}:{port}: {error.strerror}"
-        raise ParameterError([Problem(COMMAND_LINE, 0, option, message, hint)]) from error
+        raise ParameterError.of(COMMAND_LINE, option, message, hint) from error

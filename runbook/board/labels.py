@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from runbook.errors import ParameterError, Problem
+from runbook.errors import ParameterError
 from runbook.pages.texts import PageTexts
 from runbook.site.arguments import NOTEBOOK
 
@@ -149,8 +149,7 @@ class Labels:
     def __init__(self, language: str = "en") -> None:
         if language not in LANGUAGES:
             message = f"the board has no labels in {language!r}"
-            problem = Problem(NOTEBOOK, 0, "language", message, f"use {' or '.join(LANGUAGES)}")
-            raise ParameterError([problem])
+            raise ParameterError.of(NOTEBOOK, "language", message, f"use {' or '.join(LANGUAGES)}")
         self._position = LANGUAGES.index(language)
         self.texts = (PageTexts(), _CHINESE)[self._position]
 

@@ -13,7 +13,7 @@ from pydantic.fields import FieldInfo
 
 from runbook import chapters
 from runbook.cli.common import NOTEBOOK_OPTIONS
-from runbook.errors import ParameterError, Problem
+from runbook.errors import ParameterError
 from runbook.rollout import own_code
 from runbook.rollout.notebooks import Notebook, operations_in
 from runbook.site.arguments import Metavar
@@ -26,7 +26,7 @@ def write_list(formatter: click.HelpFormatter, notebooks: Path) -> None:
     """Write the name and title of each operation. No module of the user is imported. Raises ParameterError."""
     if not (present := operations_in(notebooks)):
         hint = "run this in a working directory (`runbook init`), or name its notebooks with --notebooks"
-        raise ParameterError([Problem(notebooks / "operations", 0, "", "no operations here", hint)])
+        raise ParameterError.of(notebooks / "operations", "", "no operations here", hint)
     with formatter.section("Operations"):
         formatter.write_dl([(_plain(notebook.number), _plain(notebook.heading)) for notebook in present])
     formatter.write_paragraph()

@@ -12,7 +12,7 @@ from typing import Literal
 from urllib3.exceptions import InsecureRequestWarning
 
 from runbook.concurrency import run_concurrently
-from runbook.errors import COMMAND_LINE, ParameterError, Problem, RunbookError
+from runbook.errors import COMMAND_LINE, ParameterError, RunbookError
 from runbook.export.decisions import Decisions
 from runbook.export.model import Deployable, HealthProbe
 from runbook.export.plan import read_workload
@@ -111,7 +111,7 @@ def uncompared(pairs: Sequence[ProbePair]) -> list[str]:
 
 
 def _wrong(option: str, message: str, hint: str) -> ParameterError:
-    return ParameterError([Problem(COMMAND_LINE, 0, option, message, hint)])
+    return ParameterError.of(COMMAND_LINE, option, message, hint)
 
 
 def _addresses(option: str, texts: Sequence[str], items: dict[str, SourceItem]) -> dict[tuple[str, int], PortAddress]:

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from runbook.errors import ParameterError, Problem
+from runbook.errors import ParameterError
 from runbook.export.causes import DATA
 from runbook.export.decisions import FILE
 from runbook.export.ledger import Cause, Harm
@@ -101,7 +101,7 @@ def data_volumes(app: PlannedApp) -> list[MovedVolume]:
         if path not in known:
             place = f"apps.{app.item.id}.may_be_empty"
             hint = f"name one of {', '.join(known)}" if known else "remove it"
-            raise ParameterError([Problem(Path(FILE), 0, place, f"the app has no volume with data at {path}", hint)])
+            raise ParameterError.of(Path(FILE), place, f"the app has no volume with data at {path}", hint)
     # A directory inside another one moves with it. Mounting it would create it, and the outer one would seem filled.
     checked = [volume for volume in volumes.values() if volume.is_on_host and not volume.may_be_empty]
     outer = tuple(f"{volume.mounts[0].source}/" for volume in checked)

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import msgspec
 
-from runbook.errors import ParameterError, Problem, RunbookError
+from runbook.errors import ParameterError, RunbookError
 from runbook.export import decisions
 from runbook.paths import read_regular
 from runbook.wording import first
@@ -59,7 +59,7 @@ def _digest(content: bytes) -> str:
 
 
 def _occupied(directory: Path, message: str, hint: str = _ANOTHER) -> ParameterError:
-    return ParameterError([Problem(directory, 0, "", message, hint)])
+    return ParameterError.of(directory, "", message, hint)
 
 
 def _replaceable(directory: Path, new: WrittenFiles) -> list[str]:

@@ -145,7 +145,7 @@ def read(paths: Sequence[Path], *, identities: Sequence[Path] = (), without: Pat
     if is_backup and first.is_dir() and len(paths) == 1:
         return checked(_of_backup(first, identities), first)
     if identities:
-        raise ParameterError([Problem(COMMAND_LINE, 0, "--identity", "the source is no backup", "leave it out")])
+        raise ParameterError.of(COMMAND_LINE, "--identity", "the source is no backup", "leave it out")
     if len(paths) == 1 and _is_site(first):
         return of_site(Site.load(first))
     return checked(_of_files(paths, without), first)
@@ -224,7 +224,7 @@ def of_site(site: Site) -> SourceContent:
     from runbook.services.marathon.client import Marathon
 
     if not site.having("marathon"):
-        raise ParameterError([Problem(site.file, 0, "hosts", "no host has the role marathon", _EXAMPLE)])
+        raise ParameterError.of(site.file, "hosts", "no host has the role marathon", _EXAMPLE)
     site.missing_secrets()  # resolves all secrets, so that they are recognised in the definitions
     content = SourceContent(is_live=True, site=site)
     with Marathon.of(site) as marathon:

@@ -8,7 +8,7 @@ from typing import Any
 
 import msgspec
 
-from runbook.errors import COMMAND_LINE, ParameterError, Problem
+from runbook.errors import COMMAND_LINE, ParameterError
 from runbook.wording import first
 
 QUESTIONS = ("check", "status")
@@ -105,4 +105,4 @@ def require_site(option: str, name: str, names: Collection[str]) -> None:
 
 def refusal(option: str, message: str, hint: str) -> ParameterError:
     """Return the error for an option of the command line."""
-    return ParameterError([Problem(COMMAND_LINE, 0, option, message, hint)])
+    return ParameterError.of(COMMAND_LINE, option, message, hint)

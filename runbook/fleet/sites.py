@@ -33,7 +33,7 @@ def files_in(paths: Iterable[Path]) -> list[Path]:
         elif inside := sorted(file for file in path.iterdir() if file.suffix in SUFFIXES and file.name[0] != "."):
             files += inside
         else:
-            raise ParameterError([Problem(path, 0, "", "has no file *.yml or *.yaml", "name the parameter files")])
+            raise ParameterError.of(path, "", "has no file *.yml or *.yaml", "name the parameter files")
     return files
 
 

@@ -31,7 +31,7 @@ from tornado.web import ErrorHandler, OutputTransform, RequestHandler
 
 from runbook import sockets
 from runbook.chapter import Chapter
-from runbook.errors import COMMAND_LINE, ParameterError, Problem
+from runbook.errors import COMMAND_LINE, ParameterError
 from runbook.paths import upwards
 from runbook.remote.modes import Mode
 from runbook.rollout import jupyter_environment
@@ -94,7 +94,7 @@ def serve(
     if not notebook.is_file():
         hint = "start the command in the directory of the runbook"
         message = f"{page.notebook} is not in this directory, nor in one above"
-        raise ParameterError([Problem(COMMAND_LINE, 0, "", message, hint)])
+        raise ParameterError.of(COMMAND_LINE, "", message, hint)
     sockets.check_port(bind, port, "bind", "choose another --port or --bind")
     token = token_urlsafe(32)
     values = {"site_file": str(site.file.absolute()), "mode": mode.value, "yes": False, **parameters}

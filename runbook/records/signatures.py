@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from runbook import settings
-from runbook.errors import COMMAND_LINE, ParameterError, Problem, RecordError, RunbookError, SigningError
+from runbook.errors import COMMAND_LINE, ParameterError, RecordError, RunbookError, SigningError
 from runbook.records import files, statement
 from runbook.records.verification import Verification
 from runbook.signing import keys, timestamps
@@ -49,7 +49,7 @@ def signing_with(reference: str | None) -> Iterator[None]:
                 keys.load(key)
         except SigningError as error:
             place, field = (settings.path(), "signing.key") if reference is None else (COMMAND_LINE, "sign")
-            raise ParameterError([Problem(place, 0, field, error.message, error.hint or "")]) from error
+            raise ParameterError.of(place, field, error.message, error.hint or "") from error
         yield
 
 

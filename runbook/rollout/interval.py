@@ -13,7 +13,7 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from runbook.errors import COMMAND_LINE, ParameterError, Problem
+from runbook.errors import COMMAND_LINE, ParameterError
 
 Outline = Mapping[str, Sequence[str]]
 """The numbers of each chapter's sections, by the number of the chapter; both in the order in which they run."""
@@ -60,7 +60,7 @@ def select(outline: Outline, first: str = "", last: str = "") -> dict[str, Span]
     finish, end = _places(outline, "to", last)[-1] if last else (len(chapters) - 1, None)
     if begin > finish or (begin == finish and start is not None and end is not None and start > end):
         hint = f"the range follows the order of execution; use --from {last} --to {first}"
-        raise ParameterError([Problem(COMMAND_LINE, 0, "--from", f"{first} runs after {last}", hint)])
+        raise ParameterError.of(COMMAND_LINE, "--from", f"{first} runs after {last}", hint)
     return {
         chapter: Span(tuple(outline[chapter]), start if index == begin else None, end if index == finish else None)
         for index, chapter in enumerate(chapters)
@@ -96,4 +96,4 @@ def _places(outline: Outline, option: str, bound: str) -> Sequence[tuple[int, in
     message = f"there is no section {bound}"
     if len(named) == 1:
         message = f"no chapter from {bound} to the last" if option == "from" else f"there is no chapter {bound}"
-    raise ParameterError([Problem(COMMAND_LINE, 0, f"--{option}", message, hint)])
+    raise ParameterError.of(COMMAND_LINE, f"--{option}", message, hint)

@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 from functools import partial
 from pathlib import Path
 
-from runbook.errors import COMMAND_LINE, ParameterError, Problem
+from runbook.errors import COMMAND_LINE, ParameterError
 from runbook.interactive import operator
 from runbook.paths import open_regular
 from runbook.records import journal, record
@@ -80,4 +80,4 @@ def _sites(opening: Entry) -> str:
 
 def _refusal(message: str, *names: str) -> ParameterError:
     hint = f"name the plan that you reviewed: {' or '.join(f'--plan {name}' for name in names)}"
-    return ParameterError([Problem(COMMAND_LINE, 0, "--plan", message, hint)])
+    return ParameterError.of(COMMAND_LINE, "--plan", message, hint)

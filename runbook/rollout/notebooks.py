@@ -124,7 +124,7 @@ def notebook_of(directory: Path, operation: str) -> Notebook:
     if operation not in notebooks:
         available = f"available: {', '.join(notebooks)}" if notebooks else "name their directory with --notebooks"
         message = f"there is no operation {shortened(ascii(operation))}"
-        raise ParameterError([Problem(COMMAND_LINE, 0, "", message, available)])
+        raise ParameterError.of(COMMAND_LINE, "", message, available)
     return notebooks[operation]
 
 

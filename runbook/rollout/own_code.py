@@ -35,10 +35,10 @@ def chapter_of(notebook: Notebook) -> type[Any] | None:
             kind: type[Any] | None = getattr(_imported(module, directory), name, None)
             if kind is None or not all(hasattr(kind, attribute) for attribute in _CHAPTER):
                 message = f"{module} has no chapter {name}"
-                raise ParameterError([Problem(notebook.path, 0, "", message, "import a subclass of Chapter")])
+                raise ParameterError.of(notebook.path, "", message, "import a subclass of Chapter")
             if kind.number != notebook.number:
                 message = f"{name} has the number {kind.number!r}, and its notebook {notebook.number!r}"
-                raise ParameterError([Problem(notebook.path, 0, "", message, "change `number`, or rename the file")])
+                raise ParameterError.of(notebook.path, "", message, "change `number`, or rename the file")
             return kind
     return None
 
@@ -112,4 +112,4 @@ def _imported(module: str, directory: Path) -> ModuleType:
         path, line = inside[-1] if inside else (directory.joinpath(*module.split(".")[2:]).with_suffix(".py"), 0)
         message = f"cannot be imported: {type(error).__name__}: {error}"
         hint = "correct it, or leave its chapter out (--chapters)"
-        raise ParameterError([Problem(path, line, "", message, hint)]) from error
+        raise ParameterError.of(path, "", message, hint, line=line) from error

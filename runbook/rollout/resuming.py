@@ -71,7 +71,7 @@ class Resumption:
             if not accept_changes:
                 message = f"the routes to the hosts changed since {record.name_of(directory)} began"
                 hint = "restore them, or add --accept-changes to continue with them; all sections then run again"
-                raise ParameterError([Problem(site_file, 0, _ROUTES, message, hint)])
+                raise ParameterError.of(site_file, _ROUTES, message, hint)
             changed = (_ROUTES,)
         return cls(
             directory, history, changed, _rebooted(Site.load(site_file), history), closing.overtaken(directory, history)

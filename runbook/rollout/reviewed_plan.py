@@ -98,7 +98,7 @@ class ReviewedPlan:
         kind = "logins" if self.history.opened["operator"] == operator() else "destinations"
         if planned and planned[kind] != loaded.route_hashes(site)[kind]:
             message = f"the routes to the hosts are not as in the plan {self.name}"
-            raise ParameterError([Problem(site.file, 0, "ssh.config", message, AGAIN)])
+            raise ParameterError.of(site.file, "ssh.config", message, AGAIN)
 
     def consequences(self, chapter: str) -> frozenset[str]:
         """Return what the plan approves in the chapter with this number (`Consent.consequences`)."""
@@ -133,4 +133,4 @@ def _is_among(row: Mapping[str, str], others: Sequence[Mapping[str, Any]]) -> bo
 
 
 def _refusal(message: str, hint: str) -> ParameterError:
-    return ParameterError([Problem(COMMAND_LINE, 0, "--plan", message, hint)])
+    return ParameterError.of(COMMAND_LINE, "--plan", message, hint)

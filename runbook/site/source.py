@@ -114,7 +114,7 @@ def _outwards(location: Location) -> Iterator[Location]:
 
 def unreadable(path: Path, line: int, message: str, hint: str) -> ParameterError:
     """Return the error for a problem that ends the reading of a file."""
-    return ParameterError([Problem(path, line, "", message, hint)])
+    return ParameterError.of(path, "", message, hint, line=line)
 
 
 def read_text(path: Path, largest: int = LARGEST_FILE) -> str:

@@ -20,7 +20,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from runbook.errors import COMMAND_LINE, ParameterError, Problem
+from runbook.errors import COMMAND_LINE, ParameterError
 from runbook.paths import read_regular
 from runbook.signing.allowed_signers import matches
 from runbook.site.errors import did_you_mean
@@ -67,7 +67,7 @@ class Directive:
 
     def error(self, message: str, hint: str) -> ParameterError:
         """Return the error for a mistake in this line."""
-        return ParameterError([Problem(self.file, self.line, self.keyword, message, hint)])
+        return ParameterError.of(self.file, self.keyword, message, hint, line=self.line)
 
     def expand(self, text: str, tokens: Mapping[str, str]) -> str:
         """Return `text` with each `%x` replaced by `tokens[x]`. Raises ParameterError for another token."""
@@ -314,7 +314,7 @@ def read_config(path: Path) -> SshConfig:
         return SshConfig(Path(os.path.abspath(os.path.expanduser(path))))
     except OSError as error:
         message = f"{path} cannot be read: {error.strerror}"
-        raise ParameterError([Problem(COMMAND_LINE, 0, "--ssh-config", message, "correct the path")]) from error
+        raise ParameterError.of(COMMAND_LINE, "--ssh-config", message, "correct the path") from error
 
 
 def portable(path: Path) -> str:
@@ -374,7 +374,7 @@ def _read(path: Path, base: Path, depth: int) -> tuple[Directive, ...]:
     status = path.stat()
     if status.st_uid not in (0, os.getuid()) or status.st_mode & stat.S_IWOTH:
         message = "another user can write this file, which can run commands"
-        raise ParameterError([Problem(path, 0, "", message, f"own it, and run: chmod 600 {path}")])
+        raise ParameterError.of(path, "", message, f"own it, and run: chmod 600 {path}")
     directives = []
     for number, line in enumerate(text.split("\n"), 1):
         parts = re.fullmatch(r"([^ \t=]*)[ \t]*=?[ \t]*(.*)", line.strip(" \t\r\f"), re.DOTALL)

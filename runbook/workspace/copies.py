@@ -12,7 +12,7 @@ import nbformat
 from nbformat import NotebookNode
 from nbformat.v4 import new_code_cell, new_markdown_cell, new_notebook, new_output
 
-from runbook.errors import ParameterError, Problem
+from runbook.errors import ParameterError
 from runbook.records import files, journal, record
 from runbook.rollout.engine import has_parameters
 from runbook.rollout.notebooks import KERNEL, needs
@@ -38,8 +38,8 @@ def create(site: Site, mode: str, notebooks: Path, directory: Path) -> list[str]
     """
     paths = sorted(_notebooks(notebooks))
     if not paths:
-        problem = Problem(notebooks, 0, "", "no notebooks found", "run `runbook init`, or name them with --notebooks")
-        raise ParameterError([problem])
+        hint = "run `runbook init`, or name them with --notebooks"
+        raise ParameterError.of(notebooks, "", "no notebooks found", hint)
     notes = []
     for path in paths:
         notebook = _read(path)
@@ -99,8 +99,7 @@ def _read(path: Path) -> NotebookNode:
     try:
         notebook: NotebookNode = nbformat.read(path, as_version=4)
     except (OSError, ValueError, nbformat.ValidationError, nbformat.reader.NotJSONError) as error:
-        problem = Problem(path, 0, "", f"cannot be read: {error}", "restore the notebook, or remove it")
-        raise ParameterError([problem]) from error
+        raise ParameterError.of(path, "", f"cannot be read: {error}", "restore the notebook, or remove it") from error
     return notebook
 
 

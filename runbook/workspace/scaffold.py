@@ -14,7 +14,7 @@ from nbformat.v4 import new_code_cell, new_markdown_cell, new_notebook
 
 import runbook
 from runbook import own
-from runbook.errors import COMMAND_LINE, ParameterError, Problem, RunbookError
+from runbook.errors import COMMAND_LINE, ParameterError, RunbookError
 from runbook.rollout.notebooks import KERNEL, notebooks_in
 from runbook.site import GATES
 from runbook.site.values import shortened
@@ -64,8 +64,7 @@ def operation(notebooks: Path, name: str) -> tuple[Path, Path]:
 def _names(notebooks: Path, name: str) -> dict[str, str]:
     """Return the names of module, class, title and gate."""
     if not notebooks.is_dir():
-        problem = Problem(notebooks, 0, "", "no such directory", "run `runbook init`, or name it with --notebooks")
-        raise ParameterError([problem])
+        raise ParameterError.of(notebooks, "", "no such directory", "run `runbook init`, or name it with --notebooks")
     if not re.fullmatch(r"(?=.{1,40}\Z)[a-z][a-z0-9]*(_[a-z0-9]+)*", name) or keyword.iskeyword(name):
         hint = "use up to 40 of a-z and 0-9, with _ between words, for instance restart_kafka"
         raise _refusal(f"{shortened(ascii(name))} is not the name of a Python module", hint)
@@ -103,4 +102,4 @@ def _write(
 
 
 def _refusal(message: str, hint: str) -> ParameterError:
-    return ParameterError([Problem(COMMAND_LINE, 0, "NAME", message, hint)])
+    return ParameterError.of(COMMAND_LINE, "NAME", message, hint)

@@ -12,7 +12,7 @@ from typing import Annotated, NoReturn
 
 from pydantic import PlainValidator
 
-from runbook.errors import BackupError, ParameterError, Problem, SigningError
+from runbook.errors import BackupError, ParameterError, SigningError
 from runbook.operations.backup.parts import PARTS
 from runbook.operations.backup.selection import BackupSelection
 from runbook.services.marathon.apps import app_id
@@ -51,7 +51,7 @@ AppIds = Annotated[
 
 def refuse(argument: str, message: str, hint: str) -> NoReturn:
     """Raise ParameterError for an argument."""
-    raise ParameterError([Problem(NOTEBOOK, 0, argument, message, hint)])
+    raise ParameterError.of(NOTEBOOK, argument, message, hint)
 
 
 @contextmanager

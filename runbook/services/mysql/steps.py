@@ -27,7 +27,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from runbook.errors import ParameterError, Problem, ServiceError
+from runbook.errors import ParameterError, ServiceError
 from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.probes import values
 from runbook.remote.shell import facts, quote
@@ -61,8 +61,7 @@ def data_host(site: Site) -> HostParameters:
     """Return the host that holds the data and runs the server. Raises ParameterError if the site has no slave."""
     slaves = site.having("mesos_slave")
     if not slaves:
-        problem = Problem(site.file, 0, "mysql.host", "no host has the role mesos_slave", "give a host this role")
-        raise ParameterError([problem])
+        raise ParameterError.of(site.file, "mysql.host", "no host has the role mesos_slave", "give a host this role")
     return next((host for host in slaves if host.name == site.mysql.host), slaves[0])
 
 

@@ -22,7 +22,7 @@ from pathlib import PurePosixPath
 
 import bcrypt
 
-from runbook.errors import ParameterError, Problem, StepFailed
+from runbook.errors import ParameterError, StepFailed
 from runbook.remote.diff import before_after
 from runbook.remote.modes import Mode
 from runbook.remote.shell import Facts, facts, quote
@@ -136,7 +136,7 @@ def credentials(site: Site) -> tuple[str, Secret] | None:
     password = settings.password.resolve()
     if len(password.reveal().encode()) > _PASSWORD_SIZE:
         message = f"is longer than {_PASSWORD_SIZE} bytes, the maximum of bcrypt"
-        raise ParameterError([Problem(site.file, 0, "registry.password", message, "choose a shorter password")])
+        raise ParameterError.of(site.file, "registry.password", message, "choose a shorter password")
     return settings.user, password
 
 

@@ -14,7 +14,7 @@ from pathlib import PurePosixPath
 import pandas as pd
 
 from runbook.concurrency import run_concurrently
-from runbook.errors import ParameterError, Problem
+from runbook.errors import ParameterError
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.probes import values
@@ -55,7 +55,7 @@ def steps(site: Site) -> tuple[Step, ...]:
     if not re.fullmatch(r"[\w./+-]+", site.syslog.log_dir, re.ASCII):
         message = f"{site.syslog.log_dir!r} contains characters with a special meaning in rsyslog or logrotate"
         hint = "use a directory of letters, digits and _ . / + -"
-        raise ParameterError([Problem(site.file, 0, "syslog.log_dir", message, hint)])
+        raise ParameterError.of(site.file, "syslog.log_dir", message, hint)
     return (
         Directory(site.syslog.log_dir),
         File(site.syslog.config, rules(site)),
