@@ -91,7 +91,9 @@ def test_missing_directory_is_created(part: DataPart, backup: Backup, directory:
     assert summaries(restored(part, backup)) == {f"data node1:{directory}": "create"}
 
 
-@pytest.mark.parametrize("active", [{"instances": 1}, {"tasks": [{"id": "wiki.1"}]}])
+@pytest.mark.parametrize(
+    "active", [{"instances": 1}, {"tasks": [{"id": "wiki.1"}]}, {"tasks": [{"state": "TASK_LOST"}]}]
+)
 def test_restore_is_refused_while_the_app_runs(
     part: DataPart, backup: Backup, directory: Path, app: dict[str, Any], active: dict[str, Any]
 ) -> None:
@@ -422,3 +424,14 @@ def test_scratch_server_is_removed_after_a_failure(
     options = (server.home / "removed").read_text()
     assert "--net none" in options
     assert "-e MYSQL_ROOT_PASSWORD mysql:5.7.13" in options
+
+
+def test_an_ended_task_that_is_still_listed_does_not_write(
+    part: DataPart, app: dict[str, Any], directory: Path, tmp_path: Path
+) -> None:
+    app["tasks"] = [{"id": "wiki.1", "state": "TASK_KILLED"}]
+    made = saved(part, tmp_path / "store")
+    assert "inconsistent" not in made.manifest.parts["data"]["text"]
+    (directory / "later").write_text("later")
+    restored(part, made)
+    assert not (directory / "later").exists()

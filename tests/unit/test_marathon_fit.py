@@ -84,3 +84,9 @@ def test_the_board_keeps_the_reservations_of_a_slave() -> None:
     assert list(slave.reserved_resources) == ["public"]
     table = slaves_frame(cast(ClusterState, SimpleNamespace(slaves=[slave])))
     assert reason_to_wait(APP | {"acceptedResourceRoles": ["*"]}, (), table) == "none of 1 slave has room: roles on 1"
+
+
+@pytest.mark.parametrize(("state", "is_free"), [("TASK_FAILED", True), ("TASK_RUNNING", False)])
+def test_an_ended_task_that_is_still_listed_occupies_no_host(state: str, is_free: bool) -> None:
+    listed = {"slaveId": "S0", "host": "node0", "state": state}
+    assert fits({"constraints": [["hostname", "UNIQUE"]]}, slaves({}), listed) == [is_free]

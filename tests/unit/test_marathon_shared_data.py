@@ -247,3 +247,11 @@ def test_an_archive_replaces_the_images_of_all_its_tags(monkeypatch: pytest.Monk
     )
     state = subprocess.run(["sh", "-c", f"{docker}\n{step.probe()}"], capture_output=True, text=True, check=True).stdout
     assert step.plan(state).summary == "db:1"
+
+
+@pytest.mark.parametrize(("state", "gate"), [("TASK_KILLED", None), ("TASK_UNREACHABLE", MOVE_DATA)])
+def test_a_task_on_the_apps_former_host_writes_until_it_ends(cluster: Cluster, state: str, gate: str | None) -> None:
+    site, fake = cluster
+    fake.put(app("/db", rule="hostname CLUSTER 127.0.0.2"))
+    fake.apps["/db"]["tasks"][0]["state"] = state
+    assert planned(DeployedApp(site, app("/new"))).gate == gate

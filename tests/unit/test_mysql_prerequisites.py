@@ -363,3 +363,11 @@ def test_flags_of_the_slave_are_judged() -> None:
     severity, text, _ = judge(before(flags=payload("one-node/slave_state.json")["flags"]), "how tasks are stopped")
     assert severity is Severity.WARNING
     assert "docker_stop_timeout=0ns" in text
+
+
+@pytest.mark.parametrize(("state", "has_room"), [("TASK_RUNNING", True), ("TASK_FAILED", False)])
+def test_an_ended_task_has_no_resources_to_release(state: str, has_room: bool) -> None:
+    cluster = deployed()
+    (app,) = cluster.apps or ()
+    app["tasks"][0]["state"] = state
+    assert cluster.outcome().holds is has_room

@@ -100,7 +100,10 @@ class AppTransition:
 
     @property
     def ending(self) -> int:
-        """The number of tasks that end, whether they are replaced or not."""
+        """The number of tasks that end, whether they are replaced or not.
+
+        An ended task that Marathon still lists counts too: its successor may start before the change is sent.
+        """
         return len(self._tasks) if self.restarts else max(len(self._tasks) - self._instances, 0)
 
     @property

@@ -100,6 +100,7 @@ class MarathonPackage(Rpm):
         )
 
     def _options(self, change: Change) -> str:
+        # The script is the installed package's. That has the same minor version, because other hops are refused.
         if "replace" in change.actions and self.version in _STOPS_IN_PREUN:
             return f"{super()._options(change)} --nopreun"
         return super()._options(change)
