@@ -7,10 +7,15 @@ An event is a flat mapping of names to JSON values; its key `event` names what h
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable
+import time
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 from runbook.secrets import redact_data
+from runbook.wording import size
+
+REPORT_INTERVAL = 1.0
+"""Seconds between two progress events of a stream."""
 
 Event = dict[str, Any]
 Observer = Callable[[Event], None]
@@ -43,3 +48,24 @@ def emit(**event: Any) -> None:
         masked: Event = redact_data(event)
         for observer in observers:
             observer(dict(masked))
+
+
+def emit_progress(step: str, *, host: str = "", done: int = 0, total: int = 0, **details: Any) -> None:
+    """Report work in progress. It is shown but not recorded, and restarts the timeout of the running cell.
+
+    `step` describes the work. `host` names its host or service, if any. A `total` of 0 means that it is unknown.
+    `details` are further fields for the displays, such as `unit="bytes"`.
+    """
+    emit(event="progress", host=host, step=step, done=done, total=total, **details)
+
+
+def reported(chunks: Iterable[bytes], step: str, total: int = 0) -> Iterator[bytes]:
+    """Yield the chunks of a stream of `total` bytes. Emit progress for the first, then every `REPORT_INTERVAL`."""
+    done = 0
+    due = time.monotonic()
+    for chunk in chunks:
+        done += len(chunk)
+        if time.monotonic() >= due:
+            emit_progress(f"{step}: {size(done)}", done=done, total=total, unit="bytes")
+            due = time.monotonic() + REPORT_INTERVAL
+        yield chunk

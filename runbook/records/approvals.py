@@ -19,7 +19,7 @@ from typing import Any
 from runbook import settings
 from runbook.concurrency import poll
 from runbook.errors import RecordError, SigningError
-from runbook.events import emit
+from runbook.events import emit, emit_progress
 from runbook.records import files, journal
 from runbook.remote.gate_request import GateAnswer, GateRequest
 from runbook.signing import keys
@@ -73,7 +73,7 @@ class SecondApproval:
         emit(event="note", text=f"the gate {request.name} waits for a second person: {signing}")
 
         def show(_: object) -> None:
-            emit(event="progress", host="", step=f"waiting for a second person: {signing}", done=0, total=0)
+            emit_progress(f"waiting for a second person: {signing}")
 
         return poll(lambda: self._signer(path, envelope), seconds=self.deadline, interval=1.0, waiting=show)
 

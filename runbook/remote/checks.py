@@ -20,7 +20,7 @@ from runbook.errors import (
     NotReady,
     RunbookError,
 )
-from runbook.events import emit
+from runbook.events import emit, emit_progress
 from runbook.remote.modes import Mode, Verdict
 from runbook.secrets import redact
 from runbook.views.marks import LITERAL, MARKS
@@ -197,7 +197,7 @@ def wait_for(name: str, probe: Callable[[], CheckOutcome], patience: float, inte
     def show_progress(outcome: CheckOutcome) -> None:
         left = patience - (time.monotonic() - started)
         step = f"waiting up to {left:.0f} s for: {name} ({outcome.text})"
-        emit(event="progress", host="", step=step, done=0, total=0)
+        emit_progress(step)
 
     return poll(
         partial(_outcome_of, probe),

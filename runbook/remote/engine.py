@@ -15,7 +15,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 
 from runbook.errors import HostUnreachable, RecordError, RunbookError, StepFailed
-from runbook.events import emit
+from runbook.events import emit_progress
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import Precondition
 from runbook.remote.modes import Mode, Status
@@ -294,7 +294,7 @@ class HostRun:
             kind, _, index = key.partition("-")
             if word == "begin" and kind == "change":
                 label = self.steps[int(index)].label
-                emit(event="progress", host=self.host, step=label, done=ended, total=len(pieces))
+                emit_progress(label, host=self.host, done=ended, total=len(pieces))
 
         backup = f"RUNBOOK_BACKUP={quote(state_path('backup', self.record))}\n"
         return self.session.execute(pieces, self._deadline, progress, environment=backup, exclusive=exclusive)

@@ -13,7 +13,7 @@ from datetime import UTC, date, datetime
 from typing import TYPE_CHECKING, TypeVar
 
 from runbook.errors import GateRefused, SigningError, StepFailed
-from runbook.events import emit
+from runbook.events import emit, emit_progress
 from runbook.interactive import is_interactive, operator
 from runbook.remote.consent import Consent
 from runbook.remote.gate_request import RECORDED, DiffHashes, GateAnswer, GateRequest
@@ -160,7 +160,7 @@ class Approval:
             from runbook.remote.gate_dialog import ask_person
 
             text = f"waiting for an answer at the gate {request.name}"
-            emit(event="progress", host="", step=text, done=0, total=0)
+            emit_progress(text)
             return ask_person(request, self.require_reason, BUTTON_DEADLINE)
         return self.terminal(request, self.require_reason) if self.terminal else GateAnswer(False)
 

@@ -17,7 +17,7 @@ from typing import Self
 from runbook._released import released_names
 from runbook.concurrency import run_concurrently
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused, RunbookError, StepFailed
-from runbook.events import emit
+from runbook.events import emit_progress
 from runbook.paths import RECORD_VARIABLE
 from runbook.remote import routes
 from runbook.remote.checks import CheckOutcome, Precondition, require
@@ -275,7 +275,7 @@ class Hosts:
             if run.finished:
                 continue
             turn = f"host {position + 1} of {len(hosts)}"
-            emit(event="progress", host=host.name, step=turn, done=position, total=len(hosts), order=names)
+            emit_progress(turn, host=host.name, done=position, total=len(hosts), order=names)
             if reason := _ended([other.host for other in runs.values() if other.failed], waves.stopped):
                 run.skip(reason)
                 continue
@@ -379,7 +379,7 @@ def _announce(name: str, mode: Mode, runs: Sequence[HostRun]) -> None:
     if steps := {run.host: [step.label for step in run.steps] for run in runs if run.steps}:
         text = f"{name or 'steps'} on {plural(len(steps), 'host')}"
         call = {"name": name, "mode": mode, "steps": steps}
-        emit(event="progress", host="", step=text, done=0, total=0, call=call)
+        emit_progress(text, call=call)
 
 
 def _look(runs: Sequence[HostRun]) -> None:

@@ -20,7 +20,7 @@ import paramiko
 
 from runbook.concurrency import run_concurrently
 from runbook.errors import HostUnreachable, StepFailed
-from runbook.events import emit
+from runbook.events import emit_progress
 from runbook.remote.heartbeat import BEATING
 from runbook.remote.known_hosts import known_keys
 from runbook.remote.login import Login
@@ -141,7 +141,7 @@ def fetching(
 
 
 def _copy(upload: Upload, sender: SshSession, receiver: SshSession, patience: float) -> Delivery:
-    emit(event="progress", host=receiver.name, step=f"fetch {upload.local.name} from {sender.name}", done=0, total=1)
+    emit_progress(f"fetch {upload.local.name} from {sender.name}", host=receiver.name, total=1)
     key = paramiko.ECDSAKey.generate()
     try:
         source = _within_cluster(sender, patience)

@@ -23,7 +23,7 @@ from runbook.errors import (
     RunbookError,
     StepFailed,
 )
-from runbook.events import emit
+from runbook.events import emit_progress
 from runbook.remote.connection import Gateway, connect, reason_of
 from runbook.remote.heartbeat import BEAT, Watchdog
 from runbook.remote.login import Login
@@ -194,7 +194,7 @@ class SshSession:
 
             def on_beat() -> None:
                 watchdog.renew()
-                emit(event="progress", host=self.name, step="the script makes progress", done=0, total=0)
+                emit_progress("the script makes progress", host=self.name)
 
             status = self._converse(self._channel(deadline), script, reader, on_beat)
         transcript = reader.close()

@@ -18,7 +18,7 @@ from dataclasses import dataclass, field
 import paramiko
 
 from runbook.errors import HostTimeout, HostUnreachable, StepFailed
-from runbook.events import emit
+from runbook.events import emit_progress
 from runbook.remote.connection import reason_of
 from runbook.remote.heartbeat import BEAT, BEATING
 from runbook.remote.session import EOF_GRACE, SshSession, exclusive_prologue
@@ -347,7 +347,7 @@ class _Stream:
             self._reported = time.monotonic()
             step = self._label if self._total else f"{self._label}: {size(self._done)}"
             done = min(self._done, self._total)
-            emit(event="progress", host=self._session.name, step=step, done=done, total=self._total, unit="bytes")
+            emit_progress(step, host=self._session.name, done=done, total=self._total, unit="bytes")
 
     def conclude(self) -> None:
         """Raise an error unless the script ran to its end and succeeded."""

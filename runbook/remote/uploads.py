@@ -8,7 +8,7 @@ from collections.abc import Callable
 import paramiko
 
 from runbook.errors import StepFailed
-from runbook.events import emit
+from runbook.events import emit_progress
 from runbook.hashing import file_sha256
 from runbook.remote.shell import quote
 from runbook.remote.step import FSYNC, Upload, state_path
@@ -23,7 +23,7 @@ CACHE = ".cache/runbook"
 def reporting(host: str, upload: Upload) -> Progress:
     """Return the function that emits the progress of an upload to `host`."""
     step = f"upload {upload.local.name}"
-    return lambda done, total: emit(event="progress", host=host, step=step, done=done, total=total, unit="bytes")
+    return lambda done, total: emit_progress(step, host=host, done=done, total=total, unit="bytes")
 
 
 def artifact_size(upload: Upload) -> int:

@@ -11,7 +11,7 @@ from typing import Any
 
 from runbook.concurrency import run_concurrently
 from runbook.errors import BackupError, RecordError
-from runbook.events import emit
+from runbook.events import emit_progress
 from runbook.hashing import sha256
 from runbook.paths import read_regular
 from runbook.records import files
@@ -90,7 +90,7 @@ class Backup:
         """
 
         def fault(name: str) -> str | None:
-            emit(event="progress", host="", step=f"check {name}", done=0, total=0)
+            emit_progress(f"check {name}")
             if not self.identities.keys:
                 text = self.blobs.fault(self.entry(name).stored, name)
                 if text or self.manifest.recipients or not self.entry(name).compression:

@@ -6,7 +6,6 @@ import hashlib
 import os
 import shutil
 import tempfile
-import time
 from collections.abc import Generator, Iterable, Iterator
 from contextlib import closing, contextmanager
 from dataclasses import dataclass
@@ -18,18 +17,15 @@ from typing import IO
 import msgspec
 
 from runbook.errors import BackupError
-from runbook.events import emit
+from runbook.events import reported
 from runbook.paths import open_regular, read_regular
 from runbook.records.files import sync_directory
 from runbook.store.compression import SAMPLE, compressed, decompressed, is_worthwhile
 from runbook.store.encryption import Identities, Recipients
 from runbook.store.layout import is_stray
 from runbook.store.manifest import Compression, Digest, Entry
-from runbook.wording import size
 
 CHUNK = 1 << 20
-REPORT_INTERVAL = 1.0
-"""Seconds between two progress events while a file is read."""
 _DIGEST_PATH = f"{'[0-9a-f]' * 2}/{'[0-9a-f]' * 64}"
 """The pattern of the store's own files, which no stray file matches."""
 _INDEX_SUFFIXES: dict[Compression, str] = {"gzip": ".gz", "": ""}
@@ -123,7 +119,7 @@ class Blobs:
         try:
             with open_regular(path) as file, closing(_decrypted(file, identities)) as plain:
                 chunks = decompressed(plain, entry.size) if entry.compression else plain
-                for chunk in _reported(chunks, f"read {name or entry.stored[:12]}", entry.size):
+                for chunk in reported(chunks, f"read {name or entry.stored[:12]}", entry.size):
                     content.update(chunk)
                     if previous:
                         yield previous
@@ -145,7 +141,7 @@ class Blobs:
         try:
             with open_regular(self.path(stored)) as file:
                 chunks, total = iter(partial(file.read, CHUNK // 4), b""), os.fstat(file.fileno()).st_size
-                for chunk in _reported(chunks, f"check {name or stored[:12]}", total):
+                for chunk in reported(chunks, f"check {name or stored[:12]}", total):
                     digest.update(chunk)
         except OSError as error:
             return str(error.strerror)
@@ -209,17 +205,6 @@ def _indexed(path: Path) -> Entry | None:
 
 def _decrypted(file: IO[bytes], identities: Identities | None) -> Generator[bytes, None, None]:
     yield from identities.decrypt(file) if identities else iter(partial(file.read, CHUNK), b"")
-
-
-def _reported(chunks: Iterable[bytes], step: str, total: int) -> Iterator[bytes]:
-    """Yield the chunks, and emit progress meanwhile, so that a large file does not count as silence."""
-    done, last = 0, time.monotonic()
-    for chunk in chunks:
-        done += len(chunk)
-        if time.monotonic() - last >= REPORT_INTERVAL:
-            emit(event="progress", host="", step=f"{step}: {size(done)}", done=done, total=total, unit="bytes")
-            last = time.monotonic()
-        yield chunk
 
 
 def _gathered(chunks: Iterable[bytes]) -> Iterator[bytes]:

@@ -15,7 +15,6 @@ from runbook.remote.heartbeat import BEAT, BEATING
 from runbook.remote.session import DeadlinePassed, SshSession
 from runbook.remote.shell import Frame, Piece
 from runbook.remote.step import Upload
-from runbook.services.registry import client
 
 LIMIT = 2.5
 SLOW = "slow() { for n in 1 2 3 4 5 6 7 8; do echo $n; sleep 0.5; done; return 7; }\n"
@@ -63,6 +62,12 @@ def test_an_upload_that_stalls_is_ended(session: SshSession, artifact: Upload) -
 
 
 def test_the_copy_of_a_blob_reports_progress(monkeypatch: pytest.MonkeyPatch, emitted: list[events.Event]) -> None:
-    monkeypatch.setattr(client, "REPORT_INTERVAL", 0.0)
-    assert list(client.reported([b"ab", b"c"], "copy")) == [b"ab", b"c"]
+    monkeypatch.setattr(events, "REPORT_INTERVAL", 0.0)
+    assert list(events.reported([b"ab", b"c"], "copy")) == [b"ab", b"c"]
     assert [event["step"] for event in emitted] == ["copy: 2 Bytes", "copy: 3 Bytes"]
+
+
+def test_a_stream_reports_once_per_interval(monkeypatch: pytest.MonkeyPatch, emitted: list[events.Event]) -> None:
+    monkeypatch.setattr(events, "REPORT_INTERVAL", 3600.0)
+    assert list(events.reported([b"ab", b"c"], "read", total=3)) == [b"ab", b"c"]
+    assert [(event["done"], event["total"]) for event in emitted] == [(2, 3)]

@@ -216,7 +216,7 @@ def test_a_long_check_shows_its_progress_in_a_terminal(
 ) -> None:
     backup = save(store, Recipients.of([f"{key}.pub"]))
     lengths = {"read": len(CONTENT), "check": backup.blobs.path(backup.entry("mysql/dump.sql").stored).stat().st_size}
-    monkeypatch.setattr(blobs, "REPORT_INTERVAL", 0)
+    monkeypatch.setattr("runbook.events.REPORT_INTERVAL", 0)
     monkeypatch.setenv("TTY_COMPATIBLE", str(int(is_terminal)))
     monkeypatch.setenv("TERM", "xterm")
     for verb, checked in (("read", backup), ("check", Store.open(store.root).find())):

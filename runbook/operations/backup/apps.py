@@ -23,7 +23,7 @@ from runbook.errors import (
     ServiceError,
     StepFailed,
 )
-from runbook.events import emit
+from runbook.events import emit_progress
 from runbook.operations.backup import service_ports
 from runbook.operations.backup.addresses import MovedAddresses
 from runbook.operations.backup.app_restore import AppImages, AppPlanner, AppRestore, SavedApp
@@ -221,7 +221,7 @@ class AppDefinitions(RestorablePart):
         with _OneVersion.of(self.site) as marathon:
             planner = AppPlanner(self.site, marathon, backup.json(ENTRY).get("version", ""))
             for done, item in enumerate(feasible):
-                emit(event="progress", host="marathon", step="restore apps", done=done, total=len(feasible))
+                emit_progress("restore apps", host="marathon", done=done, total=len(feasible))
                 if stopped := [
                     name for name in (*absent, *failures) if any(_is_in(name, need) for need in item.app.needs)
                 ]:

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from itertools import count
 
 from runbook.errors import BackupError, ServiceError
-from runbook.events import emit
-from runbook.services.registry.client import Registry, reported
+from runbook.events import emit_progress, reported
+from runbook.services.registry.client import Registry
 from runbook.services.registry.inventory import own_failure
 from runbook.services.registry.manifests import Manifest, manifest_tree, stored_blobs
 from runbook.services.registry.names import ImageName
@@ -118,4 +118,4 @@ def entry_name(kind: str, digest: str) -> str:
 def progress(step: str, total: int) -> Callable[[], None]:
     """Return the function that reports one more of `total` things as done. Threads may call it."""
     done = count(1)
-    return lambda: emit(event="progress", host="registry", step=step, done=next(done), total=total)
+    return lambda: emit_progress(step, host="registry", done=next(done), total=total)

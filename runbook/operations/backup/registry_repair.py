@@ -9,9 +9,10 @@ from functools import partial
 from itertools import groupby
 
 from runbook.errors import ServiceError, StepFailed, UnexpectedAnswer
+from runbook.events import reported
 from runbook.operations.backup.registry_drift import ImageDrift, RegistryComparison
 from runbook.operations.backup.registry_entries import SavedRegistry, progress
-from runbook.services.registry.client import Registry, reported
+from runbook.services.registry.client import Registry
 from runbook.services.registry.directory import StorageDirectory
 from runbook.services.registry.inventory import own_failure
 from runbook.services.registry.manifests import stored_blobs

@@ -12,7 +12,7 @@ from pydantic import StrictBool
 
 from runbook.chapter import section
 from runbook.errors import BackupError, LockHeld, LockUnavailable, RecordError, RunbookError, StepFailed
-from runbook.events import emit
+from runbook.events import emit, emit_progress
 from runbook.operations.backup.addresses import ENTRY as ADDRESSES
 from runbook.operations.backup.addresses import save_addresses
 from runbook.operations.backup.arguments import AppIds, BackupSource, PartNames, about, refuse
@@ -59,7 +59,7 @@ def record_failure(host: str, step: str, error: RunbookError, status: Status | N
 
 def announce(step: str, done: int = 0, total: int = 0) -> None:
     """Show the stage that begins, in place of all progress of the one before."""
-    emit(event="progress", host="", step=step, done=done, total=total, stage=True)
+    emit_progress(step, done=done, total=total, stage=True)
 
 
 def save_parts(

@@ -25,7 +25,7 @@ from kazoo.protocol.states import ZnodeStat
 from kazoo.security import ACL, OPEN_ACL_UNSAFE, Id, Permissions, make_digest_acl_credential
 
 from runbook.errors import BackupError
-from runbook.events import emit
+from runbook.events import emit_progress
 from runbook.operations.backup.znode_pipeline import ZnodePipeline
 from runbook.secrets import Secret
 from runbook.wording import plural
@@ -183,7 +183,7 @@ class ZnodeTree:
             for path, names in zip(parents, listings, strict=True):
                 left.append((f"{path}/", sorted((n for n in names if path or n not in self.left_out), reverse=True)))
             count += BATCH - room
-            emit(event="progress", host="", step=f"{verb} {self.root}: {plural(count, 'znode')}", done=0, total=0)
+            emit_progress(f"{verb} {self.root}: {plural(count, 'znode')}")
 
 
 def require_writable(znodes: Iterable[SavedZnode], digests: Iterable[Secret]) -> None:
@@ -257,4 +257,4 @@ def _change(pipeline: ZnodePipeline, requests: Iterator[Any]) -> None:
     count = 0
     while answers := pipeline.ask_all(*islice(requests, BATCH)):
         count += len(answers)
-        emit(event="progress", host="", step=f"{plural(count, 'znode')} changed", done=0, total=0)
+        emit_progress(f"{plural(count, 'znode')} changed")

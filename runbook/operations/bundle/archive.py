@@ -15,7 +15,6 @@ from pathlib import Path
 
 from runbook import wording
 from runbook.errors import BackupError
-from runbook.events import emit
 from runbook.hashing import file_sha256, sha256
 from runbook.operations.bundle.contents import COPY_AGAIN
 from runbook.paths import open_regular
@@ -53,15 +52,6 @@ def chunks_of(*paths: Path) -> Generator[bytes, None, None]:
                 yield from iter(partial(file.read, CHUNK), b"")
         except OSError as error:
             raise BackupError(f"{path}: cannot be read: {error.strerror}", "correct the path") from error
-
-
-def reported(step: str, chunks: Iterable[bytes]) -> Iterator[bytes]:
-    """Yield the chunks, and emit progress for each."""
-    done = 0
-    for chunk in chunks:
-        done += len(chunk)
-        emit(event="progress", host="", step=f"{step}: {wording.size(done)}", done=0, total=0)
-        yield chunk
 
 
 def tar_of(members: Iterable[Member]) -> Iterator[bytes]:

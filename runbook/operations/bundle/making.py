@@ -12,7 +12,7 @@ from pathlib import Path
 
 from runbook import __version__
 from runbook.errors import BackupError
-from runbook.events import emit
+from runbook.events import emit_progress, reported
 from runbook.operations.backup.software.harvest import entry_name
 from runbook.operations.bundle import archive, sources
 from runbook.operations.bundle.archive import Member
@@ -59,7 +59,7 @@ def make(
 
     def stage(text: str) -> None:
         note(text)
-        emit(event="progress", host="", step=text, done=0, total=0)
+        emit_progress(text)
 
     if found := archive.existing(path):
         raise BackupError(f"{found[0]} exists", "choose another name, or remove it")
@@ -90,7 +90,7 @@ def make(
                 if not contents.files[member.name].earlier
             ]
             stage(f"writing {size(sum(member.size for member in shipped))} to {path}")
-            chunks = archive.reported(f"write {path}", archive.tar_of(shipped))
+            chunks = reported(archive.tar_of(shipped), f"write {path}")
             return contents, archive.write(path, chunks, part_size)
     except OSError as error:
         hint = "make room, or correct the path"

@@ -14,6 +14,7 @@ from itertools import islice
 from pathlib import Path
 
 from runbook.errors import BackupError
+from runbook.events import reported
 from runbook.hashing import sha256, stream_sha256
 from runbook.operations.backup.archives import ChunkReader
 from runbook.operations.bundle import archive, sources
@@ -72,7 +73,7 @@ class SoftwareBundle:
     def digests(self) -> list[tuple[str, str]]:
         """Read every byte, and return name and SHA-256 of each file."""
         with closing(self.files()) as members:
-            return [(name, _digest(archive.reported(f"check {name}", chunks))) for name, chunks in members]
+            return [(name, _digest(reported(chunks, f"check {name}"))) for name, chunks in members]
 
     def faults(self, earlier: Iterable[tuple[str, str]] = (), hint: str = "name it with --with") -> dict[str, str]:
         """Return what is wrong with each file that is not intact. One cause of many faults is named in their place.
@@ -127,7 +128,7 @@ class SoftwareBundle:
             with closing(self.files()) as members:
                 for name, chunks in members:
                     if name in new:
-                        _place(paths[name], archive.reported(f"write {name}", chunks), listed[name].sha256)
+                        _place(paths[name], reported(chunks, f"write {name}"), listed[name].sha256)
             for name, content in zip((LIST, STATEMENT), self.listing, strict=True):
                 _place(paths[name], [content], sha256(content))
         except OSError as error:

@@ -13,7 +13,7 @@ import pandas as pd
 from runbook.chapter import Chapter, section
 from runbook.concurrency import run_concurrently
 from runbook.errors import CheckFailed
-from runbook.events import emit
+from runbook.events import emit_progress
 from runbook.findings import Finding, Findings
 from runbook.operations.collect import findings, gathering, page, znodes
 from runbook.operations.collect.bundle import Bundle
@@ -127,7 +127,7 @@ class CollectDiagnostics(Chapter):
                 return None
             result = self._gather_host(bundle, extent, host)
             ended.append(host.name)
-            emit(event="progress", host=host.name, step="collected", done=len(ended), total=len(extent.hosts))
+            emit_progress("collected", host=host.name, done=len(ended), total=len(extent.hosts))
             return result
 
         return [result for result in run_concurrently(gather, [None, *extent.hosts], name="collect") if result]

@@ -20,7 +20,7 @@ from dataclasses import replace
 from typing import IO
 
 from runbook.errors import LockHeld, RecordError
-from runbook.events import emit
+from runbook.events import emit, emit_progress
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import Precondition, require
 from runbook.remote.modes import Status
@@ -105,7 +105,7 @@ def run_command(
             emit(event="note", text=f"the command for {host} runs as process {process.pid} on this machine")
             while not _ends(process, HEARTBEAT):
                 step = f"the command has run for {duration(time.monotonic() - began)}"
-                emit(event="progress", host=host, step=step, done=0, total=0)
+                emit_progress(step, host=host)
         except KeyboardInterrupt:
             record(Status.FAILED, _interrupt(process))
             raise

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 import pandas as pd
 
 from runbook.errors import StepFailed
-from runbook.events import emit
+from runbook.events import emit, emit_progress
 from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.gate_request import GateRequest
 from runbook.remote.shell import quote
@@ -125,7 +125,7 @@ class CopiedTags(ApiStep[Registry, Tags]):
         copied: dict[str, str] = {}
         observed = json.loads(change.observed or "{}")
         for done, name in enumerate(change.actions):
-            emit(event="progress", host=self.service, step=f"copy {name}", done=done, total=len(change.actions))
+            emit_progress(f"copy {name}", host=self.service, done=done, total=len(change.actions))
             repository, _, tag = name.rpartition(":")
             manifest = self.source.manifest(repository, self.tags[name])
             client.copy(self.source, manifest, manifest.digest, copied)  # the long part; it touches no tag

@@ -23,7 +23,7 @@ import pandas as pd
 
 from runbook.concurrency import poll
 from runbook.errors import AppLocked, ApplyFailed, DeploymentFailed, ServiceError
-from runbook.events import emit
+from runbook.events import emit, emit_progress
 from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.gates import Approval
 from runbook.remote.modes import Mode
@@ -196,7 +196,7 @@ class AppStep(ApiStep[Marathon, State]):
             raise ApplyFailed(mask(error.message), mask(hint)) from error
 
     def _report(self, text: str, done: int, total: int) -> None:
-        emit(event="progress", host=self.service, step=f"{self.label}: {text}", done=done, total=total)
+        emit_progress(f"{self.label}: {text}", host=self.service, done=done, total=total)
 
 
 @dataclass(frozen=True)

@@ -46,7 +46,7 @@ from runbook.errors import (
     ServiceError,
     UnexpectedAnswer,
 )
-from runbook.events import emit
+from runbook.events import reported
 from runbook.remote import routes
 from runbook.secrets import Secret
 from runbook.services.common.http import SUCCESS, Answer, Endpoint, HttpClient, Query, Timeouts
@@ -55,7 +55,6 @@ from runbook.services.registry.errors import registry_error
 from runbook.services.registry.manifests import ACCEPT, ImageConfig, Manifest, manifest_digest
 from runbook.services.registry.names import digest_name, is_digest, reference_name, repository_name, tag_name
 from runbook.site import Site
-from runbook.wording import size
 
 CONNECTIONS = 8
 """Requests that `Registry.map` sends at once."""
@@ -63,8 +62,6 @@ CONNECTIONS = 8
 PAGE = 1000
 """Repositories per page of the catalog: the maximum of 2.8.2. For each page a registry rereads all earlier ones."""
 
-REPORT_INTERVAL = 5.0
-"""Seconds between two progress events while a blob is copied."""
 
 _TIMEOUTS = Timeouts(read=30.0, whole=120.0)
 """The last pages of a large catalog are slow: the registry reads its whole disk if nothing is cached yet."""
@@ -560,17 +557,6 @@ class _Cache(Generic[Result]):
             del self._contents[next(iter(self._contents))]
         future = self._contents[digest] = Future()
         return future
-
-
-def reported(pieces: Iterable[bytes], step: str) -> Iterator[bytes]:
-    """Yield the pieces of a blob, and emit progress meanwhile, so that a large layer does not count as silence."""
-    done, last = 0, time.monotonic()
-    for piece in pieces:
-        done += len(piece)
-        if time.monotonic() - last >= REPORT_INTERVAL:
-            emit(event="progress", host="", step=f"{step}: {size(done)}", done=0, total=0)
-            last = time.monotonic()
-        yield piece
 
 
 def _manifest_path(repository: str, reference: str) -> str:

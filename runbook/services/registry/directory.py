@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from runbook.errors import BecomeFailed, HostUnreachable, StepFailed, UnexpectedAnswer
-from runbook.events import emit
+from runbook.events import emit_progress
 from runbook.remote.hosts import Hosts
 from runbook.remote.probes import values
 from runbook.remote.session import SshSession
@@ -149,7 +149,7 @@ class StorageDirectory:
         unknown = [blob for blob in present if blob not in self._intact]
         step = "hash the registry's blobs"
         for start in range(0, len(unknown), _BATCH):
-            emit(event="progress", host=self.host, step=step, done=start, total=len(unknown))
+            emit_progress(step, host=self.host, done=start, total=len(unknown))
             batch = unknown[start : start + _BATCH]
             lines = self._output(self.hash_script(digest for digest, _ in batch), step).splitlines()
             for digest, file in batch:
