@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from enum import StrEnum
 from typing import Any
 
-from runbook.remote.modes import DIFFERING, Mode, Status, Verdict
+from runbook.remote.modes import DIFFERING, DOES_NOT_APPLY, Mode, Status, Verdict
+from runbook.wording import plural
 
 
 class Outcome(StrEnum):
@@ -109,6 +111,24 @@ def verdict(event: Mapping[str, Any]) -> Verdict:
     if event["holds"]:
         return Verdict.HOLDS
     return Verdict.FAILS if event.get("evaluated", event.get("tried", True)) else Verdict.NOT_EVALUATED
+
+
+def verdict_text(event: Mapping[str, Any]) -> str:
+    """Return the verdict of a `check` event as it is shown: `does not apply` if there was nothing to check."""
+    return verdict(event).value if event.get("applies", True) else DOES_NOT_APPLY
+
+
+def describe_checks(verdicts: Iterable[str]) -> str:
+    """Count checks by their `verdict_text`: `2 of 3 hold, 1 not evaluated, 1 does not apply`."""
+    counts = Counter(verdicts)
+    parts = []
+    if evaluated := counts[Verdict.HOLDS] + counts[Verdict.FAILS]:
+        parts.append(f"{counts[Verdict.HOLDS]} of {evaluated} hold")
+    if counts[Verdict.NOT_EVALUATED]:
+        parts.append(f"{counts[Verdict.NOT_EVALUATED]} {Verdict.NOT_EVALUATED}")
+    if counts[DOES_NOT_APPLY]:
+        parts.append(plural(counts[DOES_NOT_APPLY], DOES_NOT_APPLY, "do not apply"))
+    return ", ".join(parts)
 
 
 def describe(event: Mapping[str, Any]) -> str:

@@ -8,12 +8,13 @@ from collections.abc import Iterable
 
 from runbook.events import Event
 from runbook.live.state import Call, LiveState, Part
+from runbook.outcomes import describe_checks
 from runbook.remote.checks import CheckResult
-from runbook.remote.modes import DIFFERING, Status
+from runbook.remote.modes import DIFFERING, Status, Verdict
 from runbook.remote.results import BAD, Cell, grid, matrix_html
 from runbook.views.marks import LITERAL, MARKS, PENDING
 from runbook.views.tables import Table
-from runbook.wording import clock, duration, first, plural, size
+from runbook.wording import clock, duration, first, size
 
 ROWS = 30
 """Maximum number of hosts in the matrix while it changes."""
@@ -107,9 +108,10 @@ def _checks(checks: list[CheckResult]) -> str:
     """Return the checks as a collapsible list headed by their count. It is expanded if any check does not hold."""
     if not checks:
         return ""
-    holding = sum(check.holds for check in checks)
-    heading = f"{_symbol(min(checks, key=lambda check: check.holds))} {holding} of {plural(len(checks), 'check')} hold"
-    opened = "" if holding == len(checks) else " open"
+    order = [Verdict.FAILS, Verdict.NOT_EVALUATED, Verdict.HOLDS]
+    worst = min(checks, key=lambda check: order.index(check.verdict))
+    heading = f"{_symbol(worst)} checks: {describe_checks(check.verdict_text for check in checks)}"
+    opened = "" if worst.holds else " open"
     return f"<details{opened}><summary>{heading}</summary>{''.join(map(_check, checks))}</details>"
 
 

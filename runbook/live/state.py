@@ -123,6 +123,11 @@ def _check(event: dict[str, Any]) -> CheckResult:
 
         table = pd.DataFrame(event["table"])
     outcome = CheckOutcome(
-        event["holds"], event["evidence"], table, event.get("hint"), evaluated=event.get("evaluated", True)
+        event["holds"],
+        event["evidence"],
+        table,
+        event.get("hint"),
+        evaluated=event.get("evaluated", True),
+        applies=event.get("applies", True),
     )
     return CheckResult(event["name"], outcome, event["seconds"])

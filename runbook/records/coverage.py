@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
+import textwrap
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
 from typing import Any
 
 from runbook.outcomes import Outcome
-from runbook.records.history import ChapterHistory, History, last_runs
+from runbook.records.history import ChapterHistory, History, SectionHistory, last_runs
 from runbook.wording import first
 
 NAMED = 12
 """Maximum number of sections or hosts that a line names."""
+REASONS = 6
+"""Maximum number of lines with a reason for one kind of omission. The report has all reasons."""
+REASON_WIDTH = 160
+"""Maximum length of a reason, in characters."""
 
 
 @dataclass(frozen=True)
@@ -24,6 +29,7 @@ class Coverage:
     rollout: False for chapters that were opened by hand, and for records that do not contain their options.
     not_run: the sections of the chapters that are outside the range, or whose cells were not run.
     omitted: the sections that left out steps or checks, under `skipped`, `not evaluated` or `partial`.
+    explanations: the same sections with their reasons, as lines for people. They are not stored.
     """
 
     chapters: Sequence[str] = ()
@@ -36,6 +42,7 @@ class Coverage:
     rollout: bool = True
     not_run: Sequence[str] = ()
     omitted: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    explanations: Sequence[str] = field(default=(), compare=False)
 
     @classmethod
     def of(cls, history: History) -> Coverage:
@@ -52,10 +59,13 @@ class Coverage:
     def of_chapters(cls, chapters: Sequence[ChapterHistory], options: Mapping[str, Any]) -> Coverage:
         """Return what these runs of chapters cover. `options` are those of the command line, by name."""
         omitted: dict[str, list[str]] = {}
+        shown: dict[str, list[SectionHistory]] = {}
         for section in (section for chapter in chapters for section in last_runs(chapter.counted)):
             if section.number and section.omissions and not section.outcome.is_failure:
                 kind = section.worst if section.worst.is_omission else Outcome.PARTIAL
                 omitted.setdefault(kind.value, []).append(section.number)
+                word = section.outcome_text if section.outcome is kind else kind.value
+                shown.setdefault(word, []).append(section)
         return cls(
             chapters=list(dict.fromkeys(chapter.number for chapter in chapters)),
             operation=options.get("operation") or "",
@@ -64,6 +74,7 @@ class Coverage:
             hosts=list(filter(None, (options.get("hosts") or "").split(","))),
             not_run=[number for chapter in chapters for number in chapter.not_run or ()],
             omitted=omitted,
+            explanations=[f"{word}: {line}" for word, sections in shown.items() for line in _explain(sections)],
         )
 
     @property
@@ -83,10 +94,12 @@ class Coverage:
         return ", ".join([" ".join([what, *bounds]), *([hosts] if self.rollout and not self.operation else [])])
 
     def left_out(self) -> list[str]:
-        """Return a line for each way in which chapters and sections were left out."""
+        """Return a line for each way in which chapters and sections were left out, and for each reason."""
         lines = [f"not started: {_named('chapter', self.not_started)}"] if self.not_started else []
-        sections = {"not run": self.not_run, **self.omitted}
-        return lines + [f"{kind}: {_named('section', numbers)}" for kind, numbers in sections.items() if numbers]
+        if self.not_run:
+            lines.append(f"not run: {_named('section', self.not_run)}")
+        unexplained = [f"{kind}: {_named('section', numbers)}" for kind, numbers in self.omitted.items()]
+        return [*lines, *(self.explanations or unexplained)]
 
     def lines(self) -> list[str]:
         """Return what qualifies an outcome: what was left out, and the scope unless it is everything."""
@@ -94,7 +107,22 @@ class Coverage:
 
     def row(self) -> dict[str, Any]:
         """Return the coverage as `record.json` and the statements contain it."""
-        return {"whole": self.is_whole, **asdict(self)}
+        row = {"whole": self.is_whole, **asdict(self)}
+        del row["explanations"]
+        return row
+
+
+def _explain(sections: Iterable[SectionHistory]) -> list[str]:
+    """Return a line for each reason why these sections left something out, with their numbers."""
+    by_reason: dict[str, list[str]] = {}
+    for section in sections:
+        reason = textwrap.shorten("; ".join(section.reasons) or section.omissions, REASON_WIDTH, placeholder=" …")
+        by_reason.setdefault(reason, []).append(section.number)
+    groups = list(by_reason.items())
+    lines = [f"{_named('section', numbers)}: {reason}" for reason, numbers in groups[:REASONS]]
+    if others := [number for _, numbers in groups[REASONS:] for number in numbers]:
+        lines.append(f"{_named('section', others)}: each section shows its reason")
+    return lines
 
 
 def _named(noun: str, names: Iterable[str]) -> str:

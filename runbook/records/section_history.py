@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from runbook import outcomes
 from runbook.outcomes import Outcome
 from runbook.records.journal import Entry
-from runbook.remote.modes import Mode
+from runbook.remote.modes import DOES_NOT_APPLY, Mode
 from runbook.wording import plural
 
 
@@ -72,13 +72,30 @@ class SectionHistory:
         """What the section left out, such as `2 steps skipped, 1 check not evaluated`; empty if nothing."""
         if not any(map(outcomes.is_omitted, (*self.steps, *self.checks, *self.gates))):  # most sections
             return ""
+        applicable = [check for check in self.checks if outcomes.verdict_text(check) != DOES_NOT_APPLY]
+        inapplicable = [check for check in self.checks if outcomes.verdict_text(check) == DOES_NOT_APPLY]
         kinds = (
             (self.steps, "step", "skipped"),
-            (self.checks, "check", "not evaluated"),
+            (applicable, "check", "not evaluated"),
+            (inapplicable, "check", DOES_NOT_APPLY if len(inapplicable) == 1 else "do not apply"),
             (self.gates, "gate", "refused"),
         )
         counts = ((sum(map(outcomes.is_omitted, events)), noun, word) for events, noun, word in kinds)
         return ", ".join(f"{plural(count, noun)} {word}" for count, noun, word in counts if count)
+
+    @property
+    def reasons(self) -> list[str]:
+        """Why the section left out steps and checks, each reason once."""
+        reasons = [step.get("summary", "") for step in self.steps if outcomes.is_omitted(step)]
+        reasons += [check.get("evidence", "") for check in self.checks if outcomes.is_omitted(check)]
+        return list(dict.fromkeys(filter(None, reasons)))
+
+    @property
+    def outcome_text(self) -> str:
+        """The outcome as it is shown: `does not apply` if the section has only checks that do not apply."""
+        if self.outcome is Outcome.NOT_EVALUATED and set(map(outcomes.verdict_text, self.checks)) == {DOES_NOT_APPLY}:
+            return DOES_NOT_APPLY
+        return self.outcome.value
 
     @property
     def unknown(self) -> list[tuple[str, str]]:

@@ -16,7 +16,6 @@ from runbook import outcomes
 from runbook.outcomes import Outcome
 from runbook.records.coverage import Coverage
 from runbook.records.history import ChapterHistory, SectionHistory, expected_gates
-from runbook.remote.modes import Verdict
 from runbook.views.marks import MARKS
 from runbook.views.table_html import STYLE
 
@@ -43,7 +42,7 @@ class Summary:
     def rows(self) -> list[tuple[str, ...]]:
         """Return a row per section, with the columns of `COLUMNS`."""
         return [
-            (section.number, section.title, section.outcome.value, *_counts(section), f"{section.seconds or 0.0:.1f}")
+            (section.number, section.title, section.outcome_text, *_counts(section), f"{section.seconds or 0.0:.1f}")
             for section in self.chapter.sections
         ]
 
@@ -88,9 +87,5 @@ class Summary:
 def _counts(section: SectionHistory) -> tuple[str, str]:
     """Describe the steps by status and the checks by verdict: `1 changed, 2 ok` and `2 of 3 hold, 1 not evaluated`."""
     steps = Counter(step["status"] for step in section.steps)
-    checks = Counter(outcomes.verdict(check) for check in section.checks)
-    skipped = checks[Verdict.NOT_EVALUATED]
-    evaluated = checks.total() - skipped
-    verdicts = [f"{checks[Verdict.HOLDS]} of {evaluated} hold"] * bool(evaluated)
-    verdicts += [f"{skipped} {Verdict.NOT_EVALUATED}"] * bool(skipped)
-    return ", ".join(f"{count} {status}" for status, count in steps.items()), ", ".join(verdicts)
+    checks = outcomes.describe_checks(map(outcomes.verdict_text, section.checks))
+    return ", ".join(f"{count} {status}" for status, count in steps.items()), checks

@@ -21,7 +21,7 @@ from runbook.errors import (
     RunbookError,
 )
 from runbook.events import emit, emit_progress
-from runbook.remote.modes import Mode, Verdict
+from runbook.remote.modes import DOES_NOT_APPLY, Mode, Verdict
 from runbook.secrets import redact
 from runbook.views.marks import LITERAL, MARKS
 from runbook.views.tables import Table, folded, text_rows
@@ -44,6 +44,7 @@ class CheckOutcome:
         reported as not evaluated in plan mode, and as not holding in the other modes.
     allowed: False if the claim was not tried, for example because it needs an active check and active checks are not
         allowed. The check is then reported as not evaluated in every mode.
+    applies: False if the claim was not tried because there is nothing to check (`not_applicable`).
     """
 
     holds: bool
@@ -53,11 +54,20 @@ class CheckOutcome:
     final: bool = False
     evaluated: bool = True
     allowed: bool = True
+    applies: bool = True
 
     @classmethod
     def not_evaluated(cls, text: str) -> CheckOutcome:
         """Return the outcome of a claim that was not tried, such as an active one while `Chapter.may_act` is False."""
         return cls(False, text, final=True, evaluated=False, allowed=False)
+
+    @classmethod
+    def not_applicable(cls, text: str) -> CheckOutcome:
+        """Return the outcome of a claim about something that is known to be absent. `text` is the reason.
+
+        It is shown as `does not apply`. Like every claim that was not evaluated, it neither holds nor is attested.
+        """
+        return replace(cls.not_evaluated(text), applies=False)
 
     @classmethod
     def of_error(cls, error: RunbookError) -> CheckOutcome:
@@ -94,8 +104,15 @@ class CheckResult:
             return Verdict.HOLDS
         return Verdict.FAILS if self.outcome.evaluated else Verdict.NOT_EVALUATED
 
+    @property
+    def verdict_text(self) -> str:
+        """The verdict as it is shown: `does not apply` if there was nothing to check."""
+        if self.verdict is Verdict.NOT_EVALUATED and not self.outcome.applies:
+            return DOES_NOT_APPLY
+        return self.verdict.value
+
     def __str__(self) -> str:
-        verdict = "DOES NOT HOLD" if self.verdict is Verdict.FAILS else self.verdict.value
+        verdict = "DOES NOT HOLD" if self.verdict is Verdict.FAILS else self.verdict_text
         return f"{verdict}: {self.name}: {self.outcome.text}"
 
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
@@ -120,7 +137,7 @@ class CheckResult:
 
     @property
     def _suffix(self) -> str:
-        return f" ({self.verdict})" if self.verdict is Verdict.NOT_EVALUATED else ""
+        return f" ({self.verdict_text})" if self.verdict is Verdict.NOT_EVALUATED else ""
 
 
 def check(
@@ -154,6 +171,7 @@ def check(
         name=name,
         holds=outcome.holds,
         evaluated=outcome.evaluated,
+        **({"applies": False} if result.verdict_text == DOES_NOT_APPLY else {}),
         evidence=outcome.text,
         hint=outcome.hint,
         seconds=round(result.seconds, 3),

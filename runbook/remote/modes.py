@@ -45,3 +45,7 @@ class Verdict(StrEnum):
     HOLDS = "holds"
     FAILS = "does not hold"
     NOT_EVALUATED = "not evaluated"
+
+
+DOES_NOT_APPLY = "does not apply"
+"""Shown in place of `not evaluated` if there was nothing to check, such as on a site without the service."""

@@ -104,7 +104,7 @@ class ApplyResult:
     def heading(self) -> str:
         """Return the name and mode of the call, and the number of results with each status."""
         counts = ", ".join(f"{count} {status.value}" for status, count in sorted(self.counts.items()))
-        return f"{self.name or 'steps'} ({self.mode.value}): {counts or 'no hosts'}"
+        return f"{self.name or 'steps'} ({self.mode.value}): {counts or 'nothing to do'}"
 
     def problems(self) -> str:
         """Return a line for each failed step, and one for each host that could not be reached."""
@@ -119,7 +119,8 @@ class ApplyResult:
         from rich.text import Text
 
         yield Text(self.heading(), style="italic")
-        yield self._matrix() if self._width() <= options.max_width else self._list()
+        if self.results:
+            yield self._matrix() if self._width() <= options.max_width else self._list()
         for hosts, result in self._details():
             yield Text(f"\n{', '.join(hosts)}: {result.step}: {result.summary}", style="bold")
             if result.diff:
@@ -192,10 +193,11 @@ Content = TypeVar("Content")
 def grid(cells: Mapping[tuple[str, str], Content]) -> tuple[list[str], list[tuple[str, list[Content | None]]]]:
     """Return the head and the rows of a table of cells by host and step.
 
-    It has a row per host, or per step if there are more steps than hosts.
+    It has a row per host, or per step if there are more steps than hosts. A single host always heads a column: it may
+    be a service, such as `marathon`.
     """
     hosts, steps = (list(dict.fromkeys(names)) for names in ([host for host, _ in cells], [step for _, step in cells]))
-    if len(steps) > len(hosts):
+    if len(steps) > len(hosts) or len(hosts) == 1:
         return ["step", *hosts], [(step, [cells.get((host, step)) for host in hosts]) for step in steps]
     return ["host", *steps], [(host, [cells.get((host, step)) for step in steps]) for host in hosts]
 
@@ -207,13 +209,11 @@ _STYLE = (
 
 
 def matrix_html(heading: str, head: Sequence[str], rows: Iterable[tuple[str, Sequence[Cell | None]]]) -> str:
-    """Return a table of cells with a heading. Differences open at a click."""
+    """Return a table of cells with a heading, or only the heading if there is no row. Differences open at a click."""
     names = "".join(f"<th>{html.escape(name)}</th>" for name in head)
     lines = [f"<tr><th>{html.escape(name)}</th>{''.join(map(_td, cells))}</tr>" for name, cells in rows]
-    return (
-        f'<div class="runbook-result {LITERAL}">{_STYLE}<p><b>{html.escape(heading)}</b></p>'
-        f"<table><thead><tr>{names}</tr></thead><tbody>{''.join(lines)}</tbody></table></div>"
-    )
+    table = f"<table><thead><tr>{names}</tr></thead><tbody>{''.join(lines)}</tbody></table>" if lines else ""
+    return f'<div class="runbook-result {LITERAL}">{_STYLE}<p><b>{html.escape(heading)}</b></p>{table}</div>'
 
 
 def _td(result: Cell | None) -> str:

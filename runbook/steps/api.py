@@ -44,7 +44,7 @@ _OUT_OF_REACH = (TlsFailed, TunnelFailed)
 
 
 class ApiStep(ABC, Generic[Client, State]):
-    """The desired state of one thing behind an API. Results show `service` in the column `host`."""
+    """The desired state of one thing behind an API. Results show `service` in place of a host."""
 
     service: ClassVar[str]
 

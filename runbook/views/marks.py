@@ -60,6 +60,7 @@ MARKS: Mapping[str, Mark] = {
     "holds": Mark("✓", Tone.GOOD),
     "does not hold": Mark("✗", Tone.BAD),
     "not evaluated": Mark("–", Tone.QUIET),
+    "does not apply": Mark("–", Tone.QUIET),
     # findings
     "problem": Mark("✗", Tone.BAD),
     "warning": Mark("⚠", Tone.WARNING),

@@ -443,7 +443,11 @@ def test_summary_names_what_was_left_out_and_the_gates_of_the_apply() -> None:
         events.emit(event="gate_expected", name="kill-task", question="kill it", plan="0", outage=True)
     summary = opened.finish()
     assert [row[2] for row in summary.rows()] == ["skipped", "partial"]
-    remarks = ["skipped: section 1.1", "partial: section 1.2", "apply will ask at the gate kill-task (outage): kill it"]
+    remarks = [
+        "skipped: section 1.1: content",
+        "partial: section 1.2: content",
+        "apply will ask at the gate kill-task (outage): kill it",
+    ]
     assert repr(summary).splitlines()[-3:] == remarks
     assert all(remark in summary._repr_html_() for remark in remarks)
 

@@ -69,7 +69,7 @@ def test_verification_attests_what_it_evaluated(
 def test_every_view_of_a_record_names_its_scope(tmp_path: Path) -> None:
     directory = rollout(tmp_path, Mode.VERIFY, "ok", *COMPARED, *ACTIVE, options={"hosts": "node1"})
     history, scope = record.history_of(directory), json.loads((directory / RECORD).read_text())["scope"]
-    lines = ["not evaluated: section 1.2", "scope: chapter 1, only host node1"]
+    lines = ["not evaluated: section 1.2: not allowed", "scope: chapter 1, only host node1"]
     assert Coverage.of(history).lines() == lines
     assert set(lines) <= set(map(str, terminal.lines(history)))
     assert all(line.removeprefix("scope: ") in (directory / REPORT).read_text() for line in lines)
@@ -78,6 +78,17 @@ def test_every_view_of_a_record_names_its_scope(tmp_path: Path) -> None:
     assert provenance["externalParameters"]["hosts"] == ["node1"]
     assert [row.limited for row in index.rows(tmp_path)] == [True]
     assert predicate(directory)["scope"] == provenance["internalParameters"]["scope"] == scope
+
+
+def test_check_that_does_not_apply_is_named_apart_and_not_attested(tmp_path: Path) -> None:
+    absent = check("it leads", False, "no host has the role", evaluated=False, applies=False)
+    directory = rollout(tmp_path, Mode.VERIFY, "ok", *ACTIVE, *section("1.3", "Leader", "not evaluated", absent))
+    assert Coverage.of(record.history_of(directory)).lines() == [
+        "not evaluated: section 1.2: not allowed",
+        "does not apply: section 1.3: no host has the role",
+    ]
+    assert predicate(directory)["scope"]["omitted"] == {"not evaluated": ["1.2", "1.3"]}
+    assert not [name for name in predicate(directory)["properties"] if "1.3" in name]
 
 
 def test_change_without_a_result_is_unknown(tmp_path: Path) -> None:

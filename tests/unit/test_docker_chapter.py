@@ -51,7 +51,7 @@ def test_app_is_skipped_on_a_site_without_marathon(open_chapter: Open, mode: str
     assert len(chapter.ps().frame) == len(chapter.logs().frame) == 0
     summary = chapter.finish()
     assert summary.outcome == "ok"
-    assert not any(section.checks for section in summary.chapter.sections)  # the record contains no claim
+    assert {section.outcome_text for section in summary.chapter.sections if section.checks} == {"does not apply"}
 
 
 @pytest.mark.parametrize(("mode", "verdict"), [("plan", Verdict.NOT_EVALUATED), ("verify", Verdict.FAILS)])

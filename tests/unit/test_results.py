@@ -38,8 +38,19 @@ def test_results_are_counted_by_status() -> None:
         Status.SKIPPED: 1,
     }
     assert RESULT.heading() == "configure <it> (apply): 2 changed, 1 failed, 1 ok, 1 skipped, 2 unreachable"
-    assert ApplyResult("", Mode.PLAN, ()).heading() == "steps (plan): no hosts"
+    assert ApplyResult("", Mode.PLAN, ()).heading() == "steps (plan): nothing to do"
     assert not ApplyResult("", Mode.PLAN, ()).failed
+
+
+def test_no_table_is_shown_without_steps() -> None:
+    result = ApplyResult("apps", Mode.PLAN, ())
+    assert "<table" not in result._repr_html_()
+    assert printed(result, 80) == ["apps (plan): nothing to do"]
+
+
+def test_a_service_is_not_called_a_host() -> None:
+    result = ApplyResult("apps", Mode.PLAN, (StepResult("marathon", "app /web", Status.OK),))
+    assert "<tr><th>step</th><th>marathon</th></tr>" in result._repr_html_()
 
 
 def test_an_unreachable_host_is_one_problem() -> None:

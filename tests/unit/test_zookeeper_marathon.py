@@ -112,11 +112,11 @@ def test_marathon_without_a_leader_does_not_work(mesos: Mesos) -> None:
         assert not before_restart(site).holds
 
 
-def test_a_site_without_marathon_passes(mesos: Mesos) -> None:
-    assert MarathonProbe(zookeeper_site()).check().text == "no host has the role marathon"
+def test_check_does_not_apply_without_marathon(mesos: Mesos) -> None:
+    assert str(without_restart(zookeeper_site())) == f"does not apply: {REGISTERED}: no host has the role marathon"
     with marathon_site() as (site, _):
         pass  # it is stopped afterwards
-    assert MarathonProbe(site).check().text == "Marathon does not run yet: chapter 4 starts it"
+    assert MarathonProbe(site).check() == CheckOutcome.not_applicable("Marathon does not run yet: chapter 4 starts it")
     with pytest.raises(EndpointUnreachable):
         MarathonProbe(site, ran=True).check()
 

@@ -237,9 +237,9 @@ class DockerHosts(ChapterWithApps):
         return client.last_lines(self.members, containers[containers["task"].isin(tasks["task"])])
 
     def _check_app(self, name: str, probe: Callable[[], CheckOutcome], deadline: float = 60.0) -> CheckResult:
-        """Run a check of the app. On a site without Marathon it is neither evaluated nor recorded."""
+        """Run a check of the app. On a site without Marathon it does not apply."""
         if not self._has_marathon:
-            return CheckResult(name, CheckOutcome(False, NO_MARATHON, evaluated=False), 0.0)
+            return self.check(name, lambda: CheckOutcome.not_applicable(NO_MARATHON))
         if self._name == self.APP:
             return self.check(name, probe, deadline)
         return self._prove(name, lambda: probe() if (running := self._run_stand_in()).holds else running, deadline)

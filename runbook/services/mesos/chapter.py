@@ -229,7 +229,7 @@ class MesosMasters(MesosChapter):
         def delivered() -> CheckOutcome:
             if self.may_act:
                 return syslog.delivered(self.site, hosts.selected())
-            text = "it writes a line to each log: only in mode apply, or with active_checks"
+            text = "the check writes to each log, so it needs mode apply, or verify with --active-checks"
             return CheckOutcome.not_evaluated(text)
 
         return self.check("lines of each daemon reach its file", delivered, deadline=20.0)

@@ -346,7 +346,7 @@ def pullable(hosts: Hosts) -> CheckOutcome:
     with Registry.of(hosts.site) as registry:
         smallest = smallest_image(registry)
     if smallest is None:
-        return CheckOutcome.not_evaluated("the registry has no image to pull")
+        return CheckOutcome.not_applicable("the registry has no image to pull")
     manifest, tag = smallest
     name = f"{hosts.site.registry_address}/{manifest.repository}"
     disk = on_disk(hosts, manifest, tag)

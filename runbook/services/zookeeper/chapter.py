@@ -185,6 +185,8 @@ class ZooKeeper(Chapter):
         restarted = self._restarted or self._scope.attempt > 1  # an earlier attempt may have restarted members
         if self.mode is Mode.APPLY and not restarted:
             return without_restart(self.site)
+        if self.mode is Mode.APPLY and before.get("absent"):
+            return self.check(WORKS, lambda: CheckOutcome.not_applicable(before["problem"]))
         if self.mode is Mode.APPLY and before.get("problem"):
             text = f"it did not work before the restart either: {before['problem']}"
             return self.check(WORKS, lambda: CheckOutcome.not_evaluated(text))
@@ -219,7 +221,8 @@ class ZooKeeper(Chapter):
 
 def _summary(marathon: CheckOutcome) -> dict[str, object]:
     """Summarize Marathon's state before a restart, for use by the check after the restart."""
-    return {"problem": "" if marathon.holds else marathon.text, "ran": marathon.table is not None}
+    problem = "" if marathon.holds else marathon.text
+    return {"problem": problem, "ran": marathon.table is not None, "absent": not marathon.applies}
 
 
 _LAST_LINES = """\

@@ -64,7 +64,7 @@ def without_restart(site: Site) -> CheckResult:
     If it is not, nothing shows whether ZooKeeper is the cause, and chapters 2 to 4 must get their turn to repair it.
     """
     outcome = before_restart(site)
-    if outcome.holds:
+    if outcome.holds or not outcome.applies:
         return check(REGISTERED, lambda: outcome)
     return check(WORKS, lambda: CheckOutcome.not_evaluated(f"this run restarted no member; {outcome.text}"))
 
@@ -131,16 +131,18 @@ class MarathonProbe:
     _app: str = field(default="", init=False)
 
     def check(self) -> CheckOutcome:
-        """Check that Marathon works now. This holds if no host has the role marathon. Raises ServiceError."""
+        """Check that Marathon works now. Raises ServiceError."""
         if not self.site.having("marathon"):
-            return CheckOutcome(True, "no host has the role marathon")
+            return CheckOutcome.not_applicable("no host has the role marathon")
         with Marathon.of(self.site) as marathon:
             try:
                 address = marathon.leader()
             except EndpointUnreachable as error:
                 if self.ran or isinstance(error, TunnelFailed):
                     raise
-                return CheckOutcome.not_evaluated("Marathon does not run yet: chapter 4 starts it")
+                if all(view.problem and not view.silent for view in marathon.views()):
+                    return CheckOutcome.not_applicable("Marathon does not run yet: chapter 4 starts it")
+                return CheckOutcome.not_evaluated(error.message)
             registered = MarathonFramework.ask(self.site).registered()
             text = f"{address} leads; {registered.text}"
             hint = (
