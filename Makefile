@@ -144,7 +144,7 @@ soak-lab: lab ## random commands and faults on the lab for MINUTES, judged by an
 lock: environment ## write requirements.lock from pyproject.toml, and check that its pins can be installed
 	$(BIN)/uv pip compile -q --universal --fork-strategy fewest --python-version $(OLDEST) --upgrade --generate-hashes --strip-extras --no-header \
 		--no-annotate --extra test --extra build --extra docs --extra query --extra fleet -o requirements.lock pyproject.toml rehearsal/pyproject.toml
-	$(CLEAN) $(BIN)/pytest -m lock tests/unit/test_environment.py
+	$(CLEAN) $(BIN)/pytest -m lock tests/unit/project/test_environment.py
 
 .venv-bench/.ready: benchmarks/requirements.txt
 	$(call need,$(PYTHON):python3)

@@ -1,4 +1,4 @@
-"""Snapshots of what each release offered, in tests/payloads/releases/, for tests/unit/test_releases.py.
+"""Snapshots of what each release offered, in tests/payloads/releases/, for tests/unit/released/test_releases.py.
 
 To add one, run in a checkout of the release: `python PATH/TO/tests/releases.py NAME`. Never edit a snapshot.
 """

@@ -2,7 +2,7 @@
 
 libyaml implements YAML 1.1. So it only supplies the structure, of documents that both versions read alike; the types of
 scalars are those of 1.2. It reports no error: any other text is left to `yaml_ruamel.py`, which defines what a file
-means. tests/unit/test_yaml_parsers.py compares the two.
+means. tests/unit/site/test_yaml_parsers.py compares the two.
 """
 
 from __future__ import annotations

@@ -1,0 +1,406 @@
+"""Parameters that are read from hosts, mistakes of the document in what they report, and the file that is written."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+from unittest.mock import Mock
+
+import pytest
+from adopted_hosts import apps, discovery
+from click.testing import CliRunner, Result
+from drift_host import moved
+from fleet import Fleet
+from local_host import LocalHost, encoded, write_program
+
+from runbook.cli import main
+from runbook.findings import Finding
+from runbook.operations.adopt.adoption import accepted
+from runbook.operations.adopt.apps import ASSIGNED, adopted, definition_of
+from runbook.operations.adopt.differences import _calls, findings_of
+from runbook.operations.adopt.discovery import Access, unique_names
+from runbook.operations.adopt.draft import Draft
+from runbook.operations.adopt.mistakes import mistakes
+from runbook.operations.adopt.parameters import parameters
+from runbook.operations.adopt.survey import HOST, HostSurvey, zookeeper_url
+from runbook.remote.modes import Mode, Status
+from runbook.remote.results import ApplyResult, StepResult
+from runbook.remote.shell import Piece
+from runbook.secrets import references
+from runbook.services.marathon.apps import differences
+from runbook.site import Site
+
+PATH = Path("/srv/test.yml")
+IMAGES = f"""
+images:
+  mysql: {{tag: "mysql:5.7.13", file: images/mysql.tar, sha256: "{"0" * 64}"}}
+  registry: {{tag: "registry:2.3.0", file: images/registry.tar, sha256: "{"0" * 64}"}}
+  registry_web: {{tag: "hyper/docker-registry-web:v0.0.4", file: images/registry_web.tar, sha256: "{"0" * 64}"}}
+docker: {{version: 1.11.1-1.el7.centos}}
+artifacts: {{marathon: {{file: packages/marathon.rpm, sha256: "{"a" * 64}"}}}}
+"""
+MEMBER = "zookeeper, mesos_master, mesos_slave, marathon, docker"
+DEFAULTS = f"""
+name: test
+hosts:
+  - {{name: node1, address: 198.51.100.11, roles: [{MEMBER}, registry, registry_web]}}
+  - {{name: node2, address: 198.51.100.12, roles: [{MEMBER}]}}
+  - {{name: node3, address: 198.51.100.13, roles: [{MEMBER}]}}
+"""
+OTHERS = f"""
+name: test
+hosts:
+  - {{name: node1, address: 198.51.100.11, roles: [{MEMBER}, registry, registry_web],
+     slave: {{mem: 1536, attributes: {{rack: r1}}}}}}
+  - {{name: node2, address: 198.51.100.12, roles: [{MEMBER}], myid: 7}}
+  - {{name: node3, address: 198.51.100.13, roles: [{MEMBER}], myid: 3, slave: {{attributes: {{rack: r2}}}}}}
+  - {{name: node4, address: 198.51.100.14, roles: [zookeeper, mesos_slave, docker], observer: true}}
+  - {{name: node5, address: 198.51.100.15, roles: [mesos_slave, docker]}}
+ssh: {{user: deploy, become: sudo, become_password: "env:RUNBOOK_SUDO", key: /srv/key, known_hosts: /srv/known}}
+zookeeper: {{data_dir: /data/zookeeper, pid_dir: /run/zookeeper, client_port: 2182, tick_time: 3000,
+  home: /opt/zookeeper-3}}
+mesos:
+  version: 0.28.3-2.0.1
+  zk_path: /other/mesos
+  cluster: it's a cluster
+  master: {{port: 8151, work_dir: /data/mesos}}
+  slave: {{cpus: 2, mem: 768, ports: "[8500-8550]", containerizers: docker, attributes: {{os: centos}}}}
+syslog: {{config: /etc/rsyslog.d/30-mesos.conf, log_dir: /data/log, programs: [mesos-master, mesos-slave]}}
+marathon: {{http_port: 8280, zk_path: /other/marathon, libprocess_port: 9190}}
+mysql: {{mem: 2048, user: shop, database: shop, volume: /data/mysql, host: node2}}
+registry_web: {{variables: url, port: 8701}}
+registry: {{port: 8700, data_dir: /data/registry, delete_enabled: false, container: images}}
+apps:
+  hello: {{cmd: "true", instances: 4, cpus: 0.1, mem: 16}}
+  centos-marathon: {{cmd: "true", instances: 1, cpus: 0.1, mem: 16}}
+  group/shop: {{cmd: "./shop", instances: 2, cpus: 1, mem: 64, env: {{MODE: fast}}, constraints: [[hostname, UNIQUE]]}}
+"""
+
+
+def read(site: Site, running: list[dict[str, Any]] | None = None, **changes: dict[str, str]) -> Draft:
+    ssh = site.ssh if site.ssh.user != "root" else None
+    access = Access("deploy", 22, Path("/srv/key"), Path("/srv/known"), "env:RUNBOOK_SUDO") if ssh else Access()
+    return parameters(discovery(site, **changes), access, "test", apps(site) if running is None else running)
+
+
+@pytest.mark.parametrize("text", [DEFAULTS, OTHERS], ids=["defaults", "everything else"])
+def test_parameters_are_read_back_from_the_hosts_they_made(text: str) -> None:
+    site = Site.parse(text + IMAGES, PATH)
+    draft = read(site)
+    written, adopted_site = accepted(draft, PATH)
+    assert adopted_site.to_json() == site.to_json()
+    assert draft.findings == []
+    if text is DEFAULTS:
+        assert sorted(draft.data) == ["apps", "artifacts", "docker", "hosts", "images", "mysql", "name"]
+        assert "work_dir" not in written
+
+
+@pytest.mark.parametrize("running", [[], [{"id": "/shop", "cmd": "./shop", "instances": 1, "cpus": 1, "mem": 64}]])
+def test_no_app_is_added_that_the_cluster_does_not_have(running: list[dict[str, Any]]) -> None:
+    _, site = accepted(read(Site.parse(DEFAULTS + IMAGES, PATH), running), PATH)
+    assert [f"/{name}" for name in site.apps] == [app["id"] for app in running]
+
+
+def causes(findings: list[Finding]) -> set[str]:
+    return {finding.cause for finding in findings}
+
+
+def test_mistakes_of_the_document_are_named_with_their_sections() -> None:
+    draft = read(
+        Site.parse(DEFAULTS + IMAGES, PATH),
+        node1={
+            "given=containerizers docker,mesos\n": "",
+            "given=work_dir /var/lib/mesos\n": "",
+            "ports:[8401-8599,8601-9100]": "ports:[8400-9100]",
+            "LIBPROCESS_IP": "OTHER",
+            "DELETE_ENABLED=true": "DELETE_ENABLED=false",
+            '"/registry-web"': '"/jolly_hopper"',
+            "registry:2.3.0": "registry:latest",
+        },
+    )
+    assert {finding.cause.partition(":")[0] for finding in mistakes(draft)} == {"5", "3.2", "4.2", "7.3", "8.2"}
+    assert draft.data["registry"] == {"delete_enabled": False}
+    assert draft.data["registry_web"] == {"container": "jolly_hopper"}
+    assert "7.1: an image without a version" in causes(draft.findings)
+
+
+def test_ports_of_services_are_taken_out_of_those_for_tasks() -> None:
+    documented = {"ports:[8401-8599,8601-9100]": "ports:[8400-9100]"}
+    draft = read(Site.parse(DEFAULTS + IMAGES, PATH), node1=documented, node2=documented, node3=documented)
+    assert "mesos" not in draft.data  # the rest are the ports of the default
+    (finding,) = draft.findings
+    assert (finding.cause, finding.evidence[:10]) == ("3.3: slaves offer the ports of services", "8400, 8600")
+
+
+def test_hosts_that_differ_are_named() -> None:
+    draft = read(Site.parse(DEFAULTS + IMAGES, PATH), node3={"given=port 5051": "given=port 5052"})
+    (finding,) = draft.findings
+    assert (finding.subject, finding.evidence) == ("node3", "mesos.slave.port is 5052, and 5051 on most hosts")
+
+
+def test_host_that_does_not_answer_keeps_the_roles_that_others_report() -> None:
+    site = Site.parse(DEFAULTS + IMAGES, PATH)
+    found = discovery(site)
+    del found.surveys[2]
+    found.announce(["198.51.100.13"], "mesos_master")
+    found.announce(["198.51.100.13"], "mesos_slave")
+    assert found.unsurveyed() == ["198.51.100.13"]
+    hosts = parameters(found, Access(), "test", []).data["hosts"]
+    roles = ["zookeeper", "mesos_master", "mesos_slave", "docker"]
+    assert hosts[2] == {"name": "198-51-100-13", "address": "198.51.100.13", "roles": roles}
+
+
+def test_values_that_parameters_refuse_become_findings() -> None:
+    default = {"given=work_dir /var/lib/mesos": "given=work_dir /tmp/mesos"}
+    app = {"id": "/shop", "cmd": "one\x00two", "instances": 1}
+    draft = read(Site.parse(DEFAULTS + IMAGES, PATH), [app], node1=default, node2=default, node3=default)
+    _, site = accepted(draft, PATH)
+    assert site.mesos.slave.work_dir == "/var/lib/mesos"
+    assert "shop" not in site.apps
+    refused = [finding.evidence for finding in draft.findings if "cannot express" in finding.cause]
+    assert sorted(evidence.partition(":")[0] for evidence in refused) == [
+        "apps.shop.cmd",
+        "mesos.master.work_dir",
+        "mesos.slave.work_dir",
+    ]
+
+
+def test_the_user_and_the_unit_of_zookeeper_are_read() -> None:
+    site = Site.parse(DEFAULTS + IMAGES, PATH)
+    changes = {host.name: {"hostname=": "zookeeper_user=zk\nstart_at_boot=yes\nhostname="} for host in site.hosts}
+    assert read(site, None, **changes).data["zookeeper"] == {"user": "zk", "start_at_boot": True}
+    changes["node1"] = {"hostname=": "zookeeper_user=root\nhostname="}
+    assert "zookeeper" not in read(site, None, **changes).data, "each member keeps its own"
+
+
+def test_members_in_a_dynamic_file_are_read() -> None:
+    site = Site.parse(DEFAULTS + IMAGES, PATH)
+    lines = "".join(f"server.{n}=198.51.100.1{n}:2888:3888:participant;2181\n" for n in (1, 2, 3))
+    static = encoded("tickTime=2000\ninitLimit=10\nsyncLimit=5\ndataDir=/var/lib/zookeeper\ndynamicConfigFile=/x\n")
+    found = discovery(site)
+    outputs = [
+        host.output.replace("cfg=", "was=") + f"cfg={static}\ndynamic={encoded(lines)}\n" for host in found.surveys
+    ]
+    surveys = [type(host)(host.login, text, host.daemons) for host, text in zip(found.surveys, outputs, strict=True)]
+    draft = parameters(type(found)(surveys), Access(), "test", [])
+    assert "zookeeper" not in draft.data
+    assert "myid" not in draft.data["hosts"][0]
+
+
+def test_differences_name_the_hosts_that_share_them() -> None:
+    changed, failed = Status.WOULD_CHANGE, Status.FAILED
+    results = [StepResult(f"node{n}", "file /x", changed, "edit", "-a\n+b\n") for n in (1, 2)]
+    results += [StepResult("node1", "y", failed, "it is broken\n  hint: mend it"), StepResult("node2", "y", Status.OK)]
+    findings = [*findings_of("2.1", ApplyResult("", Mode.VERIFY, tuple(results)))]
+    accept = "let a rollout make this change, or correct the parameters"
+    assert findings == [
+        Finding("node1, node2", "2.1: file /x", "edit\n-a\n+b", accept),
+        Finding("node1", "2.1: y", "it is broken", "mend it"),
+    ]
+
+
+def test_a_site_without_slaves_has_none_compared() -> None:
+    site = Site.parse(DEFAULTS + IMAGES, PATH)
+    hosts = tuple(host.model_copy(update={"roles": ("zookeeper",)}) for host in site.hosts)
+    assert "3.2" not in dict(_calls(site.model_copy(update={"hosts": hosts}), Mock()))
+
+
+def test_the_container_of_a_registry_with_tls_is_compared() -> None:
+    tls = "registry: {security: tls, tls: {certificate: c.pem, key: k.pem, ca: ca.pem}}\n"
+    hosts = Mock()
+    dict(_calls(Site.parse(DEFAULTS.replace(", registry_web", "") + IMAGES + tls, PATH), hosts))["7.3"]()
+    assert "container registry" in [step.label for step in hosts.having().apply.call_args.args[0]]
+
+
+def test_a_member_is_compared_with_what_its_process_reports(monkeypatch: pytest.MonkeyPatch) -> None:
+    site, hosts, member, service = Site.parse(DEFAULTS + IMAGES, PATH), Mock(), Mock(), Mock()
+    monkeypatch.setattr("runbook.operations.adopt.differences.running_members", lambda *_: {"node1": member})
+    monkeypatch.setattr("runbook.services.zookeeper.steps.service", service)
+    next(call for section, call in _calls(site, hosts) if section == "1.2")()
+    hosts.having().apply.call_args.args[0](site.hosts[0])
+    service.assert_called_once_with(site, member.settings(), hosts=hosts.having())
+
+
+# apps
+
+
+SHOP = {"id": "/group/shop", "cmd": "./shop", "instances": 1, "cpus": 1, "mem": 64}
+
+
+def test_secrets_in_apps_become_references() -> None:
+    app = {**SHOP, "env": {"DB_PASSWORD": "hunter22", "DB": "postgres://shop:hunter22@db/shop", "MODE": "fast"}}
+    result = adopted([app], {})
+    assert result.apps["group/shop"]["env"] == {
+        "DB_PASSWORD": {"secret": "env:RUNBOOK_GROUP_SHOP_DB_PASSWORD"},
+        "DB": {"secret": "env:RUNBOOK_GROUP_SHOP_DB"},
+        "MODE": "fast",
+    }
+    assert "hunter22" not in str(result)
+
+
+@pytest.mark.parametrize(
+    "place",
+    [{"cmd": "./shop --password hunter22"}, {"args": ["--password", "hunter22"]}, {"labels": {"TOKEN": "hunter22"}}],
+)
+def test_secrets_outside_the_environment_become_references(place: dict[str, Any]) -> None:
+    result = adopted([SHOP | place], {})
+    assert len([*references(result.apps["group/shop"])]) == 1
+    assert "hunter22" not in str(result)
+    assert "a secret in the definition of an app" in causes(result.findings)
+
+
+@pytest.mark.parametrize(
+    ("slaves", "host"), [({}, None), ({"b": "node2"}, None), ({"a": "node1", "b": "node2"}, "node2")]
+)
+def test_host_of_mysql_is_named_unless_default_or_unknown(slaves: dict[str, str], host: str | None) -> None:
+    app = SHOP | {"id": "/mysql", "container": {"docker": {"image": "mysql:5"}}}
+    assert adopted([app | {"constraints": [["hostname", "CLUSTER", "b"]]}], slaves).mysql["host"] == host
+
+
+UNTIED = "6.2: MySQL is not tied to the host of its data"
+UNKNOWN_HOST = "6.2: the host of MySQL's data is not known"
+
+
+@pytest.mark.parametrize(
+    ("running_on", "tied", "host", "doubts"),
+    [
+        (["c"], "", "node3", [UNTIED]),
+        (["a"], "", "node1", [UNTIED]),  # also the first slave: another order of the hosts must not move it
+        (["node3.example.org"], "", "node3", [UNTIED]),
+        (["c"], "a", "node3", []),  # a deployment that has not ended
+        ([], "", None, [UNTIED, UNKNOWN_HOST]),
+        (["a", "c"], "", None, [UNTIED, UNKNOWN_HOST]),
+    ],
+)
+def test_host_of_mysql_is_where_its_task_runs(
+    running_on: list[str], tied: str, host: str | None, doubts: list[str]
+) -> None:
+    docker = {"image": "mysql:5", "parameters": [{"key": "volume", "value": "/data/db:/var/lib/mysql"}]}
+    app = SHOP | {"id": "/mysql", "container": {"docker": docker}, "tasks": [{"host": name} for name in running_on]}
+    result = adopted([app | {"constraints": [["hostname", "CLUSTER", tied]]}], {"a": "node1", "c": "node3"})
+    assert (result.mysql["host"], result.mysql["volume"]) == (host, "/data/db")
+    assert [finding.cause for finding in result.findings if finding.cause in (UNTIED, UNKNOWN_HOST)] == doubts
+
+
+@pytest.mark.parametrize(("volume", "env"), [("/srv/db", {}), ("named", {"MYSQL_ROOT_PASSWORD_FILE": "/run/root"})])
+def test_a_mysql_that_no_backup_dumps_is_named(volume: str, env: dict[str, str]) -> None:
+    docker = {"image": "mariadb:10", "parameters": [{"key": "volume", "value": f"{volume}:/var/lib/mysql"}]}
+    result = adopted([SHOP | {"container": {"docker": docker}, "env": env}], {})
+    assert "6: a MySQL among the apps" in [finding.cause for finding in result.findings]
+
+
+def test_the_only_mysql_is_recognised_under_any_id() -> None:
+    docker = {"image": "mysql:5", "parameters": [{"key": "volume", "value": "/srv/db:/var/lib/mysql"}]}
+    app = SHOP | {"id": "/shop/db", "container": {"docker": docker}, "env": {"MYSQL_ROOT_PASSWORD_FILE": "/run/root"}}
+    assert adopted([app], {}).mysql["app"] == "shop/db"
+    two = adopted([app, app | {"id": "/other"}], {})
+    assert two.mysql == {}
+    assert "6: a MySQL among the apps" in causes(two.findings)
+
+
+def test_mysql_as_in_the_document() -> None:
+    docker = {"image": "mysql", "network": "BRIDGE", "portMappings": [{"containerPort": 3306, "hostPort": 0}]}
+    environment = {"MYSQL_ROOT_PASSWORD": "password", "MYSQL_USER": "test", "MYSQL_DB": "BucketList"}
+    app = {"id": "/mysql", "cpus": 0.5, "mem": 1024, "instances": 1, "env": environment}
+    result = adopted([{**app, "container": {"type": "DOCKER", "docker": docker}}], {})
+    assert result.mysql["database"] == "BucketList"
+    assert result.images == {"mysql": "mysql"}
+    assert sum(finding.cause.startswith("6.2: ") for finding in result.findings) == 3
+
+
+@pytest.mark.parametrize("version", ["1.1.1", "1.4.13", "1.6.590", "1.11"])
+def test_definition_is_the_app_that_runs(version: str) -> None:
+    path = Path(__file__).parents[3] / "payloads" / "marathon" / version / "apps.json"
+    for app in json.loads(path.read_text())["apps"]:
+        definition = definition_of(app)
+        assert differences({"id": app["id"], **definition}, app) == []
+        assert not {"backoffFactor", "executor", "version"} & definition.keys()
+        assert not any(port in ASSIGNED for port in definition.get("ports", ()))
+
+
+# names and addresses
+
+
+def test_names_fit_into_parameters() -> None:
+    names = ["A5-302-NF8460M3-154", "a_b", "a.b", "", "a-b"]
+    assert unique_names(names) == ["a5-302-nf8460m3-154", "a-b", "a-b-again-1", "host", "a-b-again-2"]
+
+
+def test_zookeeper_url() -> None:
+    assert zookeeper_url("zk://user:word@a:2181,b:2182/mesos") == (("a:2181", "b:2182"), "/mesos")
+    assert zookeeper_url("zk://a/mesos/x/") == (("a:2181",), "/mesos/x")
+    assert zookeeper_url("") is None
+
+
+# the probe
+
+
+def test_probe_reads_the_files_of_a_host(host: LocalHost, program: Callable[[str, str], None], tmp_path: Path) -> None:
+    program("rpm", 'case "$*" in (*-qp*) echo "marathon 1.1.1-1";; (*marathon) echo 1.1.1-1;; (*) exit 1;; esac')
+    root = tmp_path / "root"
+    files = {
+        "etc/mesos/zk": "zk://198.51.100.11:2181,198.51.100.12:2181/mesos\n",
+        "etc/rsyslog.d/mesos.conf": "if $programname == 'mesos-master' then stop\n",
+        "etc/zookeeper/conf/zoo.cfg": f"dataDir = {root}/var/lib/zookeeper\r\ndynamicConfigFile={root}/etc/dynamic\n",
+        "etc/dynamic": "server.3=198.51.100.13:2888:3888:observer;2181\n",
+        "var/lib/zookeeper/myid": "3\n",
+        "var/lib/runbook/artifacts/0/marathon.rpm": "",
+        "usr/hdp/2.4/zookeeper/bin/zkServer.sh": "",
+    }
+    for name, content in files.items():
+        (root / name).parent.mkdir(parents=True, exist_ok=True)
+        (root / name).write_text(content)
+    (root / "usr/hdp/2.4/zookeeper/bin/zkServer.sh").chmod(0o755)
+    frame = host.run(Piece("host", moved(HOST, root)))["host"]
+    assert (frame.status, frame.err) == (0, "")
+    read = HostSurvey("198.51.100.11", frame.out.replace(f"{root}/", "/"))
+    assert read.ensemble == (("198.51.100.11:2181", "198.51.100.12:2181"), "/mesos")
+    assert read.packages == {"marathon": "1.1.1-1"}
+    assert [rpm[1:] for rpm in read.rpms] == [("marathon", "1.1.1-1", "/var/lib/runbook/artifacts/0/marathon.rpm")]
+    assert list(read.rules) == ["/etc/rsyslog.d/mesos.conf"]
+    assert read.member.config.servers == {"server.3": "198.51.100.13:2888:3888:observer;2181"}
+    assert (read.facts["myid"], read.facts["home"]) == ("3", "/usr/hdp/2.4/zookeeper")
+    assert read.has(read.hostname)
+    assert read.has("127.0.0.1")
+
+
+def test_the_home_of_zookeeper_may_be_above_its_configuration(host: LocalHost, tmp_path: Path) -> None:
+    home = tmp_path.resolve() / "opt/zookeeper/current"
+    for file in (home / "conf/zoo.cfg", home / "bin/zkServer.sh"):
+        file.parent.mkdir(parents=True)
+        file.touch(0o755)
+    (tmp_path / "etc/zookeeper").mkdir(parents=True)
+    (tmp_path / "etc/zookeeper/conf").symlink_to(home / "conf")
+    assert f"home={home}" in host.run(Piece("host", moved(HOST, tmp_path)))["host"].out.splitlines()
+
+
+# the command
+
+
+def command(fleet: Fleet, *options: str) -> Result:
+    server = fleet["node1"]
+    given = ["--port", str(server.port), "--key", str(fleet.directory / "id"), "--known-hosts", str(fleet.known_hosts)]
+    return CliRunner().invoke(main, ["adopt", server.address, *given, *options])
+
+
+def test_host_without_a_cluster_is_refused(fleet: Fleet) -> None:
+    for program in ("systemctl", "docker", "rpm", "grep"):  # grep would find the daemons of other tests in /proc
+        write_program(fleet["node1"].home / "bin", program, "exit 0" if program == "systemctl" else "exit 1")
+    output = fleet.directory / "adopted.yml"
+    result = command(fleet, "--output", str(output))
+    assert (result.exit_code, output.exists()) == (1, False)
+    assert "neither ZooKeeper nor Mesos, Marathon or Docker runs there" in result.output
+
+
+def test_host_that_refuses_the_login_is_named(fleet: Fleet) -> None:
+    fleet.know([])
+    result = command(fleet)
+    assert result.exit_code == 1
+    assert f"no host answered\n{fleet['node1'].address}: " in result.output
+
+
+def test_existing_file_is_kept(fleet: Fleet) -> None:
+    result = command(fleet, "--output", str(fleet.known_hosts))
+    assert (result.exit_code, "the file exists" in result.output) == (1, True)

@@ -1,0 +1,836 @@
+"""The operations backup, prove_backup and restore, and their commands, with parts that keep their state in memory."""
+
+from __future__ import annotations
+
+import re
+import shutil
+import subprocess
+from collections.abc import Callable
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any, ClassVar
+
+import pandas as pd
+import pytest
+from click.testing import CliRunner, Result
+from fake_marathon import parameters
+
+from runbook import events, settings
+from runbook.cli import main
+from runbook.errors import (
+    BackupError,
+    ChapterFailed,
+    CheckFailed,
+    DriftFound,
+    GateRefused,
+    HostUnreachable,
+    ParameterError,
+    StepFailed,
+)
+from runbook.operations.backup import arguments, restoring, saving
+from runbook.operations.backup.addresses import MovedAddresses
+from runbook.operations.backup.parameters import ParameterFiles
+from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
+from runbook.operations.backup.restoring import Restore
+from runbook.operations.backup.saving import BackUp, ProveBackup
+from runbook.operations.backup.selection import BackupSelection
+from runbook.operations.cluster_check import backups
+from runbook.operations.cluster_check.thresholds import Thresholds
+from runbook.records.section_history import SectionHistory
+from runbook.remote.checks import CheckOutcome, Precondition
+from runbook.remote.gate_request import GateRequest
+from runbook.remote.hosts import Hosts
+from runbook.remote.modes import Mode
+from runbook.site import Site
+from runbook.store import Backup, BackupWriter, Identities, Recipients, Store
+from runbook.store.attempts import unfinished_restores
+from runbook.store.proofs import proofs_of
+
+FORMAT_1 = Path(__file__).parents[3] / "payloads" / "backups" / "format-1"
+NOTEBOOKS = Path(__file__).parents[4] / "notebooks"
+
+
+class InMemory(RestorablePart):
+    """A part whose content is `cluster[name]`. `hooks` are called by the name of the part and of the method."""
+
+    cluster: ClassVar[dict[str, str]] = {}
+    hooks: ClassVar[dict[str, Callable[[], Any]]] = {}
+
+    def _hook(self, method: str) -> Any:
+        return self.hooks.get(f"{self.name}.{method}", lambda: None)()
+
+    def preview(self) -> str:
+        return "a text"
+
+    def save(self, writer: BackupWriter) -> dict[str, Any]:
+        writer.add_json(f"{self.name}/text", self.cluster[self.name])
+        return {"text": "a text", "holds": [self.item], **(self._hook("save") or {})}
+
+    def plan(self, backup: Backup) -> RestorePlan:
+        current = self.cluster[self.name]
+        if current == backup.json(f"{self.name}/text"):
+            return RestorePlan()
+        request = GateRequest("change-app", f"replace {self.name}", pd.DataFrame({"lost": [current]}))
+        difference = Difference("memory", self.name, "replace", current, bool(current), **(self._hook("plan") or {}))
+        return RestorePlan((difference,), (request,))
+
+    def half_restored(self, backup: Backup) -> list[str]:
+        return self._hook("half") or []
+
+    def preconditions(self, backup: Backup, plan: RestorePlan) -> list[Precondition]:
+        return [Precondition("it is ready", lambda: CheckOutcome(not self._hook("busy"), "asked"), 0)]
+
+    def restore(self, backup: Backup, plan: RestorePlan) -> dict[str, str] | None:
+        self.cluster[self.name] = backup.json(f"{self.name}/text")
+        return self._hook("restore")
+
+    def prove(self, backup: Backup) -> CheckOutcome:
+        return CheckOutcome(not self._hook("differs"), "compared")
+
+
+class Database(InMemory):
+    name, item = "database", "table shop.orders"
+
+
+class Apps(InMemory):
+    name, item = "apps", "app /web"
+
+
+class Znodes(InMemory):
+    name, item, on_request = "znodes", "znodes", True
+
+
+class Data(InMemory):
+    name, item = "data", "data node1:/srv/web"
+
+    def applies(self) -> bool:
+        return bool(self.selection.data)
+
+
+SAVED = {"znodes": "saved znodes", "database": "saved rows", "apps": "saved apps"}
+LATER = {"znodes": "later znodes", "database": "later rows", "apps": "later apps"}
+
+
+@pytest.fixture
+def cluster(working_directory: Path, monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
+    """The state of the parts. The working directory has site.yml and the SSH key `key`."""
+    for module in (arguments, saving):
+        monkeypatch.setattr(module, "PARTS", (ParameterFiles, Znodes, Database, Data, Apps))
+    monkeypatch.setattr(restoring, "RESTORABLE", {kind.name: kind for kind in (Znodes, Database, Data, Apps)})
+    monkeypatch.setattr(InMemory, "cluster", dict(SAVED))
+    monkeypatch.setattr(InMemory, "hooks", {})
+    Path("site.yml").write_text(parameters(5).replace("client_port: 1", "client_port: 1, lock_path: null"))
+    new_key("key")
+    return InMemory.cluster
+
+
+def new_key(name: str) -> None:
+    subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", name], check=True)
+
+
+def store() -> Store:
+    return Store.open(Path("backups"), Identities.of(["key"]))
+
+
+def back_up(mode: str = "apply", **given: Any) -> Backup | None:
+    chapter = BackUp.open("site.yml", mode, **{"directory": "backups", "recipients": "key.pub", **given})
+    chapter.save()
+    chapter.finish()
+    return store().backups()[0][-1] if mode == "apply" else None
+
+
+def restore(mode: str = "apply", yes: bool = True, **given: Any) -> None:
+    """Run the restore without the cell that checks the backup."""
+    chapter = Restore.open("site.yml", mode, yes, **{"directory": "backups", "identities": "key", **given})
+    chapter.restore()
+    chapter.finish()
+
+
+def fail() -> None:
+    raise HostUnreachable("node1: connection lost")
+
+
+def damage(name: str) -> None:
+    backup = store().find()
+    path = backup.blobs.path(backup.entry(name).stored)
+    path.write_bytes(path.read_bytes()[:-1])
+
+
+def command(*words: object, typed: str | None = None) -> Result:
+    return CliRunner().invoke(main, list(map(str, words)), input=typed)
+
+
+def of_kind(emitted: list[events.Event], kind: str, field: str) -> list[Any]:
+    return [event[field] for event in emitted if event["event"] == kind]
+
+
+def notes(emitted: list[events.Event]) -> str:
+    return "\n".join(of_kind(emitted, "note", "text"))
+
+
+# backup
+
+
+def test_a_backup_is_encrypted_and_names_what_it_leaves_out(cluster: dict[str, str]) -> None:
+    back_up(without="znodes")
+    manifest = store().find().manifest
+    assert manifest.parts.keys() == {"parameters", "database", "apps"}
+    assert "the part znodes" in manifest.uncovered
+    assert not any(b"saved rows" in path.read_bytes() for path in Path("backups").rglob("*") if path.is_file())
+
+
+def test_a_plan_writes_nothing(cluster: dict[str, str], emitted: list[events.Event]) -> None:
+    back_up("plan")
+    assert of_kind(emitted, "step", "status") == ["would change"] * 4
+    assert not Path("backups").exists()
+
+
+@pytest.mark.parametrize(
+    ("given", "message"),
+    [
+        ({"recipients": ""}, "choose whether it is encrypted"),
+        ({"unencrypted": True}, "choose whether it is encrypted"),
+        ({"recipients": "key"}, "not a public key"),
+        ({"only": "mysql"}, "a backup has no part mysql"),
+        ({"only": "apps", "without": "apps"}, "no part is left"),
+        ({"only": "apps", "lock_tables": True}, "the part database is not saved"),
+    ],
+)
+def test_wrong_arguments_of_a_backup(cluster: dict[str, str], given: dict[str, Any], message: str) -> None:
+    with pytest.raises(ParameterError, match=message):
+        back_up(**given)
+    assert not [*Path("outputs").iterdir(), *Path().glob("backups")]
+
+
+def test_a_part_that_fails_makes_the_backup_partial_and_the_run_fail(cluster: dict[str, str]) -> None:
+    whole = back_up()
+    cluster |= LATER
+    InMemory.hooks["apps.save"] = fail
+    with pytest.raises(BackupError, match="is partial in apps; whole: database, parameters, znodes"):
+        back_up()
+    partial = store().backups()[0][-1]
+    assert ("database" in partial.manifest.parts, "apps" in partial.manifest.parts) == (True, False)
+    assert whole is not None
+    assert store().find().id == whole.id
+    with pytest.raises(ParameterError, match="saving apps failed"):
+        restore(backup=partial.id)
+    cluster |= SAVED
+    restore(backup=partial.id, without="apps")
+    assert cluster == SAVED | {"database": "later rows"}
+
+
+def test_verify_finds_a_damaged_file(cluster: dict[str, str]) -> None:
+    back_up()
+    back_up("verify")
+    damage("apps/text")
+    with pytest.raises(ChapterFailed, match="1 damaged"):
+        back_up("verify")
+
+
+# restore
+
+
+def test_a_restore_saves_first_and_can_be_run_again_and_undone(cluster: dict[str, str]) -> None:
+    whole = back_up()
+    cluster |= LATER
+    InMemory.hooks["database.restore"] = fail
+    with pytest.raises(HostUnreachable):
+        restore()
+    assert cluster == LATER | {"database": "saved rows"}
+    before = store().backups()[0][-1]
+    assert whole is not None
+    assert (before.manifest.before_restore, before.manifest.recipients) == (whole.id, whole.manifest.recipients)
+    InMemory.hooks.clear()
+    restore()
+    assert cluster == SAVED | {"znodes": "later znodes"}
+    restore(backup=before.id)
+    assert cluster == LATER
+    assert store().protected() == {whole.id}
+
+
+def test_a_restore_of_the_last_backup_names_the_one_to_continue_with(
+    cluster: dict[str, str], emitted: list[events.Event]
+) -> None:
+    last = back_up()
+    assert last is not None
+    cluster |= LATER
+    InMemory.hooks["database.restore"] = fail
+    with pytest.raises(HostUnreachable):
+        restore()
+    assert any(f"continue with --backup {last.id}" in text for text in of_kind(emitted, "note", "text"))
+
+
+def test_what_changes_after_it_was_saved_is_saved_again(cluster: dict[str, str]) -> None:
+    back_up()
+    cluster |= LATER
+    InMemory.hooks["database.restore"] = lambda: cluster.update(apps="written meanwhile")
+    restore()
+    assert [item.json("apps/text") for item in store().backups()[0][1:]] == ["later apps", "written meanwhile"]
+
+
+def test_last_is_the_newest_backup_that_has_the_parts(cluster: dict[str, str]) -> None:
+    back_up()
+    cluster["apps"] = "newer apps"
+    back_up(only="apps")
+    restore()
+    assert cluster == SAVED
+    restore(only="apps")
+    assert cluster["apps"] == "newer apps"
+
+
+def test_znodes_are_restored_only_on_request(cluster: dict[str, str]) -> None:
+    back_up()
+    cluster |= LATER
+    restore(only="znodes")
+    assert cluster == LATER | {"znodes": "saved znodes"}
+
+
+def test_plan_verify_and_a_refused_gate_change_nothing(cluster: dict[str, str], emitted: list[events.Event]) -> None:
+    whole = back_up()
+    cluster |= LATER
+    restore("plan")
+    assert whole is not None
+    questions = [f"from backup {whole.id}: replace {name}" for name in ("database", "apps")]
+    assert of_kind(emitted, "gate_expected", "question") == questions
+    with pytest.raises(DriftFound):
+        restore("verify")
+    with pytest.raises(GateRefused):
+        restore(yes=False)
+    assert (cluster, store().ids()) == (LATER, [whole.id])
+
+
+def test_gates_come_first_and_are_asked_again_if_more_is_lost(
+    cluster: dict[str, str], emitted: list[events.Event]
+) -> None:
+    back_up()
+    cluster |= {"database": "later rows", "apps": ""}
+    InMemory.hooks["database.restore"] = lambda: cluster.update(apps="written meanwhile")
+    restore()
+    order = [event.get("table") or event["steps"] for event in emitted if event["event"] in ("gate", "change_started")]
+    assert order == [[{"lost": "later rows"}], [{"lost": ""}], ["database"], [{"lost": "written meanwhile"}], ["apps"]]
+    assert store().backups()[0][-1].json("apps/text") == "written meanwhile"
+
+
+def test_the_condition_of_a_later_part_is_shown_and_precedes_all_gates_and_changes(cluster, emitted) -> None:
+    back_up()
+    cluster |= LATER
+    InMemory.hooks["apps.busy"] = lambda: True
+    restore("plan")
+    assert of_kind(emitted, "check", "holds") == [True, False]
+    assert "an apply changes nothing until it is ready" in notes(emitted)
+    with pytest.raises(CheckFailed):
+        restore()
+    assert (cluster, of_kind(emitted, "gate", "name")) == (LATER, [])
+
+
+@pytest.mark.parametrize(
+    "hook",
+    [
+        {"apps.save": fail},
+        {"apps.save": lambda: {"lacks": {"app /web": "no answer"}}},
+        {"apps.plan": lambda: {"unreadable": True}},
+    ],
+    ids=["part not saved", "item not saved", "item unreadable"],
+)
+def test_what_cannot_be_saved_first_is_a_question(cluster, hook) -> None:
+    back_up()
+    cluster |= LATER
+    InMemory.hooks |= hook
+    Path("site.yml").write_text(f"{Path('site.yml').read_text()}approvals: [change-app]\n")
+    with pytest.raises(GateRefused, match="restore-unsaved"):
+        restore(yes=False)
+    assert cluster == LATER
+    restore()
+    assert cluster == SAVED | {"znodes": "later znodes"}
+
+
+def test_a_plan_shows_the_gate_for_what_is_unreadable(cluster, emitted) -> None:
+    back_up()
+    cluster["database"] = "corrupt"
+    InMemory.hooks["database.plan"] = lambda: {"unreadable": True}
+    restore("plan")
+    assert of_kind(emitted, "gate_expected", "name") == ["change-app", "restore-unsaved"]
+
+
+@pytest.mark.parametrize(
+    "hook", [{"database.plan": lambda: {"obstacle": "stale"}}, {"database.restore": lambda: {"trigger t": "stale"}}]
+)
+def test_an_item_fails_alone(cluster, emitted, hook) -> None:
+    back_up()
+    cluster |= LATER
+    InMemory.hooks |= hook
+    with pytest.raises(StepFailed, match="all else is restored"):
+        restore()
+    assert cluster["apps"] == "saved apps"
+    assert sum("cannot be restored: stale" in text for text in of_kind(emitted, "step", "summary")) == 1
+
+
+def test_a_part_that_has_ended_has_a_result_when_a_later_one_fails(cluster, emitted) -> None:
+    back_up()
+    cluster |= LATER
+    InMemory.hooks["apps.restore"] = fail
+    with pytest.raises(HostUnreachable):
+        restore()
+    history = SectionHistory("2", "Restore", Mode.APPLY)
+    for event in emitted:
+        history.add(event)
+    assert history.unknown == []
+
+
+def interrupt(cluster: dict[str, str], part: str = "database", **given: Any) -> None:
+    """Leave a part half restored."""
+    InMemory.hooks[f"{part}.restore"] = lambda: cluster.update({part: "half"}) or fail()
+    with pytest.raises(HostUnreachable):
+        restore(**given)
+    InMemory.hooks.clear()
+
+
+def test_a_rerun_names_the_state_before_the_first_run(cluster, emitted) -> None:
+    back_up()
+    cluster |= LATER
+    interrupt(cluster)
+    emitted.clear()
+    restore()
+    _, before, during = store().backups()[0]
+    assert re.findall(r"to undo this, restore the backup ([\w-]+)", notes(emitted)) == [before.id]
+    assert (before.json("database/text"), during.manifest.during_restore) == ("later rows", before.id)
+    assert unfinished_restores(store()) == []
+
+
+def undoing(emitted: list[events.Event]) -> list[str]:
+    """Return the backups that the last note on undoing names, in its order."""
+    text = [text for text in of_kind(emitted, "note", "text") if "to undo" in text][-1]
+    return re.findall(r"\w+Z-test-\w+", text.partition("to undo")[2])
+
+
+def test_a_wider_rerun_can_be_undone(cluster, emitted) -> None:
+    back_up()
+    cluster |= LATER
+    interrupt(cluster, only="database")
+    interrupt(cluster, "apps")
+    restore()
+    for name in undoing(emitted):
+        restore(backup=name)
+    assert cluster == LATER
+
+
+def test_a_run_that_has_saved_twice_can_be_undone(cluster, emitted) -> None:
+    back_up()
+    cluster |= LATER
+    InMemory.hooks["database.restore"] = lambda: cluster.update(apps="written meanwhile")
+    restore()
+    InMemory.hooks.clear()
+    for name in undoing(emitted):
+        restore(backup=name)
+    assert cluster == LATER | {"apps": "written meanwhile"}
+
+
+def test_a_rerun_that_saves_elsewhere_finishes_the_first_run(cluster, emitted) -> None:
+    back_up()
+    cluster |= LATER
+    interrupt(cluster)
+    restore(save_to="elsewhere")
+    assert store().backup(undoing(emitted)[-1]).json("database/text") == "later rows"
+    assert unfinished_restores(store()) == []
+
+
+def test_the_restored_backup_is_not_called_the_earlier_state(cluster) -> None:
+    back_up()
+    cluster["database"] = ""
+    interrupt(cluster)
+    restore()
+    assert store().backups()[0][-1].manifest.during_restore == ""
+
+
+def test_a_part_that_has_ended_need_not_be_restored_again(cluster) -> None:
+    back_up()
+    cluster |= LATER
+    interrupt(cluster, "apps")
+    InMemory.hooks["database.half"] = fail
+    restore(only="apps")
+    assert unfinished_restores(store()) == []
+
+
+@pytest.mark.parametrize("half", [[], ["table shop.orders"]])
+def test_a_failed_item_is_remembered_if_it_is_half_restored(cluster, half) -> None:
+    back_up()
+    cluster |= LATER
+    InMemory.hooks |= {"database.restore": lambda: {"table shop.orders": "dropped"}, "database.half": lambda: half}
+    with pytest.raises(StepFailed):
+        restore(only="database")
+    assert len(unfinished_restores(store())) == len(half)
+
+
+def test_a_backup_without_data_starts_no_app_on_half_of_it(cluster) -> None:
+    cluster["data"] = "saved files"
+    whole = back_up(data="web")
+    back_up(only="apps")
+    cluster |= LATER | {"data": "later files"}
+    interrupt(cluster, "data", backup=whole.id)
+    with pytest.raises(CheckFailed, match="--only data") as refusal:
+        restore(only="apps")
+    Path(refusal.value.hint.rpartition("delete ")[2]).unlink()
+    restore(only="apps")
+    assert cluster["apps"] == "saved apps"
+
+
+def test_last_is_not_taken_unasked_without_data_that_an_earlier_backup_has(cluster) -> None:
+    cluster["data"] = "saved files"
+    whole = back_up(data="web")
+    InMemory.hooks["data.save"] = lambda: {"holds": [], "lacks": {Data.item: "no answer"}}
+    with pytest.raises(BackupError):
+        back_up(data="web")
+    with pytest.raises(ParameterError, match=f"--only data --backup {whole.id}"):
+        restore()
+    restore(without="data")
+
+
+def test_a_narrower_restore_does_not_finish_an_interrupted_one(cluster) -> None:
+    whole = back_up()
+    cluster |= LATER
+    interrupt(cluster)
+    restore(tables="shop.orders")
+    assert [attempt.backup for attempt in unfinished_restores(store())] == [whole.id]
+
+
+def test_a_backup_of_a_half_restored_cluster_is_not_taken_unasked(cluster) -> None:
+    whole = back_up()
+    cluster |= LATER
+    interrupt(cluster)
+    back_up()
+    with pytest.raises(ParameterError, match=f"finish that restore with --backup {whole.id}"):
+        restore()
+
+
+@pytest.mark.parametrize("answer", [lambda: ["table shop.orders"], fail], ids=["marked", "silent"])
+def test_no_app_starts_on_half_of_a_database(cluster, answer) -> None:
+    back_up()
+    cluster |= LATER
+    interrupt(cluster)
+    InMemory.hooks["database.half"] = answer
+    with pytest.raises(CheckFailed, match="--only database"):
+        restore(only="apps")
+    assert cluster["apps"] == "later apps"
+
+
+def test_a_dead_host_hides_no_newer_dump(cluster, emitted) -> None:
+    back_up()
+    cluster["database"] = "newer rows"
+    InMemory.hooks["apps.save"] = fail
+    with pytest.raises(BackupError):
+        back_up()
+    restore("plan")
+    back_up("verify")
+    assert notes(emitted).count(f"passed over the newer backup {store().backups()[0][-1].id}") == 2
+    cluster["database"] = ""
+    restore(only="database")
+    assert cluster["database"] == "newer rows"
+
+
+@pytest.mark.parametrize(
+    ("part", "selected", "other"),
+    [
+        ("database", "table shop.orders", "table shop.orders_old"),
+        ("database", "view crm.names", "table crm2.names"),
+        ("database", "database crm", "database shop"),
+        ("registry", "image shop/web:1", "image shop/web2:1"),
+        ("registry", "image api:2", "image api:3"),
+    ],
+)
+def test_items_are_selected_by_whole_names(part, selected, other) -> None:
+    selection = BackupSelection(images=("shop/web", "api:2"), databases=("crm",), tables=("shop.orders",))
+    assert (selection.selects(part, selected), selection.selects(part, other)) == (True, False)
+
+
+def test_what_is_dropped_is_not_recorded_as_restored(cluster, emitted, monkeypatch) -> None:
+    monkeypatch.setattr(Database, "summarizes_state", True)
+    back_up()
+    cluster.update(LATER)
+    InMemory.hooks["database.plan"] = lambda: {"drops": True}
+    restore("plan", only="database")
+    restore(only="database")
+    assert {"replace; a restore drops it", "dropped; before: replace"} <= set(of_kind(emitted, "step", "summary"))
+
+
+def test_each_further_comparison_has_its_reason(cluster, emitted) -> None:
+    back_up()
+    cluster.update(LATER)
+    restore(only="database")
+    reasons = re.findall(r"compare database([^']*)", str(emitted))
+    assert len(reasons) == len(set(reasons)) == 4
+
+
+def test_a_part_counts_only_on_what_the_run_has_yet_to_restore(cluster, monkeypatch) -> None:
+    coming = []
+    monkeypatch.setattr(Apps, "plan", lambda part, _: coming.append(part.coming) or RestorePlan())
+    back_up()
+    cluster.update(LATER)
+    restore("plan", only="apps")
+    restore("plan")
+    restore()
+    assert coming[:3] == [set(), {"database"}, {"database"}]
+    assert coming[-1] == set()
+
+
+@pytest.mark.parametrize(
+    ("argument", "typo", "name"), [("tables", "shop.order", "shop.orders"), ("apps", "/wep", "/web")]
+)
+def test_a_mistyped_item_is_named_with_its_option_and_a_near_name(cluster, argument, typo, name) -> None:
+    back_up()
+    with pytest.raises(ParameterError) as caught:
+        restore(**{argument: typo})
+    (problem,) = caught.value.problems
+    assert problem.field == argument
+    assert problem.message.endswith(typo)
+    assert name in problem.hint
+
+
+def test_the_contents_are_what_is_selected_with_its_proof(cluster, monkeypatch) -> None:
+    monkeypatch.setattr(Apps, "prove", RestorablePart.prove)
+    back_up()
+    chapter = Restore.open("site.yml", "plan", directory="backups", identities="key", only="apps", tables="shop.orders")
+    assert chapter.contents().frame[["part", "proof", "selected"]].to_numpy().tolist() == [
+        ["database", "not proved yet", "shop.orders"],
+        ["apps", "none for this part", "all"],
+    ]
+    chapter.restore()
+    chapter.finish()
+
+
+def test_a_restore_without_effect_is_not_recorded_as_a_change(
+    cluster: dict[str, str], emitted: list[events.Event]
+) -> None:
+    back_up()
+    cluster["apps"] = ""
+    InMemory.hooks["apps.restore"] = lambda: cluster.update(apps="")
+    emitted.clear()
+    with pytest.raises(StepFailed, match="apps: still not as in the backup"):
+        restore()
+    assert of_kind(emitted, "step", "status") == ["ok", "failed", "failed"]
+
+
+def test_what_a_failed_restore_has_changed_is_recorded(cluster: dict[str, str], emitted: list[events.Event]) -> None:
+    back_up()
+    cluster["database"] = ""
+    InMemory.hooks["database.restore"] = fail
+    emitted.clear()
+    with pytest.raises(HostUnreachable):
+        restore()
+    assert of_kind(emitted, "step", "status") == ["unreachable", "changed"]
+
+
+def test_a_damaged_backup_is_refused_before_any_change(cluster: dict[str, str]) -> None:
+    back_up()
+    cluster |= LATER
+    damage("apps/text")
+    with pytest.raises(BackupError, match="is damaged"):
+        restore()
+    assert cluster == LATER
+
+
+@pytest.mark.parametrize(
+    ("given", "message"),
+    [
+        ({"identities": ""}, "the backup is encrypted"),
+        ({"identities": "other"}, "none of the given keys"),
+        ({"directory": "outputs"}, "not a directory of backups"),
+        ({"of_site": "another"}, "no complete backup of another"),
+        ({"signers": "signers"}, "it is not signed"),
+        ({"only": "parameters"}, "a restore does not write parameters"),
+        ({"only": "znodes", "apps": "web"}, "a Marathon that is stopped"),
+        ({"apps": "web", "without": "apps"}, "both named and left out"),
+        ({"tables": "orders"}, "orders names no database"),
+        ({"hosts": "node9"}, "no host node9"),
+    ],
+)
+def test_wrong_arguments_of_a_restore(cluster: dict[str, str], given: dict[str, Any], message: str) -> None:
+    back_up()
+    new_key("other")
+    Path("signers").write_text(f"ops@example.org {Path('key.pub').read_text()}")
+    with pytest.raises(ParameterError, match=message):
+        restore(**given)
+
+
+def test_a_backup_of_another_site_must_be_named(cluster: dict[str, str]) -> None:
+    whole = back_up()
+    assert whole is not None
+    cluster |= LATER
+    Path("site.yml").write_text(Path("site.yml").read_text().replace("name: test", "name: staging"))
+    with pytest.raises(ParameterError, match="--of-site test"):
+        restore(backup=whole.id)
+    restore(of_site="test")
+    assert cluster["apps"] == "saved apps"
+
+
+def test_addresses_are_replaced_whole_and_once() -> None:
+    moved = MovedAddresses({"127.0.0.1": "127.0.0.2", "127.0.0.2": "127.0.0.1", "db": "db2"})
+    assert moved.replace("127.0.0.1:5000,127.0.0.2 127.0.0.12 db.example.org my-db db") == (
+        "127.0.0.2:5000,127.0.0.1 127.0.0.12 db.example.org my-db db2"
+    )
+
+
+# proofs, and the daily check
+
+
+def prove(mode: str = "verify") -> None:
+    chapter = ProveBackup.open("site.yml", mode, directory="backups", identities="key")
+    chapter.prove()
+    chapter.finish()
+
+
+def test_a_backup_whose_proof_failed_is_restored_only_by_name(cluster: dict[str, str]) -> None:
+    last = back_up()
+    assert last is not None
+    InMemory.hooks["database.differs"] = lambda: True
+    with pytest.raises(ChapterFailed):
+        prove()
+    cluster |= LATER
+    with pytest.raises(ParameterError, match=f"{last.id}, and its proof failed"):
+        restore()
+    assert cluster == LATER
+    restore(backup=last.id)
+    assert cluster["database"] == "saved rows"
+
+
+def test_a_proof_that_cannot_start_is_no_verdict(cluster) -> None:
+    back_up()
+    InMemory.hooks["znodes.differs"] = fail
+    with pytest.raises(ChapterFailed, match=r"not proved: znodes \(not tried\)"):
+        prove()
+    results = {part: proof.result for part, proof in proofs_of(store().find()).items()}
+    assert results == {"znodes": "not tried", "database": "equal", "apps": "equal"}
+    cluster |= LATER
+    restore(only="znodes")
+    assert cluster["znodes"] == "saved znodes"
+
+
+def test_a_proof_names_the_backup_with_a_part_that_it_leaves_out(cluster, emitted) -> None:
+    whole = back_up()
+    back_up(only="znodes")
+    prove()
+    assert f"does not prove the last backup of database: {whole.id}" in notes(emitted)
+
+
+def test_a_failed_proof_concerns_its_own_part(cluster) -> None:
+    back_up()
+    InMemory.hooks["znodes.differs"] = lambda: True
+    with pytest.raises(ChapterFailed):
+        prove()
+    cluster |= LATER
+    restore(only="database")
+    assert cluster["database"] == "saved rows"
+
+
+def test_a_proof_holds_although_it_cannot_be_noted(cluster, emitted) -> None:
+    (back_up().directory / "proof.note.json").mkdir()
+    prove()
+    assert "not beside the backup" in notes(emitted)
+
+
+def test_damage_replaces_an_earlier_proof(cluster: dict[str, str]) -> None:
+    back_up()
+    prove()
+    damage("apps/text")
+    with pytest.raises(ChapterFailed, match="is damaged"):
+        prove("plan")
+    assert not store().find().is_refuted
+    with pytest.raises(ChapterFailed, match="is damaged"):
+        prove()
+    assert store().find().is_refuted
+
+
+def test_the_daily_check_names_the_hosts_that_could_not_be_rebuilt(
+    cluster: dict[str, str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def found() -> list[tuple[str, str]]:
+        with Hosts.of(Site.load("site.yml")) as hosts:
+            findings = backups.findings(hosts, Thresholds.of({"backups": "backups"}), datetime.now(UTC))
+            return [(item.subject, item.cause) for item in findings if "rebuilt" in item.cause]
+
+    back_up()
+    assert found() == [("", "no host could be rebuilt")]
+    with store().writer("test", Recipients()) as writer:
+        writer.parts["software"] = {"text": writer.add_json("software/contents.json", {}).sha256}
+        writer.finish()
+    monkeypatch.setattr(backups, "rebuildable", lambda backup, hosts: {"node1": ["the package mesos"], "node2": []})
+    assert found() == [("node1", "could not be rebuilt"), ("", "hosts that could be rebuilt")]
+
+
+# commands
+
+
+def test_verify_checks_files_and_signers(cluster: dict[str, str], monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv(settings.KEY, str(Path("key").absolute()))
+    back_up()
+    new_key("other")
+    for name in ("key", "other"):
+        Path(f"{name}.signers").write_text(f"{name}@example.org {Path(f'{name}.pub').read_text()}")
+    good = command("backup", "verify", "backups", "--identity", "key", "--signers", "key.signers")
+    assert (good.exit_code, "intact, complete, signed by key@example.org" in good.output) == (0, True), good.output
+    assert command("backup", "verify", "backups", "--signers", "other.signers").exit_code == 1
+    assert command("backup", "verify", "backups", "--identity", "other").exit_code == 1
+    damage("apps/text")
+    bad = command("backup", "verify", "backups")
+    assert (bad.exit_code, "apps/text: damaged" in bad.output) == (1, True), bad.output
+
+
+def test_prune_names_its_cut_off_first_and_keeps_the_last_backup(cluster: dict[str, str]) -> None:
+    back_up()
+    last = back_up()
+    assert last is not None
+    assert command("backup", "prune", "backups", "--keep", "3m").exit_code == 2
+    asked = command("backup", "prune", "backups", "--keep", "9999-01-01", typed="n\n")
+    assert asked.output.startswith("cut-off: begun before 9999-01-01 00:00:00+00:00; 1 of 2 backups to remove")
+    assert len(store().ids()) == 2
+    assert command("backup", "prune", "backups", "--keep", "9999-01-01", "--yes").exit_code == 0
+    assert store().ids() == [last.id]
+    assert last.id in command("backup", "list", "backups").output
+
+
+def test_the_parameters_are_extracted_with_their_app_files(cluster: dict[str, str]) -> None:
+    Path("apps").mkdir()
+    Path("apps/web.json").write_text('{"id": "web", "cmd": "serve"}')
+    Path("site.yml").write_text(f"{Path('site.yml').read_text()}app_files: [apps/web.json]\n")
+    back_up()
+    words = "backup", "extract", "backups", "--identity", "key", "--to", "new/again"
+    assert command(*words).exit_code == 0
+    assert list(Site.load("new/again/site.yml").apps) == ["web"]
+    assert "again exists" in command(*words).output
+
+
+@pytest.mark.parametrize(
+    ("words", "mode", "given"),
+    [
+        ("backup site.yml --to backups --unencrypted", "apply", {"unencrypted": True}),
+        ("backup --to backups site.yml --unencrypted --only apps", "apply", {"unencrypted": True, "only": "apps"}),
+        ("restore site.yml --from backups --identity key --apps web", "plan", {"apps": "web"}),
+        ("backup verify backups --identity key --restore site.yml", "verify", {}),
+    ],
+)
+def test_short_commands_run_the_operations(
+    cluster: dict[str, str], monkeypatch: pytest.MonkeyPatch, words: str, mode: str, given: dict[str, Any]
+) -> None:
+    def start(site: Path, options: dict[str, Any]) -> None:
+        started.update(options)
+        raise SystemExit(0)
+
+    started: dict[str, Any] = {}
+    monkeypatch.setattr("runbook.rollout.start.start", start)
+    back_up()
+    result = command(*words.split(), "--notebooks", NOTEBOOKS)
+    assert (result.exit_code, started.get("mode")) == (0, mode), result.output
+    assert started["parameters"].items() >= {"directory": str(Path("backups").absolute()), **given}.items()
+
+
+@pytest.mark.parametrize("empty", ["", " ", ","])
+def test_an_empty_selection_does_not_restore_everything(cluster: dict[str, str], empty: str) -> None:
+    result = command("restore", "site.yml", "--from", "backups", "--apps", empty)
+    assert (result.exit_code, "--apps is empty" in result.output) == (2, True)
+
+
+def test_a_backup_of_format_1_is_read(tmp_path: Path) -> None:
+    """tests/payloads/README.md describes it."""
+    shutil.copytree(FORMAT_1, tmp_path / "store")
+    assert command("backup", "verify", tmp_path / "store").exit_code == 0
+    backup = Store.open(tmp_path / "store").find(parts=["apps", "znodes", "mesos"])
+    assert backup.json("apps/apps.json")["apps"]["/web"]["definition"]["instances"] == 2

@@ -1,0 +1,40 @@
+"""Libraries that loading a site and applying steps must not import: each would delay the start of every run."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from benchmarks import fleet
+
+ROOT = Path(__file__).parents[3]
+NEVER = {
+    *("pandas", "numpy", "rich", "jinja2", "requests", "kazoo", "docker", "IPython", "ipywidgets", "papermill"),
+    *("tenacity", "tornado", "ruamel", "msgspec", "humanize", "tarfile"),
+}
+
+
+def imported(program: str, *arguments: object) -> set[str]:
+    """Return the top-level modules that a new process has after it ran `program`."""
+    command = [sys.executable, "-c", f"import sys\n{program}\nprint(*sys.modules)", *map(str, arguments)]
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True)
+    assert done.returncode == 0, done.stderr
+    return {name.partition(".")[0] for name in done.stdout.split()}
+
+
+def test_loading_a_site_imports_nothing_of_ssh() -> None:
+    modules = imported("from runbook import Site; Site.load('parameters/production.yml')")
+    assert "pydantic" in modules
+    assert modules & {*NEVER, "paramiko", "fabric", "cryptography", "asyncio"} == set()
+
+
+@pytest.mark.skipif(fleet.SSHD is None, reason="needs sshd (Debian: openssh-server)")
+def test_steps_without_changes_import_only_ssh_besides() -> None:
+    with fleet.start(1) as hosts:
+        hosts.fill()
+        modules = imported("from benchmarks.run_core import main; main()", hosts.directory)
+    assert "paramiko" in modules
+    assert modules & NEVER == set()

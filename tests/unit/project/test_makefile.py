@@ -1,0 +1,53 @@
+"""Tests run without the caller's settings of Python, locale and terminal; the targets for operators keep them."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+from local_host import write_program
+
+ROOT = Path(__file__).parents[3]
+DROPPED = {
+    **dict.fromkeys(("PYTHONUNBUFFERED", "PYTHONUTF8", "PYTHONPATH", "NO_COLOR", "FORCE_COLOR", "CLICOLOR_FORCE"), "1"),
+    **dict.fromkeys(("LANG", "LANGUAGE", "LC_ALL", "LC_TIME"), "C"),
+    **dict.fromkeys(("TERM", "TERM_PROGRAM", "COLORTERM"), "xterm"),
+    **dict.fromkeys(("PY_COLORS", "TTY_COMPATIBLE"), "1"),
+    **dict.fromkeys(("COLUMNS", "LINES"), "50"),
+}
+KEPT = dict.fromkeys(
+    ("PYTHON", "HOME", "https_proxy", "PIP_INDEX_URL", "UV_DEFAULT_INDEX", "SSL_CERT_FILE", "RUNBOOK_LAB_DIR"), "kept"
+)
+
+
+def received(directory: Path, *command: str | Path) -> set[str]:
+    """Run a command with all those variables, and return the ones that reach the programs it starts."""
+    for name in ("pytest", "python", "runbook", "make"):
+        write_program(directory / "bin", name, "env")
+    environment = DROPPED | KEPT | {"PATH": f"{directory / 'bin'}:{os.environ['PATH']}"}
+    done = subprocess.run(command, cwd=directory, env=environment, capture_output=True, text=True, check=True)
+    return {line.partition("=")[0] for line in done.stdout.splitlines()} & {*DROPPED, *KEPT}
+
+
+def make(directory: Path, target: str) -> set[str]:
+    """Make a target without installing anything."""
+    doubles = ("BIN=bin", "MAKE=bin/make", "need=")
+    program = shutil.which("make") or pytest.skip("make is not installed")
+    return received(directory, program, "-s", "-f", ROOT / "Makefile", "-o", "environment", *doubles, target)
+
+
+@pytest.mark.parametrize("target", ["test", "test-operations", "sweep", "soak-simulation"])
+def test_tests_do_not_inherit_settings(tmp_path: Path, target: str) -> None:
+    assert make(tmp_path, target) == {*KEPT}
+
+
+def test_ci_does_not_inherit_settings(tmp_path: Path) -> None:
+    assert received(tmp_path, ROOT / ".ci" / "run") == {*KEPT}
+
+
+@pytest.mark.parametrize("target", ["rollout", "open"])
+def test_an_operator_keeps_terminal_and_locale(tmp_path: Path, target: str) -> None:
+    assert make(tmp_path, target) == {*KEPT, *DROPPED}

@@ -1,0 +1,71 @@
+"""The links and command lines of the manual lead somewhere."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from pathlib import Path
+
+from docs import reference
+from runbook.workspace import layout
+
+ROOT = Path(__file__).parents[3]
+PAGES = [
+    *ROOT.glob("*.md"),
+    *(ROOT / name / "README.md" for name in ("parameters", "outputs", "benchmarks")),
+    *(ROOT / "docs").rglob("*.md"),
+]
+CODE = re.compile(r"(?ms)^ *```.*?^ *```")
+
+
+def broken_links(page: Path) -> Iterator[str]:
+    """Yield the relative links of a page whose file or heading does not exist."""
+    for link in re.findall(r"\]\((?!\w+:)([^)\s]+)\)", CODE.sub("", page.read_text("utf-8"))):
+        name, _, anchor = link.partition("#")
+        target = page.parent / name if name else page
+        if not target.exists() or (anchor and anchor not in anchors(target)):
+            yield f"{page}: {link}"
+
+
+def anchors(page: Path) -> set[str]:
+    headings = re.findall(r"(?m)^#+ (.*)", CODE.sub("", page.read_text("utf-8")))
+    return {reference.anchor(heading.replace(" ", "-")) for heading in headings}
+
+
+def command_lines(page: Path) -> list[str]:
+    """Return the calls of `runbook` in the shell blocks of a page, and in its text."""
+    text = page.read_text("utf-8")
+    scripts = "".join(re.findall(r"(?ms)^ *```sh\n(.*?)^ *```", text))
+    calls = re.findall(r"(?m)^ *(runbook [^#'\n]*)", scripts) + re.findall(r"`(runbook\s[^`]*)`", CODE.sub("", text))
+    return [" ".join(call.split()) for call in calls]
+
+
+def test_links_lead_to_a_file_and_a_heading() -> None:
+    assert [link for page in PAGES for link in broken_links(page)] == []
+
+
+def test_a_working_directory_has_no_link_to_the_manual(tmp_path: Path) -> None:
+    layout.upgrade(tmp_path)
+    assert [link for page in tmp_path.rglob("*.md") for link in broken_links(page)] == []
+    assert "(`docs/how-to/own-hosts.md` in the repository)" in (tmp_path / "parameters/README.md").read_text("utf-8")
+
+
+def test_command_lines_name_commands_and_options_that_exist() -> None:
+    options = {
+        context.command_path: {
+            name for option in context.command.get_params(context) for name in (*option.opts, *option.secondary_opts)
+        }
+        for context in reference.commands()
+    }
+    short = re.compile(r"^runbook backup (?=SITE|\S+\.yml)")
+    lines = [short.sub("runbook backup make ", line) for page in PAGES for line in command_lines(page)]
+    assert len(lines) > 100
+    unknown = []
+    for line in lines:
+        path = max((path for path in options if f"{line} ".startswith(f"{path} ")), key=len)
+        if path == "runbook" and re.match("runbook [a-z]", line):
+            unknown.append(line)
+        unknown += [
+            f"{line}: {name}" for name in re.findall(r"(?<=[ \[])--?[a-z][a-z-]*", line) if name not in options[path]
+        ]
+    assert unknown == []

@@ -1,0 +1,137 @@
+"""The runbook's notebooks follow the rules of `notebook_lint.py`, and open their chapters alike."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+import nbformat
+import pytest
+from nbformat import NotebookNode
+from nbformat.v4 import new_code_cell, new_markdown_cell, new_notebook, new_output
+from notebook_lint import lint
+
+from runbook import chapters
+
+ROOT = Path(__file__).parents[3] / "notebooks"
+NOTEBOOKS = sorted(
+    path for path in ROOT.rglob("*.ipynb") if ".ipynb_checkpoints" not in path.parts and path.stem != "fleet"
+)
+"""Those that open a chapter. test_fleet.py runs the one that reads a fleet run."""
+OPENING = re.compile(
+    r"from runbook\.chapters import (?P<kind>\w+)\n\n"
+    r"(?P<name>\w+) = (?P=kind)\.open\(\s*site_file,\s+mode=mode,\s+yes=yes(,\s+(?P<key>\w+)=(?P=key))*,?\s*\)\n"
+    r"(?P=name)"
+)
+
+
+@pytest.mark.parametrize("path", NOTEBOOKS, ids=lambda path: path.stem)
+def test_notebook_follows_the_rules(path: Path) -> None:
+    assert lint(path) == []
+
+
+@pytest.mark.parametrize("path", NOTEBOOKS, ids=lambda path: path.stem)
+def test_notebook_opens_its_chapter_and_names_its_roles(path: Path) -> None:
+    """A rollout imports no chapter: it reads the roles that one needs from the notebook's metadata."""
+    notebook = nbformat.read(path, as_version=4)
+    code = [cell.source for cell in notebook.cells if cell.cell_type == "code"]
+    opening = OPENING.fullmatch(code[1])
+    assert opening
+    needs = getattr(chapters, opening["kind"]).needs
+    assert tuple(notebook.metadata.get("runbook", {}).get("needs", ())) == needs
+
+
+def notebook_with(*cells: str) -> NotebookNode:
+    """A notebook that follows the rules, with more cells in its middle."""
+    parameters = "site_file = 'parameters/lab.yml'\nmode = 'plan'\nyes = False"
+    opening = "from runbook.chapters import ZooKeeper\n\nchapter = ZooKeeper.open(site_file, mode, yes)"
+    return new_notebook(
+        cells=[
+            new_markdown_cell("# for while def class !"),
+            new_code_cell(parameters, metadata={"tags": ["parameters"]}),
+            new_code_cell(opening),
+            *map(new_code_cell, cells),
+            new_code_cell("chapter.finish()"),
+        ]
+    )
+
+
+def problems(tmp_path: Path, notebook: NotebookNode) -> list[str]:
+    path = tmp_path / "01_bad.ipynb"
+    nbformat.write(notebook, path)
+    return [problem.removeprefix("01_bad.ipynb: ") for problem in lint(path)]
+
+
+def test_calls_attributes_and_imports_are_allowed(tmp_path: Path) -> None:
+    cells = ("chapter.state()", "chapter", "result = chapter.site.name", "import os\nimport sys")
+    assert problems(tmp_path, notebook_with(*cells)) == []
+
+
+@pytest.mark.parametrize(
+    ("cell", "problem"),
+    [
+        ("def help():\n    return 1", "uses `def`"),
+        ("async def help():\n    return 1", "uses `def`"),
+        ("class A:\n    pass", "uses `class`"),
+        ("for host in hosts:\n    host", "uses `for`"),
+        ("[host for host in hosts]", "uses `for`"),
+        ("while True:\n    pass", "uses `while`"),
+        ("if mode:\n    pass", "uses `if`"),
+        ("with chapter:\n    pass", "uses `with`"),
+        ("f = lambda: 1", "uses `lambda`"),
+        ("!yum install mesos", "uses `!`, `%` or `?`, which are not Python"),
+        ("out = !yum list", "uses `!`, `%` or `?`, which are not Python"),
+        ("%%bash\nyum install mesos", "uses `!`, `%` or `?`, which are not Python"),
+        ("chapter?", "uses `!`, `%` or `?`, which are not Python"),
+        ("chapter.state(); chapter.logs()", "makes 2 calls, expected one"),
+        ("chapter.apply(chapter.steps())", "makes 2 calls, expected one"),
+        ("del chapter", "contains more than imports and one call: del chapter"),
+        ("chapter.mode = 'apply'", "contains more than imports and one call: chapter.mode = 'apply'"),
+        ("a, b = chapter.pair()", "contains more than imports and one call: a, b = chapter.pair()"),
+        ("chapter.(", "is not Python"),
+        ("", "is empty"),
+    ],
+)
+def test_other_cells_are_refused(tmp_path: Path, cell: str, problem: str) -> None:
+    first = cell.partition("\n")[0]
+    assert problems(tmp_path, notebook_with(cell)) == [f"cell 4 ({first}): {problem}"]
+
+
+def test_outputs_are_refused(tmp_path: Path) -> None:
+    notebook = notebook_with("chapter.state()")
+    notebook.cells[3].outputs = [new_output("stream", text="x")]
+    notebook.cells[3].execution_count = 3
+    cell = "cell 4 (chapter.state())"
+    assert problems(tmp_path, notebook) == [f"{cell}: has outputs", f"{cell}: has an execution count"]
+
+
+@pytest.mark.parametrize(
+    ("source", "problem"),
+    [
+        ("site_file = 'a'\nmode = 'plan'", "the `parameters` cell lacks yes"),
+        ("site_file = mode = yes = 1", "the `parameters` cell contains more than names and plain values"),
+        ("import os\nsite_file = 'a'", "the `parameters` cell contains more than names and plain values"),
+    ],
+)
+def test_parameters_must_be_plain_and_complete(tmp_path: Path, source: str, problem: str) -> None:
+    notebook = notebook_with()
+    notebook.cells[1].source = source
+    assert problem in problems(tmp_path, notebook)
+
+
+def test_parameters_must_be_one_cell_before_others(tmp_path: Path) -> None:
+    notebook = notebook_with()
+    parameters = notebook.cells.pop(1)
+    assert problems(tmp_path, notebook) == ["0 cells are tagged `parameters`, expected one"]
+    notebook.cells.insert(2, parameters)
+    assert problems(tmp_path, notebook) == ["the `parameters` cell is not the first one with code"]
+    notebook.cells.insert(1, new_code_cell(parameters.source, metadata=parameters.metadata))
+    assert problems(tmp_path, notebook) == ["2 cells are tagged `parameters`, expected one"]
+
+
+def test_last_cell_must_finish_the_chapter_unless_it_stays_open(tmp_path: Path) -> None:
+    notebook = notebook_with()
+    notebook.cells[-1] = new_code_cell("chapter.show()")
+    assert problems(tmp_path, notebook) == ["the last cell with code does not finish the chapter"]
+    notebook.cells[-1].metadata["tags"] = ["stays-open"]
+    assert problems(tmp_path, notebook) == []

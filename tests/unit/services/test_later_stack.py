@@ -1,0 +1,91 @@
+"""Faults that Mesos 1.11.0 and Marathon 1.8.222 revealed, tested on their answers."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import pytest
+from docker_payloads import answer
+from local_host import PRESENT
+from mesos_site import site
+
+from runbook.findings import Severity
+from runbook.operations.adopt.apps import omitted_pods
+from runbook.operations.backup.znode_summary import StoredTasks
+from runbook.operations.backup.znode_tree import parsed
+from runbook.remote.step import Change
+from runbook.services.common.flags import Flags, ForeignFlags
+from runbook.services.marathon import steps as marathon
+from runbook.services.marathon.apps import differences, dropped_fields, without_fields
+from runbook.services.marathon.client import AppChange, Marathon
+from runbook.services.mesos.chapter import MesosMasters
+from runbook.services.mesos.flags import MASTER, flag_source
+from runbook.services.zookeeper.marathon import CANARY, MarathonProbe
+
+PAYLOADS = Path(__file__).parents[2] / "payloads" / "later-stack"
+
+
+def recorded(name: str) -> str:
+    return (PAYLOADS / name).read_text(encoding="utf-8")
+
+
+def test_the_limit_of_open_files_in_apaches_package_is_no_drift(monkeypatch: pytest.MonkeyPatch) -> None:
+    state = recorded("master-flags.txt")
+    monkeypatch.setattr(Flags, "ask", lambda source, hosts: {"node1": Flags.read(source, state)})
+    monkeypatch.setattr(MesosMasters, "members", None)
+    later = site(more="mesos: {version: 1.11.0-1.el7}")
+    fit = MesosMasters(later)._fitting()
+    (step,) = fit(later.hosts[0], [ForeignFlags(flag_source(MASTER, later))])
+    assert step.plan(state) is None
+
+
+@pytest.mark.parametrize(
+    ("case", "dropped"),
+    [("role", ("role",)), ("residency alone", ("residency",)), ("persistent volume with residency", ())],
+)
+def test_a_field_that_marathon_drops_is_no_difference(case: str, dropped: tuple[str, ...]) -> None:
+    exchange = json.loads(recorded("dropped-fields.json"))[case]
+    assert dropped_fields(exchange["app"], "1.8.222") == dropped
+    assert differences(without_fields(exchange["app"], dropped), exchange["stored"]) == []
+
+
+def test_a_field_is_compared_from_the_version_that_added_it() -> None:
+    assert dropped_fields({"id": "a", "role": "*", "resourceLimits": {}}, "1.9.109") == ("resourceLimits",)
+
+
+@pytest.mark.parametrize(("version", "is_skipped"), [("1.1.7-1", False), ("1.8.222-1.el7", True)])
+def test_an_upgrade_skips_the_script_that_disables_marathon(tmp_path: Path, version: str, is_skipped: bool) -> None:
+    artifacts = f"artifacts: {{marathon: {{file: m.rpm, sha256: '{'0' * 64}'}}}}"
+    step = marathon.install(site(more=f"marathon: {{version: {version}}}\n{artifacts}"))
+    rpm = f'case $1 in (-qp) echo {version};; (*) echo "$@";; esac'
+    output = answer(tmp_path, PRESENT[0], step.script(Change("", actions=("replace",))), rpm=rpm)
+    assert (output.status, "--nopreun" in output.stdout) == (0, is_skipped)
+
+
+@pytest.mark.parametrize(
+    ("task", "survives"),
+    [
+        ("hello.instance-63ea2639-0252-11f2-ab6b-02420d24fdfc._app.2", True),
+        ("hello.instance-63ea2639-0252-11f2-ab6b-02420d24fdfc._app.3", False),
+        ("pod.instance-a3b37ebf-0252-11f2-ab6b-02420d24fdfc.b.1", True),
+        ("pod.instance-a3b37ebf-0252-11f2-ab6b-02420d24fdfc.b.2", False),
+    ],
+)
+def test_saved_znodes_do_not_list_a_later_task_of_the_same_instance(task: str, survives: bool) -> None:
+    stored = StoredTasks(parsed([recorded("instances.jsonl").encode()]))
+    assert (task in stored) == survives
+
+
+def test_an_ended_task_of_the_canary_proves_no_offer(monkeypatch: pytest.MonkeyPatch) -> None:
+    app = json.loads(recorded("../marathon-1.8.222/http/app-failing.json"))["body"]["app"]
+    monkeypatch.setattr(Marathon, "tasks", lambda self, name: app["tasks"])
+    probe = MarathonProbe(site())
+    probe._canary = AppChange(CANARY, "created", version=app["version"])
+    with Marathon({"node1": "http://127.0.0.1:1"}) as client:
+        assert not probe._check_offers(client, "", "").holds
+
+
+def test_adopt_names_the_pods_that_it_leaves_out() -> None:
+    (finding,) = omitted_pods(json.loads(recorded("pods.json")))
+    assert (finding.evidence, finding.severity) == ("/pod", Severity.WARNING)
