@@ -143,7 +143,7 @@ class Dispatcher:
         """
         busy = Counter(sent.worker for sent in self._sent.values())
         locked: set[str] = set()
-        if self._history.order.options.get("mode") == "apply":
+        if self._history.order.mode == "apply":
             own = self._addresses[state.site.name]
             locked = {sent.worker.machine for name, sent in self._sent.items() if own & self._addresses[name]}
         # A job that waits in Dask for its resource would start even after the run has stopped.

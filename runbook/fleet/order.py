@@ -18,8 +18,8 @@ QUESTIONS = ("check", "status")
 class FleetOrder(msgspec.Struct, frozen=True, kw_only=True):
     """A command for many sites.
 
-    options: those of each site's rollout, as `rollout.start.start` takes them. `{site}` in one of its `parameters`
-        stands for the name of the site.
+    options: those of each site's rollout, as `RolloutRequest.of_options` takes them. `{site}` in one of its
+        `parameters` stands for the name of the site.
     waves, max_errors: as on the command line; empty for the default.
     ask: whether each wave but the first needs an approval.
     plan: the name of the fleet run that is the reviewed plan.
@@ -33,25 +33,39 @@ class FleetOrder(msgspec.Struct, frozen=True, kw_only=True):
     plan: str = ""
 
     @property
+    def mode(self) -> str | None:
+        """The mode of each site's rollout; None for the `QUESTIONS`."""
+        return self.options.get("mode")
+
+    @property
+    def operation(self) -> str | None:
+        """The name of the operation that each site runs, if any."""
+        return self.options.get("operation")
+
+    @property
     def changes(self) -> bool:
         """Whether the command may change the clusters."""
-        return self.options.get("mode") == "apply" and self.command != "backup"
+        return self.mode == "apply" and self.command != "backup"
 
     @property
     def title(self) -> str:
         """The command in a few words: `apply`, `drain_slaves (plan)`."""
-        return f"{self.options['operation']} ({self.options['mode']})" if self.command == "operate" else self.command
+        return f"{self.operation} ({self.mode})" if self.command == "operate" else self.command
 
     def options_of(self, site: str) -> dict[str, Any]:
         """Return the options for the site with this name."""
+        parameters = self.parameters_of(site)
+        return {**self.options, "parameters": parameters} if parameters else dict(self.options)
+
+    def parameters_of(self, site: str) -> dict[str, Any]:
+        """Return the parameters of the operation for the site with this name."""
 
         def filled(value: Any) -> Any:
             if isinstance(value, list):
                 return [filled(item) for item in value]
             return value.replace("{site}", site) if isinstance(value, str) else value
 
-        parameters = {name: filled(value) for name, value in self.options.get("parameters", {}).items()}
-        return {**self.options, "parameters": parameters} if parameters else dict(self.options)
+        return {name: filled(value) for name, value in self.options.get("parameters", {}).items()}
 
 
 class SitePlan(msgspec.Struct, frozen=True):
@@ -82,7 +96,7 @@ class FleetAccess(msgspec.Struct, frozen=True, kw_only=True):
     """Where the work is done. Without `scheduler`, on this machine. A resumed run may change all of it.
 
     tls_ca, tls_cert, tls_key: paths of PEM files.
-    store: the URL through which records come home.
+    store: the URL of the store to which workers send the records.
     parallel: how many sites run at the same time; 0 for as many as the workers take.
     worker_timeout: the seconds for which a site waits for a worker that reaches it.
     """

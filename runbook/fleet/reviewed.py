@@ -34,7 +34,7 @@ class FleetPlan:
     def of(cls, run: FleetRun) -> Self:
         """Read a run. Raises ParameterError if it cannot approve an apply, and RecordError."""
         history = run.history()
-        if history.order.options.get("mode") != "plan":
+        if history.order.mode != "plan":
             raise refusal("--plan", f"{history.name} is no plan", "make one with `runbook fleet plan` or --mode plan")
         if not history.closed:
             raise refusal("--plan", f"{history.name} has not ended", "wait for it, or resume it")
@@ -50,8 +50,9 @@ class FleetPlan:
     def order(self, given: FleetOrder) -> FleetOrder:
         """Return the order of the apply, with what the plan selected. Raises ParameterError for a conflict."""
         planned = self.history.order.options
-        if given.options.get("operation") != planned.get("operation"):
-            command = f"operate {planned['operation']} --mode apply" if "operation" in planned else "apply"
+        operation = self.history.order.operation
+        if given.operation != operation:
+            command = f"operate {operation} --mode apply" if operation else "apply"
             raise refusal("--plan", f"{self.history.name} is for `runbook fleet {command}`", "use that command")
         for name in FIXED:
             if name in given.options and given.options[name] != planned.get(name):

@@ -14,6 +14,7 @@ import sys
 import traceback
 from collections.abc import Mapping
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -31,7 +32,9 @@ from runbook.fleet.order import QUESTIONS
 from runbook.fleet.transfer import RecordStore
 from runbook.paths import upwards
 from runbook.records import closing, files, record, signatures, templates
+from runbook.records.history import History
 from runbook.rollout import fork_server, own_code, start
+from runbook.rollout.request import FleetMark, RolloutRequest
 from runbook.rollout.reviewed_plan import ReviewedPlan
 from runbook.secrets import mask, redact, redact_data
 from runbook.site import Site
@@ -58,7 +61,6 @@ class SiteProcess:
 
     def __init__(self, job: SiteJob, outputs: Path, server: fork_server.ForkServer) -> None:
         self._job, self._server = job, server
-        self._options = job.order.options_of(job.site.name)
         self._file = Path(job.site.file)
         self._directory = records_of(job.site.name, outputs)
         self._outputs, self._job_log = outputs, JobLog.path(job, outputs)
@@ -136,7 +138,8 @@ class SiteProcess:
     def _site(self) -> Site:
         """Return the site. Raises JobRefused unless this worker has the files that the command validated."""
         site, expected = Site.load(upwards(self._file)), self._job.site
-        own, shared = sites.digests(site, sites.notebooks_of(self._job.order), self._options.get("parameters", {}))
+        order = self._job.order
+        own, shared = sites.digests(site, sites.notebooks_of(order), order.parameters_of(expected.name))
         if (own, shared) != (expected.parameters, expected.notebooks):
             what = f"{self._file} or its apps" if own != expected.parameters else "the notebooks or own/"
             raise JobRefused(f"the worker has another version of {what}", f"update its copy in {Path.cwd()}")
@@ -144,10 +147,10 @@ class SiteProcess:
 
     def _begin(self) -> None:
         site = self._site()
-        options = self._options | self._given(health.states(site) if self._job.order.changes else {})
-        self._log()
-        with signatures.signing_with(None):
-            start.start(self._file, options | {"outputs": self._directory, "on_record": self._register_record})
+        before = health.states(site) if self._job.order.changes else {}
+        options = self._job.order.options_of(self._job.site.name) | self._approval()
+        request = RolloutRequest.of_options(self._file, options)
+        self._launch(replace(request, outputs=self._directory, on_record=self._register_record), before)
 
     def _is_to_resume(self) -> bool:
         """Close the record if its process was killed, and return whether this job continues it."""
@@ -158,39 +161,49 @@ class SiteProcess:
         if not poll(is_closed, seconds=closing.KERNELS_END):
             return False
         history = record.history_of(self._record)
-        return history.inputs["fleet"]["job"] < self._job.number and history.outcome in self._job.resumes
+        return _mark_of(history)["job"] < self._job.number and history.outcome in self._job.resumes
 
     def _resume(self) -> None:
         self._site()
-        given = self._given(record.history_of(self._record).inputs["fleet"]["before"])
+        history = record.history_of(self._record)
+        request = start.request_to_resume(self._record, self._file, self._approval())
+        self._launch(request, _mark_of(history)["before"])
+
+    def _approval(self) -> dict[str, Any]:
+        """Return the options that answer gates. No attempt inherits them, and a worker has no terminal to ask."""
+        planned = self._job.site.plan
+        if planned is None:
+            return {"no_input": True}
+        plan = ReviewedPlan.of(self._directory / planned.record)
+        if plan.link()["sha256"] != planned.sha256:
+            raise JobRefused(f"{plan.directory} is not the plan that was reviewed", "make a new plan")
+        return {"no_input": True, "plan": plan, "reason": self._job.order.options.get("reason")}
+
+    def _launch(self, request: RolloutRequest, before: Mapping[str, str]) -> None:
+        """Run one attempt. `before` has the states of the services before the first one."""
+        mark = FleetMark(run=self._job.run, job=self._job.number, record=self._record.name, before=before)
         self._log()
         with signatures.signing_with(None):
-            start.resume(self._record, self._file, given)
-
-    def _given(self, before: Mapping[str, str]) -> dict[str, Any]:
-        """Return the options that no attempt inherits. `before` has the states before the first one."""
-        job = self._job
-        mark = {"run": job.run, "job": job.number, "record": self._record.name, "before": before}
-        given: dict[str, Any] = {"fleet": mark, "server": self._server, "no_input": True}
-        given["sequential"] = True  # the sites run side by side already, and `--parallel` is to bound the memory
-        if (planned := job.site.plan) is not None:
-            plan = ReviewedPlan.of(self._directory / planned.record)
-            if plan.link()["sha256"] != planned.sha256:
-                raise JobRefused(f"{plan.directory} is not the plan that was reviewed", "make a new plan")
-            given |= {"plan": plan, "reason": self._options.get("reason")}
-        return given
+            # The sites run side by side already, and `--parallel` is to bound the memory.
+            start.launch(replace(request, fleet=mark, server=self._server, sequential=True))
 
     def _worsened(self) -> tuple[str, ...]:
-        if not self._job.order.changes or (history := record.history_of(self._record)).outcome.is_failure:
+        if not self._job.order.changes:
             return ()
-        is_operation = "operation" in self._options
-        return health.worsened(
-            Site.load(upwards(self._file)), history.inputs["fleet"]["before"], may_reduce=is_operation
-        )
+        history = record.history_of(self._record)
+        if history.outcome.is_failure:
+            return ()
+        site = Site.load(upwards(self._file))
+        return health.worsened(site, _mark_of(history)["before"], may_reduce=self._job.order.operation is not None)
 
     def _log(self) -> None:
         with (self._directory / LOG).open("wb") as file:
             os.dup2(file.fileno(), sys.stderr.fileno())
+
+
+def _mark_of(history: History) -> FleetMark:
+    mark: FleetMark = history.inputs["fleet"]
+    return mark
 
 
 def _warm_up() -> None:

@@ -43,8 +43,8 @@ def notebooks_of(order: FleetOrder) -> Sequence[Notebook]:
         return ()
     options = order.options
     directory = upwards(options.get("notebooks") or "notebooks")
-    if operation := options.get("operation"):
-        return (notebooks.notebook_of(directory, operation),)
+    if order.operation:
+        return (notebooks.notebook_of(directory, order.operation),)
     present = notebooks.notebooks_in(directory)
     return tuple(Scope.of_options(options).spans(present, notebooks.choose(present, options.get("chapters"))))
 
@@ -89,7 +89,7 @@ def load(files: Iterable[Path], order: FleetOrder, examine: Callable[[Site], Non
         except ParameterError as error:
             problems.update(_naming(file, problem) for problem in error.problems)
             continue
-        own, shared = digests(site, chosen, order.options_of(site.name).get("parameters", {}))
+        own, shared = digests(site, chosen, order.parameters_of(site.name))
         worker = site.worker or ""
         loaded.sites.append(FleetSite(name=site.name, file=str(file), worker=worker, parameters=own, notebooks=shared))
         loaded.addresses[site.name] = lock_files.addresses(site)

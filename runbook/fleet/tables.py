@@ -89,7 +89,7 @@ def of_sites(history: FleetHistory) -> Table:
     frame = frame.astype({"changed": "Int64", "differing": "Int64", "seconds": "Float64"}).set_index("site")
     unused = {
         "wave": len(history.waves) == 1,
-        "changed": history.order.options.get("mode") != "apply",
+        "changed": history.order.mode != "apply",
         "differing": history.order.command in QUESTIONS,
         "worker": not history.access.scheduler,
     }

@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any
@@ -157,6 +157,21 @@ class History:
     @property
     def mode(self) -> Mode:
         return Mode(self.opened["mode"])
+
+    @property
+    def options(self) -> Mapping[str, Any]:
+        """The options of the command (`RolloutRequest.recorded`); empty for chapters that were opened by hand."""
+        return self.inputs.get("options") or {}
+
+    @property
+    def operation(self) -> str | None:
+        """The name of the operation that the command ran; None if it ran chapters."""
+        return self.options.get("operation")
+
+    @property
+    def arguments(self) -> Mapping[str, Any]:
+        """The parameters that the command gave to its operation."""
+        return self.options.get("parameters") or {}
 
     @property
     def last_runs(self) -> list[ChapterHistory]:

@@ -1,6 +1,8 @@
 """Rollouts: chapters in order, under the lock of their cluster.
 
 start, resuming    begin a rollout, or continue one that failed
+request            the typed options of a rollout
+preparation        choose the notebooks, validate and hash, before there is a record
 scope              the chosen sections and hosts, and what an earlier attempt completed
 run, notebooks     run the chosen notebooks in order, each in its own kernel
 engine, execution  papermill's engine: kernels over Unix sockets, masked secrets, true cell states

@@ -10,11 +10,12 @@ from typing import TYPE_CHECKING, Any
 
 from runbook.errors import COMMAND_LINE, ParameterError, Problem
 from runbook.remote.consent import Consent
-from runbook.rollout.reviewed_plan import ReviewedPlan
 from runbook.site import GATES
 
 if TYPE_CHECKING:
     from nbformat import NotebookNode
+
+    from runbook.rollout.reviewed_plan import ReviewedPlan
 
 
 @dataclass(frozen=True)

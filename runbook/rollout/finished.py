@@ -34,7 +34,7 @@ class Finished:
     @cached_property
     def results(self) -> list[Entry]:
         """What the sections of an operation returned (`runbook.records.results`)."""
-        if not self._is_operation:
+        if not self.history.operation:
             return []
         from runbook.records import results
 
@@ -79,14 +79,10 @@ class Finished:
             "gates": [{key: gate.get(key) for key in gate_keys} for gate in expected_gates(history.sections)],
         }
 
-    @property
-    def _is_operation(self) -> bool:
-        return bool((self.history.inputs.get("options") or {}).get("operation"))
-
     def _failures(self) -> list[tuple[ChapterHistory, str]]:
         """Return why the run failed. The progress of an operation has left out all messages, so each is here once."""
         history = self.history
-        if not self._is_operation:
+        if not self.history.operation:
             return history.failures
         return [
             (chapter, message)

@@ -4,14 +4,26 @@ from __future__ import annotations
 
 from collections import defaultdict
 
+from runbook.records import record
 from runbook.records.history import History
 from runbook.remote.modes import Status
+from runbook.rollout.recording import Recording
 from runbook.site import Site
 from runbook.site.app_chapters import own_apps
 from runbook.wording import first
 
 NAMED = 20
 """Maximum number of apps that a line names."""
+
+
+def note_left_out(site: Site, recording: Recording) -> list[str]:
+    """Add the lines of `apps_left_out` to the record of a rollout that has run its chapters, and return them."""
+    if not own_apps(site):  # saves reading the journal
+        return []
+    lines = apps_left_out(site, record.history_of(recording.directory))
+    for line in lines:
+        recording.note(line)
+    return lines
 
 
 def apps_left_out(site: Site, history: History) -> list[str]:

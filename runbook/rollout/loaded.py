@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from runbook.hashing import sha256
+from runbook.records.history import History
 from runbook.secrets import mask_message
 from runbook.site import Site
 from runbook.site.software import CONTENTS
@@ -51,6 +52,16 @@ def route_hashes(site: Site) -> dict[str, str]:
         kind: sha256(json.dumps({name: list(map(part, hops)) for name, hops in routes.items()}, default=str).encode())
         for kind, part in (("destinations", _destination), ("logins", _login))
     }
+
+
+def routes_changed(site: Site, history: History, *, logins: bool = False) -> bool:
+    """Return whether connections may reach other machines than those of a record. `logins` adds users and keys.
+
+    The result is False for the record of a release that did not hash the routes.
+    """
+    recorded = history.inputs.get("route_hashes")
+    kind = "logins" if logins else "destinations"
+    return recorded is not None and recorded[kind] != route_hashes(site)[kind]
 
 
 def _hops(route: Route | None) -> Iterator[Route]:

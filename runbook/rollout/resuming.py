@@ -13,7 +13,7 @@ from runbook.outcomes import Outcome, is_omitted, of_event
 from runbook.records import attempts, closing, record
 from runbook.records.history import ChapterHistory, History, SectionHistory
 from runbook.remote.modes import Mode
-from runbook.rollout.loaded import route_hashes
+from runbook.rollout.loaded import routes_changed
 from runbook.rollout.notebooks import APP_FILE, Notebook, further_sources, hashes, notebooks_in, operations_in, sources
 from runbook.rollout.scope import Completed, Scope
 from runbook.site import Site
@@ -48,10 +48,9 @@ class Resumption:
         """
         history = closing.resumable(directory)
         recorded = history.inputs["sources"]
-        parameters = history.inputs["options"].get("parameters", {})
         site = Site.load(site_file) if site_file.is_file() else None  # otherwise it is reported as a missing source
         known = (*notebooks_in(notebooks), *operations_in(notebooks))
-        paths = sources(site_file, known, parameters, site.app_paths if site else ())
+        paths = sources(site_file, known, history.arguments, site.app_paths if site else ())
         further = {}
         if site and history.inputs.get("route_hashes"):
             further = further_sources(site, [notebook for notebook in known if notebook.path.name in recorded])
@@ -67,7 +66,7 @@ class Resumption:
                 Problem(paths.get(name, notebooks / name), 0, "", message if name in present else "missing", hint)
                 for name in changed
             )
-        if site and not changed and _leads_elsewhere(site, history):
+        if site and not changed and routes_changed(site, history):
             if not accept_changes:
                 message = f"the routes to the hosts changed since {record.name_of(directory)} began"
                 hint = "restore them, or add --accept-changes to continue with them; all sections then run again"
@@ -141,13 +140,7 @@ class Resumption:
 
 def scope_of(history: History) -> Scope:
     """Return the scope with which a rollout was started."""
-    return Scope.of_options({name: value for name, value in history.inputs["options"].items() if value})
-
-
-def _leads_elsewhere(site: Site, history: History) -> bool:
-    """Return whether connections may reach other machines than those on which sections were completed."""
-    recorded = history.inputs.get("route_hashes")
-    return recorded is not None and recorded["destinations"] != route_hashes(site)["destinations"]
+    return Scope.of_options({name: value for name, value in history.options.items() if value})
 
 
 def _rebooted(site: Site, history: History) -> tuple[str, ...]:
@@ -166,8 +159,8 @@ def failed_part(directory: Path, history: History) -> Scope:
     Raises RecordError if no host failed, or if the record is that of an operation.
     """
     hint = f"run: runbook rollout --resume {directory}"
-    if operation := history.inputs["options"].get("operation"):
-        raise RecordError(f"{directory}: --retry-failed does not apply to the operation {operation}", hint)
+    if history.operation:
+        raise RecordError(f"{directory}: --retry-failed does not apply to the operation {history.operation}", hint)
     failed = [chapter for chapter in history.chapters if chapter.outcome.is_failure]
     steps = (step for chapter in failed for section in chapter.counted for step in section.steps)
     names = {step["host"] for step in steps if of_event(step, history.mode) is Outcome.FAILED}
@@ -190,8 +183,10 @@ def unfinished(history: History, retry: Scope) -> list[str]:
         if history.mode is Mode.APPLY or chapter.outcome is Outcome.DIED:  # it did not reach its later sections
             sections = [section.number for section in chapter.counted if section.number]
             rest = f"chapter {chapter.number}" + (f" from section {sections[-1]} on" if sections else "")
-            lines += [f"{rest}, on {first(others, 12)}"] * bool(others)
-            lines += [f"{rest}, for any steps that concern the whole cluster"] * (not earlier.hosts)
+            if others:
+                lines.append(f"{rest}, on {first(others, 12)}")
+            if not earlier.hosts:
+                lines.append(f"{rest}, for any steps that concern the whole cluster")
         else:
             steps = ((section, step) for section in chapter.counted for step in section.steps)
             lines += [
@@ -200,7 +195,8 @@ def unfinished(history: History, retry: Scope) -> list[str]:
                 if step["host"] not in retry.hosts and of_event(step, history.mode) is Outcome.FAILED
             ]
     if later := _selected(history)[len(history.chapters) :]:
-        lines.append(f"chapter{'s' * (len(later) > 1)} {', '.join(later)}, not started")
+        noun = "chapters" if len(later) > 1 else "chapter"
+        lines.append(f"{noun} {', '.join(later)}, not started")
     return lines
 
 

@@ -40,13 +40,13 @@ class ReviewedPlan:
         if not verified.ok or not verified.closed:
             raise _refusal(f"{directory}: {verified.verdict}", f"run: runbook record verify {directory}")
         history = record.history_of(directory)
-        if history.mode is not Mode.PLAN or not history.inputs.get("options"):
+        if history.mode is not Mode.PLAN or not history.options:
             message = f"{directory} is not the record of a command with --mode plan"
             raise _refusal(message, "find the plan with: runbook record list")
         if history.outcome.is_failure:
             message = f"{directory}: the plan {history.outcome}, so it does not show all changes"
             raise _refusal(message, f"fix the cause, {AGAIN}")
-        if MASK in str(history.inputs["options"].get("parameters", "")):
+        if MASK in str(history.arguments):
             message = f"{directory}: a value of -p contained a secret, which the record does not keep"
             raise _refusal(message, f"pass the secret in the environment, {AGAIN}")
         return cls(directory, history, expected_gates(history.sections))
@@ -64,9 +64,10 @@ class ReviewedPlan:
 
         Raises ParameterError for a conflict. A rollout that is `resumed` must have all options of the plan already.
         """
-        planned = self.history.inputs["options"]
-        if given.get("operation") != planned.get("operation"):
-            command = f"operate {planned['operation']}" if planned.get("operation") else "rollout"
+        planned = self.history.options
+        operation = self.history.operation
+        if given.get("operation") != operation:
+            command = f"operate {operation}" if operation else "rollout"
             raise _refusal(f"{self.name} is a plan of `runbook {command}`", "apply it with that command")
         for name in FIXED:
             if given.get(name) != planned.get(name) and (resumed or given.get(name) not in (None, {})):
@@ -94,9 +95,8 @@ class ReviewedPlan:
 
     def refuse_other_routes(self, site: Site) -> None:
         """Raise ParameterError if `ssh.config` resolves differently. Another operator may have other users and keys."""
-        planned = self.history.inputs.get("route_hashes")
-        kind = "logins" if self.history.opened["operator"] == operator() else "destinations"
-        if planned and planned[kind] != loaded.route_hashes(site)[kind]:
+        is_same_operator = self.history.opened["operator"] == operator()
+        if loaded.routes_changed(site, self.history, logins=is_same_operator):
             message = f"the routes to the hosts are not as in the plan {self.name}"
             raise ParameterError.of(site.file, "ssh.config", message, AGAIN)
 

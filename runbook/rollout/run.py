@@ -10,11 +10,10 @@ from __future__ import annotations
 
 import contextlib
 import html
-import itertools
 import os
 import signal
 import sys
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
@@ -28,50 +27,29 @@ from nbformat import NotebookNode
 from rich.console import Console
 
 from runbook import own, settings
-from runbook.errors import LockHeld, LockUnavailable, ParameterError, Problem, RecordError
+from runbook.errors import LockHeld, LockUnavailable, RecordError
 from runbook.outcomes import EXIT_STATUSES as EXIT_STATUSES
 from runbook.outcomes import Outcome
-from runbook.paths import upwards
 from runbook.records import files, journal, record
 from runbook.records.history import ChapterHistory, History
 from runbook.records.summary import Summary
 from runbook.remote.modes import Mode
-from runbook.rollout import anchors, loaded, own_code, progress, signals, terminal
-from runbook.rollout.approving import NOTHING, Approving
+from runbook.rollout import progress, signals, terminal
 from runbook.rollout.engine import RunbookEngine
 from runbook.rollout.finished import Finished as Finished
-from runbook.rollout.fork_server import ForkServer
-from runbook.rollout.interval import Span
 from runbook.rollout.kernel import NotebookKernel
-from runbook.rollout.last_plan import terminal_name
-from runbook.rollout.left_out import apps_left_out
-from runbook.rollout.masking import register_secrets, serialize
-from runbook.rollout.notebooks import (
-    KERNEL,
-    Notebook,
-    choose,
-    further_sources,
-    hashes,
-    needs,
-    notebook_of,
-    notebooks_in,
-    own_directories,
-    sources,
-)
+from runbook.rollout.left_out import note_left_out
+from runbook.rollout.masking import serialize
+from runbook.rollout.notebooks import KERNEL, Notebook
+from runbook.rollout.preparation import Preparation, prepare
 from runbook.rollout.pulse import Pulse
 from runbook.rollout.recording import Recording
-from runbook.rollout.resuming import Resumption
-from runbook.rollout.scope import EVERYTHING, Scope
+from runbook.rollout.request import CELL_TIMEOUT as CELL_TIMEOUT
+from runbook.rollout.request import RolloutRequest
 from runbook.rollout.side_by_side import Lanes, independent
 from runbook.rollout.supervision import Terms, supervising
 from runbook.secrets import redact_data
-from runbook.site import Site
-from runbook.site.app_chapters import own_apps
 from runbook.views.terminal import SafeConsole
-
-CELL_TIMEOUT = 3600
-"""Seconds for which a cell may give no sign of life (`Pulse`). Work that reports its progress may take any time."""
-
 
 CLOSING = (
     "ending the chapter and closing the record; wait a moment. If you kill the process (SIGKILL), the next `runbook` "
@@ -87,210 +65,101 @@ class Interrupted(KeyboardInterrupt):
         super().__init__(f"interrupted by {self.signal.name}")
 
 
-def rollout(
-    site_file: Path,
-    *,
-    chapters: str | None = None,
-    operation: str | None = None,
-    parameters: Mapping[str, Any] | None = None,
-    mode: Mode = Mode.PLAN,
-    yes: bool = False,
-    active_checks: bool = False,
-    outputs: Path = Path("outputs"),
-    notebooks: Path = Path("notebooks"),
-    cell_timeout: int = CELL_TIMEOUT,
-    scope: Scope = EVERYTHING,
-    resumed: Resumption | None = None,
-    server: ForkServer | None = None,
-    console: Console | None = None,
-    approving: Approving = NOTHING,
-    retried: Mapping[str, Any] | None = None,
-    verbose: bool = True,
-    fleet: Mapping[str, Any] | None = None,
-    sequential: bool = False,
-    on_record: Callable[[], None] | None = None,
-) -> Finished:
-    """Run chapters on a site and leave a closed record. Must be called in the main thread.
+def run(request: RolloutRequest) -> Finished:
+    """Prepare a request, run its notebooks, and leave a closed record. Must be called in the main thread.
 
-    `chapters` is a list as in `notebooks.choose`. Without it, chapters about a role that no host has are left out.
-    `operation` is the name of an operation to run instead, with its own `parameters`.
-    `yes` approves all gates in advance, `approving` some. `active_checks` allows `verify` to run checks that write
-    something temporary. `cell_timeout` is the seconds for which a cell may be silent. `scope` limits sections and
-    hosts. `resumed` has the earlier attempts if the rollout is being resumed. `server` forks the kernels if it can.
-    Progress is shown on `console`, by default on standard error; unless `verbose`, only chapters, changes and
-    problems. `retried` names the `record` of `--retry-failed`, and what this rollout leaves `unfinished`.
-    `fleet` is recorded for a site of a fleet run, and names the new `record`.
-    `on_record` is called when the record exists, before the first chapter. If it raises an error, no chapter runs.
-    `sequential` runs one chapter at a time also where several may run side by side (`side_by_side.independent`).
-
-    Raises, before anything is changed, ParameterError (parameter file, chapters, a notebook without a cell for the
-    parameters, a secret that cannot be resolved, files that changed since the reviewed plan),
-    LockHeld and LockUnavailable. A failed chapter raises nothing: see
-    `Finished`. SIGINT, SIGTERM and SIGHUP end the kernel and close the record; the status is then 128 plus the signal's
-    number.
+    Raises, before anything is changed, the errors of `prepare`, LockHeld and LockUnavailable. A failed chapter raises
+    nothing: see `Finished`. SIGINT, SIGTERM and SIGHUP end the kernel and close the record; the status is then 128 plus
+    the signal's number.
     """
-    site = Site.load(upwards(site_file))
-    scope.validate(site)
-    own.use(own.beside(upwards(notebooks)))
-    if operation is not None:
-        present: Sequence[Notebook] = ()
-        in_scope = {notebook_of(upwards(notebooks), operation): Span()}
-    else:
-        present = notebooks_in(upwards(notebooks))
-        among = choose(present, chapters)
-        in_scope = scope.spans(present, resumed.notebooks(among) if resumed else among)
-    chosen = [notebook for notebook in in_scope if resumed is None or not resumed.is_completed(notebook.number)]
-    values = {"site_file": str(site_file), "mode": mode.value, "yes": yes, **(parameters or {})}
-    prepared = {notebook: notebook.prepare(values, {"active_checks": active_checks}) for notebook in chosen}
-    idle = _idle(site, prepared)
-    if idle and resumed is None and (chapters is not None or len(idle) == len(prepared)):
-        raise ParameterError(itertools.chain.from_iterable(idle.values()))
-    prepared = {notebook: nb for notebook, nb in prepared.items() if notebook not in idle}
-    if resumed is None:
-        scope.refuse_unconcerned(site, map(needs, prepared.values()))
-    approving.validate(prepared.values(), site.own_gates)
-    numbers = {notebook.number for notebook in prepared}
-    deploys = not numbers.isdisjoint(own_apps(site).values())
-    site.check_secrets(numbers | {"4"} if deploys else numbers)  # the secrets of all apps count as those of chapter 4
-    own_code.validate(site, prepared, parameters or {})
-    register_secrets(site)
-
-    console = console or SafeConsole(stderr=True)
-
-    def show(text: str) -> None:
-        console.print(text, markup=False, highlight=False, soft_wrap=True)
-
-    options: dict[str, Any] = {
-        "chapters": chapters,
-        "yes": yes,
-        "active_checks": active_checks,
-        "cell_timeout": cell_timeout,
-        **approving.options(),
-        **({"sequential": True} if sequential else {}),
-    }
-    if operation is not None:
-        options |= {"operation": operation, "parameters": dict(parameters or {})}
-    basic = sources(upwards(site_file), list(in_scope), parameters or {}, site.app_paths)
-    paths = basic | further_sources(site, list(in_scope))
-    digests = hashes(paths)
-    inputs: dict[str, Any] = {
-        "site_file": str(upwards(site_file).absolute()),
-        "options": {**options, "notebooks": str(upwards(notebooks).absolute()), **scope.options()},
-        "sources": digests,
-        "route_hashes": loaded.route_hashes(site),
-        "terminal": terminal_name(),
-        "selection": {
-            "chapters": [notebook.number for notebook in in_scope if notebook not in idle],
-            "unselected": [notebook.number for notebook in present if notebook not in in_scope],
-        },
-        **({"retried": dict(retried)} if retried else {}),
-        **({"fleet": dict(fleet)} if fleet else {}),
-    }
-    if approving.plan is not None:
-        approving.plan.refuse_changes(paths, digests, paths.keys() - basic.keys())
-        approving.plan.refuse_other_routes(site)
-        inputs["plan"] = approving.plan.link()
-    read_again = {paths[name]: digest for name, digest in digests.items() if paths[name].suffix != ".ipynb"}
-    terms = Terms.of(site, read_again, own_directories(list(in_scope)))
-    notes = anchors.compare(site, outputs)
-    if resumed is None:
-        notes += [f"{chapter.number} {chapter.name} is left out: {lacks[0].message}" for chapter, lacks in idle.items()]
-    else:  # the first attempt noted the chapters that are left out
-        inputs |= resumed.entry(site)
-        notes += resumed.notes
-    scopes = {notebook: replace(scope, span=in_scope[notebook]) for notebook in prepared}
-    beside = frozenset() if sequential else independent(site, prepared, mode, active_checks=active_checks)
+    prepared = prepare(request)
+    console = request.console or SafeConsole(stderr=True)
+    beside: frozenset[Notebook] = frozenset()
+    if not request.sequential:
+        beside = independent(prepared.site, prepared.notebooks, request.mode, active_checks=request.active_checks)
     with _signals():
-        directory, name = resumed.directory if resumed else None, fleet["record"] if fleet else None
-        recording = Recording.open(site, mode, outputs, show, resumed=directory, inputs=inputs, name=name)
-        running = _Rollout(
-            recording, mode, cell_timeout, console, scopes, resumed, server, approving, terms, verbose, beside
+        recording = Recording.open(
+            prepared.site,
+            request.mode,
+            request.outputs,
+            partial(console.print, markup=False, highlight=False, soft_wrap=True),
+            resumed=request.resumed.directory if request.resumed else None,
+            inputs=prepared.inputs,
+            name=request.fleet["record"] if request.fleet else None,
         )
-        return running.run(prepared, notes, site if operation is None else None, on_record)
+        return _Rollout(request, prepared, recording, console, beside).run()
+
+
+def rollout(
+    site_file: Path, *, parameters: Mapping[str, Any] | None = None, verbose: bool = True, **fields: Any
+) -> Finished:
+    """Call `run` with the `RolloutRequest` that has these fields."""
+    return run(RolloutRequest(site_file, parameters=parameters or {}, verbose=verbose, **fields))
 
 
 @dataclass(frozen=True)
 class _Rollout:
-    """A running rollout. `terms` are those that all its chapters share.
+    """A running rollout.
 
     `beside` has the notebooks that run in `lanes`. Any other one runs alone, after all that come before it.
     """
 
+    request: RolloutRequest
+    prepared: Preparation
     recording: Recording
-    mode: Mode
-    cell_timeout: int
     console: Console
-    scopes: Mapping[Notebook, Scope]
-    resumed: Resumption | None
-    server: ForkServer | None
-    approving: Approving
-    terms: Terms
-    verbose: bool
-    beside: frozenset[Notebook] = frozenset()
+    beside: frozenset[Notebook]
     lanes: Lanes = field(default_factory=Lanes)
 
     @property
     def directory(self) -> Path:
         return self.recording.directory
 
-    def run(
-        self,
-        prepared: Mapping[Notebook, NotebookNode],
-        notes: Sequence[str],
-        site: Site | None = None,
-        on_record: Callable[[], None] | None = None,
-    ) -> Finished:
-        """Run the notebooks and close the record, whatever happens. With `site`, name its apps that were left out."""
+    def run(self) -> Finished:
+        """Run the notebooks and close the record, whatever happens."""
         try:
-            if on_record is not None:
-                on_record()
-            for note in notes:
+            if self.request.on_record is not None:
+                self.request.on_record()
+            for note in self.prepared.notes:
                 self.recording.note(note)
             numbers = {notebook.number for notebook in self.beside}
-            describe = self._describing(is_operation=site is None)
             with (
-                progress.shown(self.directory / journal.NAME, self.console, describe, numbers) as listener,
+                progress.shown(self.directory / journal.NAME, self.console, self._describing(), numbers) as listener,
                 self._supervising(listener) as variables,
             ):
                 self.recording.show = lambda text: None  # the display shows new entries of the journal
-                status = self._run_until_stopped(prepared, listener, variables)
+                status = self._run_until_stopped(listener, variables)
             _hold_signals()
-            left_out = self._note_apps_left_out(site) if site else []
+            left_out = [] if self.request.operation else note_left_out(self.prepared.site, self.recording)
         finally:
             _hold_signals()  # closing the record must not be interrupted
             self.recording.close()
         history = self.recording.history
         return Finished(self.directory, history, status or EXIT_STATUSES.get(history.outcome, 0), left_out)
 
-    def _describing(self, *, is_operation: bool) -> progress.Describe:
-        if self.verbose:
+    def _describing(self) -> progress.Describe:
+        if self.request.verbose:
             return progress.line_of
-        return partial(progress.operation_line_of if is_operation else progress.brief_line_of, mode=self.mode)
-
-    def _note_apps_left_out(self, site: Site) -> list[str]:
-        lines = apps_left_out(site, record.history_of(self.directory)) if own_apps(site) else []
-        for line in lines:
-            self.recording.note(line)
-        return lines
+        describe = progress.operation_line_of if self.request.operation else progress.brief_line_of
+        return partial(describe, mode=self.request.mode)
 
     def _supervising(self, listener: progress.ProgressServer) -> contextlib.AbstractContextManager[dict[str, str]]:
         """Answer the questions of the kernels: for their terms, for the lock, and at gates."""
         person = None
-        if self.approving.asked and terminal.is_present():
+        if self.request.approving.asked and terminal.is_present():
             person = terminal.Terminal(self.console, sys.stdin.fileno(), listener.paused, listener.pulse.beat)
 
         def terms(chapter: str) -> Terms:
             self.lanes.opened(chapter)  # a kernel asks right after it has recorded the start of its chapter
-            return replace(self.terms, consent=self.approving.consent(chapter), terminal=person is not None)
+            consent = self.request.approving.consent(chapter)
+            return replace(self.prepared.terms, consent=consent, terminal=person is not None)
 
         return supervising(terms, self.recording.check_lock, person)
 
-    def _run_until_stopped(
-        self, prepared: Mapping[Notebook, NotebookNode], listener: progress.ProgressServer, variables: Mapping[str, str]
-    ) -> int:
+    def _run_until_stopped(self, listener: progress.ProgressServer, variables: Mapping[str, str]) -> int:
         """Run the notebooks, and record what stops them. Return the exit status for a signal, otherwise 0."""
         try:
-            self._run_chapters(prepared, listener, {**variables, progress.VARIABLE: listener.address})
+            self._run_chapters(listener, {**variables, progress.VARIABLE: listener.address})
         except Interrupted as interrupted:
             self._record(event="stopped", reason=str(interrupted))
             return 128 + interrupted.signal
@@ -301,17 +170,16 @@ class _Rollout:
             raise
         return 0
 
-    def _run_chapters(
-        self, prepared: Mapping[Notebook, NotebookNode], listener: progress.ProgressServer, variables: Mapping[str, str]
-    ) -> None:
+    def _run_chapters(self, listener: progress.ProgressServer, variables: Mapping[str, str]) -> None:
+        notebooks = self.prepared.notebooks
         with (
             contextlib.closing(progress.Channel(listener.address)) as channel,
             contextlib.ExitStack() as stack,
             self.lanes,
         ):
-            kernels = (stack.enter_context(contextlib.closing(self._kernel(item, variables))) for item in prepared)
+            kernels = (stack.enter_context(contextlib.closing(self._kernel(item, variables))) for item in notebooks)
             following = None
-            for position, (notebook, nb) in enumerate(prepared.items()):
+            for position, (notebook, nb) in enumerate(notebooks.items()):
                 self.lanes.wait(for_all=notebook not in self.beside)
                 if position:
                     self.recording.renew_lock()
@@ -322,25 +190,26 @@ class _Rollout:
                 if notebook in self.beside:
                     pulse = listener.pulse_of(notebook.number)
                     self.lanes.start(notebook.number, partial(self._run_chapter, notebook, nb, kernel, pulse))
-                elif self._run_chapter(notebook, nb, kernel, listener.pulse).is_failure and self.mode is Mode.APPLY:
+                elif (
+                    self._run_chapter(notebook, nb, kernel, listener.pulse).is_failure
+                    and self.request.mode is Mode.APPLY
+                ):
                     break
             self.lanes.wait(for_all=True)
 
     def _kernel(self, notebook: Notebook, variables: Mapping[str, str]) -> NotebookKernel:
         """Start the kernel of a chapter. `variables` are the addresses at which it reaches this process."""
-        scope = self.scopes[notebook]
-        scope = self.resumed.scope(scope, notebook.number) if self.resumed else scope
         environment = {**settings.environment(), **variables, record.VARIABLE: str(self.directory.absolute())}
         environment[own.VARIABLE] = str(own.beside(notebook.path.parent))
-        environment |= replace(scope, notebook=notebook.number).environment()
+        environment |= self.prepared.scopes[notebook].environment()
         if self.recording.lock is not None:
             environment |= self.recording.lock.environment()
-        return NotebookKernel(KERNEL, environment, str(self.directory / notebook.path.name), self.server)
+        return NotebookKernel(KERNEL, environment, str(self.directory / notebook.path.name), self.request.server)
 
     def _run_chapter(self, notebook: Notebook, nb: NotebookNode, kernel: NotebookKernel, pulse: Pulse) -> Outcome:
         output = self.directory / notebook.path.name
-        if self.resumed is not None:
-            self.resumed.set_aside(output.name)
+        if self.request.resumed is not None:
+            self.request.resumed.set_aside(output.name)
         entries = journal.Tail(self.directory / journal.NAME)
         entries.read()  # skip the entries before this chapter
         reason = None
@@ -350,7 +219,7 @@ class _Rollout:
                 KERNEL,
                 str(output),
                 progress_bar=False,
-                execution_timeout=self.cell_timeout,
+                execution_timeout=self.request.cell_timeout,
                 kernel=kernel,
                 pulse=pulse,
                 halted=self.lanes.halted,
@@ -366,14 +235,14 @@ class _Rollout:
             chapter = history.chapters[-1] if history.chapters else ChapterHistory(notebook.number, notebook.name)
             if not chapter.finished:
                 self._conclude(chapter, nb.metadata.papermill.get("stopped", reason))
-            _insert_banner(nb, chapter, self.scopes[notebook].selection())
+            _insert_banner(nb, chapter, self.prepared.scopes[notebook].selection())
             files.replace(output, serialize(nb))
         return chapter.outcome
 
     def _conclude(self, chapter: ChapterHistory, stopped: str | None) -> None:
         """Record the end of a chapter whose kernel did not do so."""
         chapter.conclude()
-        if self.mode is not Mode.APPLY:  # a failed section does not end a notebook in these modes
+        if self.request.mode is not Mode.APPLY:  # a failed section does not end a notebook in these modes
             chapter.outcome = Outcome.DIED
         if chapter.outcome is Outcome.DIED:
             chapter.reason = stopped or "the notebook ended without the cell that finishes the chapter"
@@ -388,12 +257,6 @@ class _Rollout:
 
     def _record(self, **event: Any) -> None:
         self.recording.journal.append(redact_data(event))
-
-
-def _idle(site: Site, prepared: Mapping[Notebook, NotebookNode]) -> dict[Notebook, list[Problem]]:
-    """Return the chapters that need a role that no host has, each with a problem for every missing role."""
-    idle = {notebook: site.lacking(notebook.number, needs(nb)) for notebook, nb in prepared.items()}
-    return {notebook: problems for notebook, problems in idle.items() if problems}
 
 
 def _insert_banner(nb: NotebookNode, chapter: ChapterHistory, selection: Mapping[str, str]) -> None:

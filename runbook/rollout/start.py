@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Mapping
 from contextlib import AbstractContextManager, nullcontext
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -16,61 +16,42 @@ from runbook.errors import RecordError
 from runbook.paths import upwards
 from runbook.records import record
 from runbook.records.history import History
-from runbook.remote.modes import Mode
 from runbook.rollout import fork_server
-from runbook.rollout.scope import Scope
+from runbook.rollout.request import Options, Retried, RolloutRequest
 from runbook.secrets import MASK
 
 if TYPE_CHECKING:  # these import papermill, which must not delay the start of the fork server
     from runbook.rollout.resuming import Resumption
-    from runbook.rollout.reviewed_plan import ReviewedPlan
     from runbook.rollout.run import Finished
 
-Options = Mapping[str, Any]
 APPROVING = ("yes", "approve", "reason")
 
 
 def start(site_file: Path, options: Options, resumed: Resumption | None = None) -> Finished:
-    """Run the chapters on a site. See `run.rollout` for the options and errors.
+    """Run the chapters on a site. See `RolloutRequest.of_options` for the options, and `run.run` for the errors."""
+    return launch(RolloutRequest.of_options(site_file, options, resumed))
 
-    `plan` is a `ReviewedPlan`, whose options are added. The terminal is asked at gates unless `no_input` is set.
-    `server` is a fork server that already runs.
-    """
-    plan: ReviewedPlan | None = options.get("plan")
-    options = plan.options(options, resumed=resumed is not None) if plan else options
-    asked = not options.get("no_input", False)
-    with server_for(options) as server:  # it imports at the same time as this process
+
+def launch(request: RolloutRequest) -> Finished:
+    """Call `run.run`, with a new fork server unless the request has one."""
+    with _serving(request) as server:  # it imports at the same time as this process
         from runbook.rollout import run
-        from runbook.rollout.approving import Approving
 
-        return run.rollout(
-            site_file,
-            chapters=options.get("chapters"),
-            operation=options.get("operation"),
-            parameters=options.get("parameters"),
-            mode=Mode(options.get("mode", Mode.PLAN)),
-            yes=options.get("yes", False),
-            active_checks=options.get("active_checks", False),
-            outputs=options.get("outputs") or upwards("outputs"),
-            notebooks=Path(options.get("notebooks") or "notebooks"),
-            cell_timeout=options.get("cell_timeout") or run.CELL_TIMEOUT,
-            scope=Scope.of_options(options),
-            resumed=resumed,
-            server=server,
-            verbose=options.get("verbose", False),
-            sequential=options.get("sequential", False),
-            retried=options.get("retried"),
-            fleet=options.get("fleet"),
-            on_record=options.get("on_record"),
-            approving=Approving(tuple(options.get("approve", ())), plan, options.get("reason") or "", asked),
-        )
+        return run.run(replace(request, server=server))
 
 
 def resume(directory: Path, site_file: Path | None, given: Options, *, accept_changes: bool = False) -> Finished:
     """Continue the rollout that left the record in `directory`, with its options and those that are `given`.
 
-    `site_file` is needed only if the parameter file was moved. Raises the errors of `Resumption.of` and `run.rollout`.
+    `site_file` is needed only if the parameter file was moved. Raises the errors of `Resumption.of` and `run.run`.
     """
+    return launch(request_to_resume(directory, site_file, given, accept_changes=accept_changes))
+
+
+def request_to_resume(
+    directory: Path, site_file: Path | None, given: Options, *, accept_changes: bool = False
+) -> RolloutRequest:
+    """Return the request that `resume` runs. Raises the errors of `Resumption.of`."""
     from runbook.rollout.resuming import Resumption
 
     history = _history(directory)
@@ -78,7 +59,7 @@ def resume(directory: Path, site_file: Path | None, given: Options, *, accept_ch
     site_file = site_file or _site_file(history)
     notebooks = upwards(options["notebooks"])
     resumed = Resumption.of(directory, upwards(site_file), notebooks, accept_changes=accept_changes)
-    return start(site_file, options, resumed)
+    return RolloutRequest.of_options(site_file, options, resumed)
 
 
 def retry_failed(directory: Path, site_file: Path | None, given: Options) -> Finished:
@@ -92,10 +73,12 @@ def retry_failed(directory: Path, site_file: Path | None, given: Options) -> Fin
     history = _history(directory)
     scope = resuming.failed_part(directory, history)
     options = {**_inherited(history), "mode": history.mode, **scope.options(), **given}
-    unfinished = resuming.unfinished(history, Scope.of_options(options))
-    earlier = history.inputs["retried"] or {"record": str(directory), "unfinished": []}  # it was a retry itself
-    options["retried"] = {**earlier, "unfinished": list(dict.fromkeys([*earlier["unfinished"], *unfinished]))}
-    return start(site_file or _site_file(history), options)
+    request = RolloutRequest.of_options(site_file or _site_file(history), options)
+    # The earlier rollout may have been a retry itself.
+    earlier: Retried = history.inputs["retried"] or Retried(record=str(directory), unfinished=[])
+    unfinished = [*earlier["unfinished"], *resuming.unfinished(history, request.scope)]
+    retried = Retried(record=earlier["record"], unfinished=list(dict.fromkeys(unfinished)))
+    return launch(replace(request, retried=retried))
 
 
 def apply_plan(site_file: Path | None, given: Options) -> Finished:
@@ -105,24 +88,26 @@ def apply_plan(site_file: Path | None, given: Options) -> Finished:
 
 def operation_of(directory: Path) -> str | None:
     """Return the name of the operation that left a record; None for a rollout of chapters. Raises RecordError."""
-    name: str | None = _history(directory).inputs["options"].get("operation")
-    return name
+    return _history(directory).operation
 
 
 def server_for(options: Options) -> AbstractContextManager[fork_server.ForkServer | None]:
     """Run the fork server of a run with these options in a `with` block, unless they have one as `server`."""
-    if "server" in options:
-        return nullcontext(options["server"])
-    return fork_server.started(_imports(options), one_kernel=bool(options.get("operation")))
+    return _serving(RolloutRequest.of_options(Path(), options))  # the server does not depend on the site
 
 
-def _imports(options: Options) -> list[str]:
+def _serving(request: RolloutRequest) -> AbstractContextManager[fork_server.ForkServer | None]:
+    if request.server is not None:
+        return nullcontext(request.server)
+    imports = _imports(upwards(request.notebooks), request.operation)
+    return fork_server.started(imports, one_kernel=request.operation is not None)
+
+
+def _imports(directory: Path, operation: str | None) -> list[str]:
     """Return the names that the notebooks import from this package, for the fork server.
 
     Modules of the user are left to the kernels: they may read the environment, which the server does not have.
     """
-    directory = upwards(options.get("notebooks") or "notebooks")
-    operation = options.get("operation")
     paths = [directory / "operations" / f"{operation}.ipynb"] if operation else sorted(directory.glob("[0-9]*.ipynb"))
     text = "".join(path.read_text("utf-8", errors="replace") for path in paths if os.access(path, os.R_OK))
     imports = re.findall(r"from (runbook(?!\.own\b)(?:\.\w+)*) import (\w+)", text)
@@ -134,10 +119,10 @@ def _inherited(history: History) -> dict[str, Any]:
 
     Raises RecordError if the record has a mask in place of a part of them.
     """
-    if MASK in str(history.inputs["options"].get("parameters", "")):
+    if MASK in str(history.arguments):
         reason = "a value of -p contained a secret, which the record does not keep"
         raise RecordError(f"{history.opened['record']}: cannot be continued: {reason}", "run the operation again")
-    return {name: value for name, value in history.inputs["options"].items() if name not in APPROVING and value != ""}
+    return {name: value for name, value in history.options.items() if name not in APPROVING and value != ""}
 
 
 def _history(directory: Path) -> History:
@@ -145,7 +130,7 @@ def _history(directory: Path) -> History:
     if not record.is_record(directory):
         raise RecordError(f"{directory}: not a record", "name a directory below outputs/")
     history = record.history_of(directory)
-    if not history.inputs.get("options"):
+    if not history.options:
         reason = "left by a chapter that was opened by hand, or by an earlier version of runbook"
         raise RecordError(f"{directory}: cannot be continued: {reason}", "start a new rollout")
     return history

@@ -198,7 +198,7 @@ def invoke(notebooks: Path, *options: str) -> Rollout:
 def test_chapters_about_a_missing_role_are_left_out(tmp_path: Path) -> None:
     done = invoke(needing(tmp_path / "notebooks", nothing_to_do="zookeeper", changes="marathon"), "--mode", "apply")
     assert done.result.exit_code == 0, done.result.output
-    left_out = "1 changes is left out: no host has the role marathon, which chapter 1 is about"
+    left_out = "chapter 1 changes is left out: no host has the role marathon, which chapter 1 is about"
     assert done.content["notes"] == [NO_LOCK, left_out]
     assert left_out in done.result.stderr
     assert len(done.endings) == 1

@@ -23,6 +23,7 @@ from runbook.records.statement import VERIFICATION, derive
 from runbook.records.verification import verify
 from runbook.remote.modes import Mode
 from runbook.rollout.lock_files import holder_of
+from runbook.rollout.request import RolloutRequest
 from runbook.site import Site
 
 PARAMETERS = new_code_cell('site_file = "site.yml"\nmode = "plan"\nyes = False', metadata={"tags": ["parameters"]})
@@ -201,8 +202,8 @@ def test_failed_hosts_are_retried_within_the_earlier_range(
 ) -> None:
     started: list[tuple[object, ...]] = []
 
-    def rollout(site_file: Path, **options: object) -> None:
-        started.append((site_file, options["mode"], options["scope"].options()))  # type: ignore[attr-defined]
+    def rollout(request: RolloutRequest) -> None:
+        started.append((request.site_file, request.mode, request.scope.options()))
         raise KeyboardInterrupt
 
     options = {"yes": True, "from": given[0], "to": given[1]}
@@ -214,7 +215,7 @@ def test_failed_hosts_are_retried_within_the_earlier_range(
     with record.journal_of(directory) as file:
         file.append({"event": "chapter_started", "section": None, **common})
         file.append({"event": "step", "section": "2.1", **common, **step})
-    monkeypatch.setattr("runbook.rollout.run.rollout", rollout)
+    monkeypatch.setattr("runbook.rollout.run.run", rollout)
     invoke("--retry-failed", str(directory))
     record.release(directory)
     assert started == [(Path("site.yml").absolute(), "apply", {"from": retried[0], "to": retried[1], "hosts": "node1"})]

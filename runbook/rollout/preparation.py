@@ -1,0 +1,171 @@
+"""The first half of a rollout: choose its notebooks, validate the request, and hash the files that it will read.
+
+Nothing is changed, locked or recorded here, so a refused request leaves no record.
+"""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Any
+
+from nbformat import NotebookNode
+
+from runbook import own
+from runbook.errors import ParameterError, Problem
+from runbook.paths import upwards
+from runbook.rollout import anchors, loaded, notebooks, own_code
+from runbook.rollout.interval import Span
+from runbook.rollout.last_plan import terminal_name
+from runbook.rollout.masking import register_secrets
+from runbook.rollout.notebooks import Notebook
+from runbook.rollout.request import RolloutRequest
+from runbook.rollout.scope import Scope
+from runbook.rollout.supervision import Terms
+from runbook.site import Site
+from runbook.site.rollout_secrets import check_rollout_secrets
+
+
+@dataclass(frozen=True)
+class Preparation:
+    """A request that was validated and is ready to run.
+
+    notebooks: those to run, in order, each with its parameters inserted.
+    scopes: the sections and hosts for each of them.
+    terms: what all kernels must find unchanged.
+    inputs: the fields for the journal entry that begins this attempt.
+    notes: what to record before the first chapter.
+    """
+
+    site: Site
+    notebooks: Mapping[Notebook, NotebookNode]
+    scopes: Mapping[Notebook, Scope]
+    terms: Terms
+    inputs: Mapping[str, Any]
+    notes: Sequence[str]
+
+
+@dataclass(frozen=True)
+class _NotebookChoice:
+    """The notebooks of a request.
+
+    spans: the selected ones, each with the part that lies in the range.
+    unselected: the other chapters.
+    idle: the selected ones that need a role that no host has, with a problem for each such role.
+    pending: the selected ones that are neither idle nor completed, with their parameters inserted.
+    """
+
+    spans: Mapping[Notebook, Span]
+    unselected: Sequence[Notebook]
+    idle: Mapping[Notebook, Sequence[Problem]]
+    pending: Mapping[Notebook, NotebookNode]
+
+
+def prepare(request: RolloutRequest) -> Preparation:
+    """Validate a request, and return what is needed to run it.
+
+    Raises ParameterError for an invalid parameter file, selection or gate, a notebook without a cell for the
+    parameters, a secret that cannot be resolved, and files or routes that changed since the reviewed plan.
+    """
+    site = Site.load(upwards(request.site_file))
+    request.scope.validate(site)
+    own.use(own.beside(upwards(request.notebooks)))
+    choice = _choose(request, site)
+    _validate(request, site, choice)
+    register_secrets(site)
+    digests, terms = _hash_sources(request, site, list(choice.spans))
+    return Preparation(
+        site=site,
+        notebooks=choice.pending,
+        scopes={notebook: _scope(request, notebook, choice.spans[notebook]) for notebook in choice.pending},
+        terms=terms,
+        inputs=_inputs(request, site, choice, digests),
+        notes=[*anchors.compare(site, request.outputs), *_notes(request, choice)],
+    )
+
+
+def _choose(request: RolloutRequest, site: Site) -> _NotebookChoice:
+    directory = upwards(request.notebooks)
+    resumed = request.resumed
+    if request.operation is not None:
+        spans = {notebooks.notebook_of(directory, request.operation): Span()}
+        unselected = []
+    else:
+        present = notebooks.notebooks_in(directory)
+        named = notebooks.choose(present, request.chapters)
+        spans = request.scope.spans(present, resumed.notebooks(named) if resumed else named)
+        unselected = [notebook for notebook in present if notebook not in spans]
+
+    values = {"site_file": str(request.site_file), "mode": request.mode.value, "yes": request.yes, **request.parameters}
+    idle, pending = {}, {}
+    for notebook in spans:
+        if resumed is not None and resumed.is_completed(notebook.number):
+            continue
+        nb = notebook.prepare(values, {"active_checks": request.active_checks})
+        if problems := site.lacking(notebook.number, notebooks.needs(nb)):
+            idle[notebook] = problems
+        else:
+            pending[notebook] = nb
+    return _NotebookChoice(spans, unselected, idle, pending)
+
+
+def _validate(request: RolloutRequest, site: Site, choice: _NotebookChoice) -> None:
+    if request.resumed is None:  # otherwise the first attempt has validated the selection
+        is_named = request.chapters is not None
+        if choice.idle and (is_named or not choice.pending):
+            raise ParameterError(itertools.chain.from_iterable(choice.idle.values()))
+        request.scope.refuse_unconcerned(site, map(notebooks.needs, choice.pending.values()))
+    request.approving.validate(choice.pending.values(), site.own_gates)
+    check_rollout_secrets(site, (notebook.number for notebook in choice.pending))
+    own_code.validate(site, choice.pending, request.parameters)
+
+
+def _hash_sources(request: RolloutRequest, site: Site, selected: Sequence[Notebook]) -> tuple[dict[str, str], Terms]:
+    """Return the hashes for the record and the terms for the kernels. Refuse what differs from a reviewed plan."""
+    basic = notebooks.sources(upwards(request.site_file), selected, request.parameters, site.app_paths)
+    paths = basic | notebooks.further_sources(site, selected)
+    digests = notebooks.hashes(paths)
+    plan = request.approving.plan
+    if plan is not None:
+        plan.refuse_changes(paths, digests, paths.keys() - basic.keys())
+        plan.refuse_other_routes(site)
+    read_again = {paths[name]: digest for name, digest in digests.items() if paths[name].suffix != ".ipynb"}
+    return digests, Terms.of(site, read_again, notebooks.own_directories(selected))
+
+
+def _scope(request: RolloutRequest, notebook: Notebook, span: Span) -> Scope:
+    scope = replace(request.scope, span=span, notebook=notebook.number)
+    return request.resumed.scope(scope, notebook.number) if request.resumed else scope
+
+
+def _inputs(request: RolloutRequest, site: Site, choice: _NotebookChoice, digests: Mapping[str, str]) -> dict[str, Any]:
+    inputs: dict[str, Any] = {
+        "site_file": str(upwards(request.site_file).absolute()),
+        "options": request.recorded(),
+        "sources": digests,
+        "route_hashes": loaded.route_hashes(site),
+        "terminal": terminal_name(),
+        "selection": {
+            "chapters": [notebook.number for notebook in choice.spans if notebook not in choice.idle],
+            "unselected": [notebook.number for notebook in choice.unselected],
+        },
+    }
+    if request.retried:
+        inputs["retried"] = dict(request.retried)
+    if request.fleet:
+        inputs["fleet"] = dict(request.fleet)
+    if request.approving.plan is not None:
+        inputs["plan"] = request.approving.plan.link()
+    if request.resumed is not None:
+        inputs |= request.resumed.entry(site)
+    return inputs
+
+
+def _notes(request: RolloutRequest, choice: _NotebookChoice) -> list[str]:
+    if request.resumed is not None:  # the first attempt has noted the idle chapters
+        return request.resumed.notes
+    return [
+        f"chapter {notebook.number} {notebook.name} is left out: {problems[0].message}"
+        for notebook, problems in choice.idle.items()
+    ]

@@ -1,0 +1,139 @@
+"""What a rollout is asked to do. Options from a command line or a record are converted here, once."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import KW_ONLY, dataclass, field
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Self, TypedDict
+
+from runbook.paths import upwards
+from runbook.remote.modes import Mode
+from runbook.rollout.approving import NOTHING, Approving
+from runbook.rollout.scope import EVERYTHING, Scope
+
+if TYPE_CHECKING:  # some import papermill, which must not delay the start of the fork server
+    from rich.console import Console
+
+    from runbook.rollout.fork_server import ForkServer
+    from runbook.rollout.resuming import Resumption
+    from runbook.rollout.reviewed_plan import ReviewedPlan
+
+CELL_TIMEOUT = 3600
+"""Seconds for which a cell may give no sign of life (`Pulse`). Work that reports its progress may take any time."""
+
+Options = Mapping[str, Any]
+"""Options by their names on the command line, as click passes them and records store them."""
+
+
+class Retried(TypedDict):
+    """The `record` of `--retry-failed`, and the parts of it that the retry leaves `unfinished`."""
+
+    record: str
+    unfinished: list[str]
+
+
+class FleetMark(TypedDict):
+    """The fleet `run` and `job` of a site, the name of its `record`, and the states of its services `before` it."""
+
+    run: str
+    job: int
+    record: str
+    before: Mapping[str, str]
+
+
+@dataclass(frozen=True)
+class RolloutRequest:
+    """A run of chapters, or of one operation, on the site that `site_file` describes.
+
+    chapters: a list as in `notebooks.choose`. Without it, chapters about a role that no host has are left out.
+    operation, parameters: the operation to run instead of chapters, and its parameters.
+    scope: the selected sections and hosts.
+    active_checks: whether `verify` may run checks that write something temporary.
+    yes, approving: approval of all gates in advance, and of some.
+    notebooks, outputs: the directories of the notebooks and of the records.
+    cell_timeout: the seconds for which a cell may be silent.
+    sequential: run one chapter at a time also where several may run side by side.
+    resumed, retried, fleet: set for `--resume`, for `--retry-failed`, and for a site of a fleet run.
+    console: shows the progress; by default standard error.
+    verbose: whether the progress includes the sections and checks that found nothing.
+    server: forks the kernels, if it can.
+    on_record: called when the record exists. If it raises an error, no chapter runs.
+    """
+
+    site_file: Path
+    _: KW_ONLY
+    mode: Mode = Mode.PLAN
+    chapters: str | None = None
+    operation: str | None = None
+    parameters: Mapping[str, Any] = field(default_factory=dict)
+    scope: Scope = EVERYTHING
+    active_checks: bool = False
+    yes: bool = False
+    approving: Approving = NOTHING
+    notebooks: Path = Path("notebooks")
+    outputs: Path = Path("outputs")
+    cell_timeout: int = CELL_TIMEOUT
+    sequential: bool = False
+    resumed: Resumption | None = None
+    retried: Retried | None = None
+    fleet: FleetMark | None = None
+    console: Console | None = None
+    verbose: bool = False
+    server: ForkServer | None = None
+    on_record: Callable[[], None] | None = None
+
+    @classmethod
+    def of_options(cls, site_file: Path, options: Options, resumed: Resumption | None = None) -> Self:
+        """Return the request for these options. Those that are missing have the defaults of the command.
+
+        `plan` is a `ReviewedPlan`, whose options are added. The terminal is asked at gates unless `no_input` is set.
+        Raises ParameterError for an invalid scope, and for an option that contradicts the plan.
+        """
+        plan: ReviewedPlan | None = options.get("plan")
+        if plan is not None:
+            options = plan.options(options, resumed=resumed is not None)
+        approving = Approving(
+            gates=tuple(options.get("approve", ())),
+            plan=plan,
+            reason=options.get("reason") or "",
+            asked=not options.get("no_input"),
+        )
+        return cls(
+            site_file,
+            mode=Mode(options.get("mode", cls.mode)),
+            chapters=options.get("chapters"),
+            operation=options.get("operation"),
+            parameters=options.get("parameters") or {},
+            scope=Scope.of_options(options),
+            active_checks=options.get("active_checks", cls.active_checks),
+            yes=options.get("yes", cls.yes),
+            approving=approving,
+            notebooks=Path(options.get("notebooks") or cls.notebooks),
+            outputs=options.get("outputs") or upwards(cls.outputs),
+            cell_timeout=options.get("cell_timeout") or cls.cell_timeout,
+            sequential=options.get("sequential", cls.sequential),
+            resumed=resumed,
+            retried=options.get("retried"),
+            fleet=options.get("fleet"),
+            verbose=options.get("verbose", cls.verbose),
+            server=options.get("server"),
+            on_record=options.get("on_record"),
+        )
+
+    def recorded(self) -> dict[str, Any]:
+        """Return the `options` of the journal. `--resume`, `--retry-failed` and `--plan` read them again."""
+        options: dict[str, Any] = {
+            "chapters": self.chapters,
+            "yes": self.yes,
+            "active_checks": self.active_checks,
+            "cell_timeout": self.cell_timeout,
+            **self.approving.options(),
+        }
+        if self.sequential:
+            options["sequential"] = True
+        if self.operation is not None:
+            options["operation"] = self.operation
+            options["parameters"] = dict(self.parameters)
+        options["notebooks"] = str(upwards(self.notebooks).absolute())
+        return options | self.scope.options()
