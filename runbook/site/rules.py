@@ -184,6 +184,14 @@ def _even(count: int, role: Role, permission: str) -> Iterator[Violation]:
     yield "hosts", message, f"use an odd number, at least 3, or accept this with {permission}: true"
 
 
+@rule("zookeeper")
+def unit_has_no_blanks(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
+    for name in ("home", "data_dir", "log_dir", "pid_dir"):
+        if site.zookeeper.start_at_boot and " " in getattr(site.zookeeper, name):
+            message = "the unit of zookeeper.start_at_boot cannot have a path with a blank"
+            yield f"zookeeper.{name}", message, "name a link to the directory, or start ZooKeeper by your own unit"
+
+
 # ports
 
 

@@ -83,12 +83,14 @@ def _host_path(text: str) -> str:
         raise refusal(f"{text!r} is the root directory", "name a directory below /")
     if text != normal:
         raise refusal(f"{text!r} is not a normalized path", f"write {normal!r}")
-    if special := re.search(r"[^\w./+@~=-]", text, re.ASCII):
+    if special := re.search(r"[^\w ./+@~=-]", text, re.ASCII):
         raise refusal(
             f"{text!r} contains {special[0]!r}, which has a special meaning in Docker's -v, zoo.cfg, rsyslog or "
             "logrotate",
-            "use a path of ASCII letters, digits and _ . / + @ ~ = -",
+            "use a path of ASCII letters, digits, blanks and _ . / + @ ~ = -",
         )
+    if re.search(r"/ | [ /]| \Z", text):  # zoo.cfg and files of flags drop blanks at the end; `/a /b` may be two paths
+        raise refusal(f"{text!r} has a stray blank", "write one path, with only single blanks inside its names")
     if len(text) > LONGEST_PATH or any(len(part) > LONGEST_NAME for part in text.split("/")):
         raise refusal(f"{shortened(text)!r} is longer than Linux allows", f"keep it below {LONGEST_PATH} characters")
     return text

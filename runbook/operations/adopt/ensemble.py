@@ -102,7 +102,7 @@ def _paths(survey: HostSurvey) -> dict[str, str]:
     """Return the directories of a host's ZooKeeper by parameter; empty if they are unknown."""
     output, member = survey.facts, survey.member
     homes = values(survey.output, "home")
-    log_dir = re.search(r"-Dzookeeper\.log\.dir=(\S+)", member.command)
+    log_dir = re.search(r"-Dzookeeper\.log\.dir=(.+?)(?= -[-A-Za-z]| org\.apache\.| *$)", member.command)
     paths = {
         "home": next((home for home in homes if f"{home}/" in member.command), "".join(homes[:1])),
         "conf_dir": posixpath.dirname(output.get("conf", "")),

@@ -74,9 +74,9 @@ cfg=/etc/zookeeper/conf/zoo.cfg
 if [ -n "$pid" ]; then
   echo "pid=$pid"; echo "command=$(command_of "$pid")"
   getent passwd "$(awk '$1 == "Uid:" {{ print $3 }}' "/proc/$pid/status")" | sed 's/:.*//; s/^/zookeeper_user=/'
-  cfg=$(command_of "$pid" | sed 's/.* //')
+  cfg=$(tr '\\0' '\\n' < "/proc/$pid/cmdline" | tail -n 1)
   case $cfg in (/*) ;; (*) cfg=/proc/$pid/cwd/$cfg;; esac
-  command_of "$pid" | tr ' :' '\\n\\n' | sed -rn 's,(/bin/[.][.])?(/lib)?/[^/]*(jar|[*])$,,p' |
+  tr '\\0:' '\\n\\n' < "/proc/$pid/cmdline" | sed -rn 's,(/bin/[.][.])?(/lib)?/[^/]*(jar|[*])$,,p' |
     sort -u | while read -r d; do
     [ ! -x "$d/bin/zkServer.sh" ] || echo "home=$d"
   done

@@ -29,8 +29,8 @@ echo "boot=$(cat /proc/sys/kernel/random/boot_id)"
 echo "uptime=$(cut -d ' ' -f 1 /proc/uptime)"
 for p in {paths}; do
   [ -e "$p" ] || continue
-  timeout 10 df -Pk "$p" | awk 'NR == 2 {{ print "disk=" $3, $4, $6 }}'
-  timeout 10 df -Pi "$p" | awk 'NR == 2 && $2 > 0 {{ print "inodes=" $3, $4, $6 }}'
+  timeout 10 df -Pk "$p" | awk 'NR == 2 {{ print "disk=" $3, $4, substr($0, index($0, " /") + 1) }}'
+  timeout 10 df -Pi "$p" | awk 'NR == 2 && $2 > 0 {{ print "inodes=" $3, $4, substr($0, index($0, " /") + 1) }}'
 done
 for d in {logs}; do
   [ -d "$d" ] && echo "log=$(timeout 20 du -skx "$d" 2>/dev/null | cut -f 1) $d"

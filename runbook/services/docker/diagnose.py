@@ -84,8 +84,8 @@ _QUESTION = """\
   tail -c 1000000 {log}; }} 2>/dev/null |
   grep -aE {patterns} | tail -n 50 | cut -c 1-1000 | sed 's/^/line=/'
 usage() {{
-  df -Pk "$1" 2>/dev/null | awk 'NR == 2 && sub("%", "", $5) {{ print "disk=" $5, $6 }}'
-  df -Pi "$1" 2>/dev/null | awk 'NR == 2 && sub("%", "", $5) {{ print "inodes=" $5, $6 }}'
+  df -Pk "$1" 2>/dev/null | awk 'NR == 2 && sub("%", "", $5) {{ print "disk=" $5, substr($0, index($0, " /") + 1) }}'
+  df -Pi "$1" 2>/dev/null | awk 'NR == 2 && sub("%", "", $5) {{ print "inodes=" $5, substr($0, index($0, " /") + 1) }}'
 }}
 usage {work_dir}
 command -v docker >/dev/null 2>&1 || {{ echo docker=absent; exit 0; }}

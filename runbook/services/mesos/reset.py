@@ -250,6 +250,7 @@ def _executors(state: str, work_dirs: Sequence[str] | None = None) -> Iterator[L
     slaves: dict[str, str] = {}  # likewise
     for line in values(state, "process"):
         pid, slave_id, sandbox, executor, command = line.split(" ", 4)
+        sandbox = sandbox.replace("\t", " ")
         slaves[sandbox.rpartition("/")[2]] = slave_id
         executors[sandbox.rpartition("/")[2]] = executor
         if work_dirs is None or any(sandbox.startswith(f"{work_dir}/slaves/{slave_id}/") for work_dir in work_dirs):
@@ -279,13 +280,15 @@ def _described(executors: Sequence[LeftoverExecutor]) -> list[str]:
     return [f"{name}{with_data(sorted(data[name]))}" for name in sorted(data)]
 
 
-# If the daemon of Docker is stopped, so are its containers.
+# If the daemon of Docker is stopped, so are its containers. Blanks separate the fields of a line, so those in the path
+# of a sandbox are printed as tabs.
 PROBE_EXECUTORS = """\
 of() { printf '%s\\n' "$environ" | sed -n "s/^$1=//p" | head -n 1; }
 for f in $(grep -lz '^MESOS_SLAVE_ID=' /proc/[0-9]*/environ 2>/dev/null); do
   p=${f%/environ}
   environ=$(tr '\\0' '\\n' 2>/dev/null < "$f") || continue
   sandbox=$(of MESOS_DIRECTORY); [ -n "$sandbox" ] || sandbox=$(of MESOS_SANDBOX)
+  case $sandbox in (*' '*) sandbox=$(printf %s "$sandbox" | tr ' ' '\\t');; esac
   echo "process=${p#/proc/} $(of MESOS_SLAVE_ID) ${sandbox:--} $(of MESOS_EXECUTOR_ID) \
 $(tr '\\0\\n' '  ' 2>/dev/null < "$p/cmdline")"
 done

@@ -160,12 +160,19 @@ def _memory(site: Site, report: HostReport) -> Finding:
     return report.problem(summary, evidence, "add memory, or move roles to other hosts")
 
 
+def _disks(report: HostReport) -> Iterator[tuple[str, str, str]]:
+    """Yield the free kilobytes, mount point and path of each directory. Both paths may contain blanks."""
+    for line in report.values("disk"):
+        kilobytes, paths = line.split(" ", 1)
+        mount, _, path = paths.rpartition(" /")
+        yield kilobytes, mount, f"/{path}"
+
+
 def _disk(site: Site, report: HostReport) -> Finding:
     """Check that each filesystem has enough free space for all required directories on it."""
     required: dict[str, float] = {}
     free: dict[str, float] = {}
-    for line in report.values("disk"):
-        kilobytes, mount, path = line.split(" ", 2)
+    for kilobytes, mount, path in _disks(report):
         required[mount] = required.get(mount, 0) + required_space(site, report.host)[path]
         free[mount] = int(kilobytes) / (1 << 20)
     summary = ", ".join(f"{gigabytes:.0f} GB at {mount}" for mount, gigabytes in free.items())
@@ -299,8 +306,7 @@ def _space_for_images(site: Site, report: HostReport) -> dict[str, tuple[float, 
     archives = [image.file for image in needed_images(site, report.host).values() if image.tag not in present]
     size = sum(archive.stat().st_size for archive in archives if archive.is_file()) / (1 << 30)
     space: dict[str, tuple[float, float]] = {}
-    for line in report.values("disk"):
-        kilobytes, mount, path = line.split(" ", 2)
+    for kilobytes, mount, path in _disks(report):
         required = {state_path(): size, DOCKER_ROOT: size * UNPACKED}.get(path, 0.0)
         space[mount] = space.get(mount, (0.0, 0.0))[0] + required, int(kilobytes) / (1 << 20)
     return space

@@ -137,7 +137,7 @@ echo "firewalld=$(systemctl is-active firewalld 2>/dev/null)"
 for t in {tools} rpm yum ss netstat java docker; do command -v "$t" >/dev/null 2>&1 && echo "tool=$t"; done
 for p in {paths}; do
   d=$p; while [ ! -e "$d" ]; do d=$(dirname "$d"); done
-  df -Pk "$d" | awk -v p="$p" 'NR == 2 {{ print "disk=" $4, $6, p }}'
+  df -Pk "$d" | awk -v p="$p" 'NR == 2 {{ print "disk=" $4, substr($0, index($0, " /") + 1), p }}'
 done
 if [ -x {zookeeper}/bin/zkServer.sh ]; then echo zookeeper=yes; fi
 """

@@ -276,7 +276,7 @@ done
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         files: dict[str, str] = {}
         for line in values(state, "file"):
-            path, _, content = line.partition(" ")
+            path, _, content = line.rpartition(" ")
             files[path] = decoded(content)
         if MAIN not in files:
             return None  # rsyslog is not installed, which the step for its service reports

@@ -52,9 +52,9 @@ def steps(site: Site) -> tuple[Step, ...]:
     rsyslog restarts only if the rules changed after its start. Raises ParameterError if the path of the log directory
     contains characters with a special meaning in these files.
     """
-    if not re.fullmatch(r"[\w./+-]+", site.syslog.log_dir, re.ASCII):
+    if not re.fullmatch(r"[\w ./+-]+", site.syslog.log_dir, re.ASCII):
         message = f"{site.syslog.log_dir!r} contains characters with a special meaning in rsyslog or logrotate"
-        hint = "use a directory of letters, digits and _ . / + -"
+        hint = "use a directory of letters, digits, blanks and _ . / + -"
         raise ParameterError.of(site.file, "syslog.log_dir", message, hint)
     return (
         Directory(site.syslog.log_dir),

@@ -262,8 +262,9 @@ class MemberReport:
     @cached_property
     def myids(self) -> dict[str, str]:
         """The content of each `myid` file, by its directory."""
-        lines = (line.partition(" ") for line in values(self.text, "myid"))
-        return {directory: content.strip() for directory, _, content in lines}
+        directories = sorted((self.data, self.site.zookeeper.conf_dir), key=len, reverse=True)  # they may have blanks
+        line = rf"(?m)^myid=({'|'.join(map(re.escape, directories))})( .*)?$"
+        return {directory: content.strip() for directory, content in re.findall(line, self.text)}
 
     @cached_property
     def files(self) -> tuple[DataFile, ...]:

@@ -81,7 +81,8 @@ class MemberRestart:
             if site.zookeeper.user is None and same_starter:
                 missing |= dict.fromkeys(launch.lost(options=False), False)
             config = start.unit.arguments[-1]
-            if re.fullmatch(r"/[\w/.-]+\.cfg", config) and config not in (process.arguments[-1], zoo_cfg_path(site)):
+            is_path = re.fullmatch(r"/([\w/.-]| (?!/))+\.cfg", config)
+            if is_path and config not in (process.arguments[-1], zoo_cfg_path(site)):
                 missing[f"the configuration {process.arguments[-1]} (the unit has {config})"] = False
         changed = [setting for setting, has_successor in missing.items() if has_successor and edited]
         lost = [setting for setting in missing if setting not in changed]

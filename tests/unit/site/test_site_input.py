@@ -111,7 +111,7 @@ HOST_PATHS = [
 
 @pytest.mark.parametrize(
     "path",
-    ["/opt/a:/etc", '/opt/a"b', "/opt/a'b", "/opt/a b", "/opt/$a", "/opt/a\\b", "/opt/a,b", "/opt/ä", "/opt/a%b"],
+    ["/opt/a:/etc", '/opt/a"b', "/opt/a'b", "/opt/a*", "/opt/$a", "/opt/a\\b", "/opt/a,b", "/opt/ä", "/opt/a%b"],
 )
 def test_paths_on_hosts_have_no_special_characters(path: str) -> None:
     data = {"name": "demo", "hosts": [{"name": "a", "address": "192.0.2.1", "roles": ["docker"]}]}

@@ -59,19 +59,19 @@ hosts:
   - {{name: node4, address: 198.51.100.14, roles: [zookeeper, mesos_slave, docker], observer: true}}
   - {{name: node5, address: 198.51.100.15, roles: [mesos_slave, docker]}}
 ssh: {{user: deploy, become: sudo, become_password: "env:RUNBOOK_SUDO", key: /srv/key, known_hosts: /srv/known}}
-zookeeper: {{data_dir: /data/zookeeper, pid_dir: /run/zookeeper, client_port: 2182, tick_time: 3000,
-  home: /opt/zookeeper-3}}
+zookeeper: {{data_dir: /data 1/zookeeper, pid_dir: /run 1/zookeeper, client_port: 2182, tick_time: 3000,
+  home: /opt 1/zookeeper-3, log_dir: /data 1/zookeeper - logs}}
 mesos:
   version: 0.28.3-2.0.1
   zk_path: /other/mesos
   cluster: it's a cluster
-  master: {{port: 8151, work_dir: /data/mesos}}
+  master: {{port: 8151, work_dir: /data 1/mesos}}
   slave: {{cpus: 2, mem: 768, ports: "[8500-8550]", containerizers: docker, attributes: {{os: centos}}}}
-syslog: {{config: /etc/rsyslog.d/30-mesos.conf, log_dir: /data/log, programs: [mesos-master, mesos-slave]}}
+syslog: {{config: /etc/rsyslog.d/30-mesos.conf, log_dir: /data 1/log, programs: [mesos-master, mesos-slave]}}
 marathon: {{http_port: 8280, zk_path: /other/marathon, libprocess_port: 9190}}
-mysql: {{mem: 2048, user: shop, database: shop, volume: /data/mysql, host: node2}}
+mysql: {{mem: 2048, user: shop, database: shop, volume: /data 1/mysql, host: node2}}
 registry_web: {{variables: url, port: 8701}}
-registry: {{port: 8700, data_dir: /data/registry, delete_enabled: false, container: images}}
+registry: {{port: 8700, data_dir: /data 1/registry, delete_enabled: false, container: images}}
 apps:
   hello: {{cmd: "true", instances: 4, cpus: 0.1, mem: 16}}
   centos-marathon: {{cmd: "true", instances: 1, cpus: 0.1, mem: 16}}
