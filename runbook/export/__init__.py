@@ -1,7 +1,7 @@
 """Export Marathon's apps to Kubernetes and Compose, and account for every field. Nothing on the cluster is changed.
 
 sources       definitions from files, a backup or a running Marathon; `survey` asks the slaves
-ledger        what became of each value of a definition; `causes` and `differences` say why one is not exact
+ledger        what became of each value of a definition; `causes` and `differences` explain why one is not exact
 model         a workload, in terms of neither Marathon nor a target
 apps, pods    read a definition into the model, with `reading`, `app_ports`, `listening`, `balancers` and `unmatched`
 literals      find secrets in texts, with `secret_words` and `known_secrets`

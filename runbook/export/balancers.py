@@ -71,7 +71,7 @@ class Balancing:
 
 
 def port_number(text: str) -> int:
-    """Return the number of a port, or 0 if the text is none."""
+    """Return the number of a port, or 0 if the text is not a port number."""
     return int(text) if re.fullmatch("[0-9]{1,5}", text) and int(text) < 65_536 else 0
 
 

@@ -280,7 +280,7 @@ def _test(check: HealthProbe) -> str:
 
 
 def _report_instance_variables(app: PlannedApp, replicas: int) -> None:
-    """Remark on the use of variables that told instances apart: all replicas of a service have one environment."""
+    """Remark on the use of variables that differed by instance: all replicas of a service have one environment."""
     environment = app.workload.containers[0].environment
     names = [name for name, item in environment.items() if item.value in (OfInstance.ADDRESS, OfInstance.NAME)]
     for text in app.workload.texts:

@@ -84,7 +84,7 @@ def _offer(ports: dict[tuple[int, str], AppPort], number: int, port: AppPort) ->
 
 
 def _rules(app: PlannedApp, front: Frontend) -> list[Json]:
-    """Return the rules of the Ingress for a port. Undecided, there are none unless it was open to all."""
+    """Return the rules of the Ingress for a port. Without a decision, only a port that was public gets any."""
     decided = app.decided.ingress
     is_written = not (front.doubt or front.guards) if decided is None else decided
     for host, path in front.routes:

@@ -166,7 +166,7 @@ def _is_secret_option(name: str, value: str, strict: bool) -> bool:
 
 
 def _masked_spans(text: str) -> list[Span]:
-    """Return the parts that `mask` replaces; the whole text if they cannot be told from what remains."""
+    """Return the parts that `mask` replaces; the whole text if they cannot be separated from the rest."""
     if (masked := mask(text)) == text:
         return []
     first, *rest = masked.split(MASK)

@@ -111,7 +111,7 @@ class AppPort:
     is_published: bool = True
     """It was reachable at the address of the host."""
     is_assigned: bool = False
-    """Mesos chose the number on which the process listened, and now the export does."""
+    """Mesos assigned the port on which the process listened, so the export must choose one."""
     is_declared: bool = True
     is_idle: bool = False
     """Nothing listens on it: only its variables remain."""
@@ -207,7 +207,7 @@ class ImageFacts:
 class Executable:
     """One container. `entrypoint` replaces that of the image; `arguments` replace its command.
 
-    `working_directory`: empty if that of the image applies. `facts`: those of its image, if a site told them.
+    `working_directory`: empty if that of the image applies. `facts`: those of its image, if read from a site.
     `by_docker`: whether Docker ran it, and not Mesos' own containerizer.
     `options`: those of `docker run`.
     """

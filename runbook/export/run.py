@@ -46,7 +46,7 @@ def convert(target: Target, planned: ExportPlan) -> tuple[dict[str, str], Export
 
 
 def _idle_decisions(planned: ExportPlan) -> list[str]:
-    """Return a warning on decisions that change nothing. It is no error: earlier releases accepted them."""
+    """Return a warning on decisions that change nothing. It is not an error: earlier releases accepted them."""
     decided = planned.decisions
     images = [container.image.value for app in planned.apps for container in app.workload.containers]
     idle = [f"registries.{old}" for old in decided.registries if not any(i.startswith(f"{old}/") for i in images)]

@@ -1,4 +1,4 @@
-"""Tell secrets from ordinary words, by a name and by the look of a value.
+"""Distinguish secrets from ordinary words, by a name and by the look of a value.
 
 `runbook.secrets` masks whatever might be a secret, which costs a log nothing. Here each false alarm is a value that
 the operator must provide by hand.

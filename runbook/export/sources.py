@@ -136,7 +136,7 @@ def _id(root: Cursor, group: str | None, *, is_group: bool = False) -> str | Non
 def read(paths: Sequence[Path], *, identities: Sequence[Path] = (), without: Path | None = None) -> SourceContent:
     """Return the content of a parameter file's Marathon, of a backup or directory of backups, or of files with apps.
 
-    `identities`: private keys for an encrypted backup. `without`: an earlier export, whose files are no source. Raises
+    `identities`: private keys for an encrypted backup. `without`: an earlier export, whose files are skipped. Raises
     ParameterError if a file is invalid, an id occurs twice or there is no app; BackupError; and
     ServiceError if Marathon does not answer.
     """
@@ -145,7 +145,7 @@ def read(paths: Sequence[Path], *, identities: Sequence[Path] = (), without: Pat
     if is_backup and first.is_dir() and len(paths) == 1:
         return checked(_of_backup(first, identities), first)
     if identities:
-        raise ParameterError.of(COMMAND_LINE, "--identity", "the source is no backup", "leave it out")
+        raise ParameterError.of(COMMAND_LINE, "--identity", "applies only to backups", "remove --identity")
     if len(paths) == 1 and _is_site(first):
         return of_site(Site.load(first))
     return checked(_of_files(paths, without), first)

@@ -60,7 +60,7 @@ class SlaveSurvey:
             self.sockets.setdefault(task, set())
         for protocol, address, port, owners in _SOCKET.findall(output):
             if protocol == "udp" and int(port) >= _FIRST_EPHEMERAL:
-                continue  # a client, which UDP does not tell from a server
+                continue  # probably a client: with UDP its socket looks like a server's
             for program, pid in _OWNER.findall(owners):
                 task = _task_of(pid, tasks, parents)
                 if task and program not in _EXECUTORS:

@@ -55,7 +55,7 @@ class PartHealth(msgspec.Struct, frozen=True):
 
     @property
     def shortcoming(self) -> str:
-        """Why it is not whole, in one line; empty if it is."""
+        """Why the part is not whole, in one line; empty for a whole part."""
         if self.failure:
             text = self.failure
         elif self.unfinished:

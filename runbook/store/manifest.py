@@ -162,4 +162,4 @@ def check_name(name: str) -> None:
     try:
         msgspec.convert(name, EntryName)
     except msgspec.ValidationError:
-        raise BackupError(f"{name!r} cannot name a file of a backup", "use a relative path without . and ..") from None
+        raise BackupError(f"invalid entry name {name!r}", "use a relative path without . and ..") from None

@@ -36,7 +36,7 @@ class Store(StoreDirectory):
 
     @classmethod
     def open(cls, root: Path, identities: Identities | None = None) -> Store:
-        """Return an existing store. Raises BackupError if `root` is none, or has a later format."""
+        """Return an existing store. Raises BackupError if `root` is not a backup directory, or has a later format."""
         try:
             check_format(read_regular(root / MARKER, LARGEST), root / MARKER)
         except OSError as error:
@@ -61,7 +61,7 @@ class Store(StoreDirectory):
 
     @contextmanager
     def locked(self) -> Iterator[None]:
-        """Keep other commands from writing or pruning. Raises BackupError if one does."""
+        """Keep other commands from writing or pruning. Raises BackupError if another command holds the lock."""
         lock = FileLock(self.root / "lock", timeout=0, thread_local=False)
         with writing(self.root):
             try:

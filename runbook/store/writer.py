@@ -58,9 +58,9 @@ class BackupWriter:
         return entry and self._enter(name, entry, facts)
 
     def add(self, name: str, chunks: Iterable[bytes], *, digest: str | None = None, **facts: Any) -> Entry:
-        """Store a content under `name`. Raises BackupError, also if its SHA-256 is not `digest`, and what `chunks` do.
+        """Store a content under `name`. Raises BackupError, also if its SHA-256 is not `digest`.
 
-        `chunks` must raise an error if their source ends early: the store cannot tell.
+        Errors of `chunks` propagate. They must raise one if their source ends early: the store cannot detect that.
         """
         check_name(name)
         entry, new = self.store.blobs.add(chunks, self.recipients, digest)

@@ -66,7 +66,7 @@ def checked(
 
 
 def extents(member: tarfile.TarInfo) -> list[tuple[int, int]]:
-    """Return the offset and length of each piece of a file that is no hole."""
+    """Return the offset and length of each piece of a file that is not a hole."""
     return [(0, member.size)] if member.sparse is None else cast("list[tuple[int, int]]", member.sparse)
 
 

@@ -42,7 +42,7 @@ RESTORE_CONFIGURATION = "restore-configuration"
 """The gate before files of a backup are written to hosts."""
 
 _LARGEST = 4 << 20
-"""Bytes up to which a file is compared and restored. Larger ones are no settings."""
+"""Bytes up to which a file is compared and restored. Larger ones are not settings."""
 _SECRET = re.compile("|".join((*SECRET_WORDS, "key", "jaas")), re.IGNORECASE)
 _MESOS = ("mesos", "mesos-master", "mesos-slave", "mesos-agent")
 _UNITS = ("zookeeper", "mesos-master", "mesos-slave", "marathon", "docker")

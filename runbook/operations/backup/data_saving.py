@@ -119,7 +119,7 @@ class DataSurvey:
             for directory in (AppDirectory(host, path) for host in hosts):
                 kind = self._kind(directory)
                 if kind == "other":
-                    left.append(f"{directory}: it is no directory")
+                    left.append(f"{directory}: not a directory")
                 elif kind != "absent":
                     self._owners.setdefault(directory, set()).add(name)
         if any(name in apps for apps in self._owners.values()):

@@ -1,4 +1,4 @@
-"""Compare a server with a backup, by the server's checksums and its catalog, and say what a restore would do."""
+"""Compare a server with a backup, by the server's checksums and its catalog, and plan the restore."""
 
 from __future__ import annotations
 
@@ -145,7 +145,7 @@ class DatabaseComparison:
         )
 
     def limits(self) -> list[str]:
-        """Say what the backup does not carry, and what was not compared."""
+        """Describe what the backup does not carry, and what was not compared."""
         catalog = self._saved.catalog
         limits = [f"not in the backup: {text}" for text in catalog.uncovered]
         if self._version != catalog.version and self._wanted:

@@ -21,7 +21,7 @@ class ItemReader:
     def read(self, console: SqlConsole, state: ItemState, measure: Measure | None = None) -> None:
         """Fill in the definition of an item, or its `problem`. With `measure`, for a comparison, also its `total`.
 
-        A comparison raises SqlFailed for a table that another session has locked, which is no damage.
+        A comparison raises SqlFailed for a table that another session has locked, which is not damage.
         """
         state.problem = state.problem or self.fatal.get(state.item, "")
         if state.problem:

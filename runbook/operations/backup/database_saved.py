@@ -30,7 +30,7 @@ class SavedCatalog:
 
     spared: the items that the server had and the backup has not, which a restore leaves as they are.
     uncovered: what the backup does not carry, for the operator.
-    scope: the only items about which a backup for undoing says anything. None: all in its databases.
+    scope: the items that a backup for undoing covers. None: all in its databases.
     """
 
     version: str
@@ -106,7 +106,7 @@ class SavedDatabase:
         return row_sum(console, state.item, state.columns)
 
     def limits(self, states: list[ItemState]) -> list[str]:
-        """Say what a comparison of these items leaves out."""
+        """Describe what a comparison of these items leaves out."""
         limits = []
         if names := _tables_with(states, r"` json\b"):
             limits.append(f"JSON is saved and compared as text, without SQL types such as DATE inside it: {names}")

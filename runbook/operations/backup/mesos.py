@@ -39,7 +39,12 @@ Json = dict[str, Any]
 
 @dataclass(frozen=True)
 class _MesosPlan(RestorePlan):
-    """`windows`: the whole new schedule, if it differs. `quotas`: those to set; `replaced`: the roles that have one."""
+    """The settings that a restore writes.
+
+    windows: the whole new maintenance schedule; None if it does not differ.
+    quotas: the quotas to set, by role.
+    replaced: the roles that have a quota now. Setting a quota for such a role overwrites it.
+    """
 
     windows: list[Json] | None = None
     quotas: Mapping[str, Json] = field(default_factory=dict)

@@ -99,7 +99,7 @@ class Part(ABC):
         """Load the part into a scratch server, compare, and remove the server. None if the part has no such proof.
 
         An outcome that does not hold means that the copy differs, or does not load. Raises a RunbookError if the proof
-        could not be tried, which says nothing about the backup.
+        could not be tried, in which case the backup may still be good.
         """
         return None
 
@@ -146,5 +146,8 @@ class RestorablePart(Part):
         """
 
     def compare(self, backup: Backup) -> Sequence[Difference]:
-        """Return what differs from the backup: in mode `verify`, and after `restore`, when nothing may."""
+        """Return the differences from the backup.
+
+        Called in mode `verify`, and after a restore, which fails if any remain.
+        """
         return self.plan(backup).differences

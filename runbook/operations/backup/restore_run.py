@@ -154,7 +154,7 @@ class RestoreRun:
     def _has_ended(self, part: RestorablePart, cause: str, hint: str) -> CheckOutcome:
         """Ask the store about a part that cannot be examined because of `cause`."""
         if paths := self.undo.unfinished(part.name):
-            hint = f"{hint}; if that is impossible, and apps may start all the same, delete {' '.join(map(str, paths))}"
+            hint = f"{hint}; if that is impossible, and apps may start anyway, delete {' '.join(map(str, paths))}"
             return CheckOutcome(False, f"its restore was interrupted, and {cause}", hint=hint)
         return CheckOutcome(True, f"no interrupted restore is noted; it could not be asked: {cause}")
 

@@ -96,14 +96,15 @@ class Restore(Operation):
         # Data directories belong to apps, which the site need not name.
         if lacking := [kind.name for kind in self._kinds if kind.name not in {*present, "data"}]:
             hint = "add it to the parameters and roll it out, or leave it out with --without"
-            refuse("without", f"the backup has {', '.join(lacking)}, for which {self.site.name} has no place", hint)
+            message = f"the backup contains {', '.join(lacking)}, but site {self.site.name} has no such service"
+            refuse("without", message, hint)
         self._checked: list[RestorablePart] | BackupError | None = None
 
     def _refuse_doubtful_last(self, parts: Set[str]) -> None:
         """Raise ParameterError if one of `parts` failed its proof, lacks data, or may be saved half restored."""
         backup = self._backup
         if differing := sorted(parts & refuted(backup)):
-            hint = f"name another one from `runbook backup list`, or this one all the same: --backup {backup.id}"
+            hint = f"name another one from `runbook backup list`, or this one anyway: --backup {backup.id}"
             refuse("backup", f"the last backup is {backup.id}, and its proof failed for {', '.join(differing)}", hint)
         if "data" in parts - self._selection.named:
             self._refuse_lacking_data()
@@ -115,7 +116,10 @@ class Restore(Operation):
             refuse("backup", message, hint)
 
     def _refuse_lacking_data(self) -> None:
-        """Data that is not named does not count for `last`, yet no app may start without what another backup has."""
+        """Raise ParameterError if the last backup lacks a data directory that another backup has.
+
+        Data counts for the choice of `last` only if it is selected by name. Apps must not start without it anyway.
+        """
         manifest = self._backup.manifest
         if not manifest.health("data").lacks:
             return
@@ -123,7 +127,7 @@ class Restore(Operation):
         if other and other.id != manifest.id:
             hint = (
                 f"restore --only data --backup {other.id}, then the rest with --without data; "
-                f"or take this one all the same: --backup {manifest.id}"
+                f"or take this one anyway: --backup {manifest.id}"
             )
             refuse("backup", f"the last backup is {manifest.id}; its data: {manifest.shortcomings['data']}", hint)
 

@@ -16,7 +16,7 @@ from runbook.site import HostParameters
 
 _END = "end-of-launch"
 _KERNEL = ("/proc/", "/sys/")
-"""A wrapper may read these files. They are no settings, and tar fails on their false sizes."""
+"""A wrapper may read these files. They are not settings, and tar fails on their false sizes."""
 
 
 @dataclass(frozen=True)

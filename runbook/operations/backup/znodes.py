@@ -50,14 +50,14 @@ RESTORE_ZNODES = "restore-znodes"
 ENTRY = "znodes/znodes.jsonl"
 ITEM = "znodes"
 ELECTIONS = ("leader", "leader-curator")
-"""The znodes in which the instances elect a leader, up to Marathon 1.1 and later. They are no part of the state."""
+"""The znodes in which the instances elect a leader, up to Marathon 1.1 and later. They are not part of the state."""
 ATTEMPTS = 5
 DEPLOYMENTS = 60.0
 """Seconds for which a backup waits until no deployment runs."""
 UNIT_STATE = "systemctl show -p ActiveState marathon"
 
 _MALFORMED = (BadArgumentsError, InvalidACLError, NodeExistsError, NoNodeError)
-"""The answers with which an empty server refuses what was saved. Other errors say nothing about a backup."""
+"""The answers with which an empty server refuses what was saved. Other errors do not refute a backup."""
 
 
 class MarathonZnodes(RestorablePart):
@@ -167,7 +167,7 @@ class MarathonZnodes(RestorablePart):
         return (Difference("zookeeper", ITEM, summary, diff, overwrites=current.count > 0),)
 
     def _blocks(self) -> Iterator[Difference]:
-        """Yield the hosts on which an interrupted restore still blocks Marathon, or may."""
+        """Yield the hosts on which an interrupted restore may still block Marathon."""
         for name, output in self.hosts.having("marathon").run(IS_BLOCKED).items():
             block = partial(Difference, name, "start of marathon", overwrites=False)
             if not output.ok:

@@ -1,4 +1,4 @@
-"""Bundles: what a closed network needs, as one signed archive. docs/how-to/closed-network.md describes the format.
+"""Bundles: what a closed network needs, as one signed archive. docs/backup-format.md describes the format.
 
 - `contents`: the list of a bundle's files. `archive`: the tar archive, whole or in parts.
 - `sources`: the files that go into it. `screening`: refuse those with secrets. `making`: write it.

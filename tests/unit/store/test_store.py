@@ -161,7 +161,7 @@ def test_last_is_the_last_complete_backup_and_passes_over_no_damaged_one(store: 
 
 @pytest.mark.parametrize("name", ["../x", "/etc/passwd", "a/../../b", "a/..", "", "a//b", "a\n"])
 def test_no_name_leads_outside(store: Store, name: str) -> None:
-    with store.writer("test", Recipients()) as writer, pytest.raises(BackupError, match="cannot name"):
+    with store.writer("test", Recipients()) as writer, pytest.raises(BackupError, match="invalid entry name"):
         writer.add(name, [b""])
 
 

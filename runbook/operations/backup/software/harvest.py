@@ -62,7 +62,7 @@ class Harvest:
     def add(
         self, file: str, identity: str, chunks: Iterable[bytes], parser: Parser, source: str, **facts: Any
     ) -> Entry:
-        """Add a file from the host `source`. Raises StepFailed if it is damaged, BackupError, and what `chunks` do."""
+        """Add a file from host `source`. Raises StepFailed if it is damaged, BackupError, and errors of `chunks`."""
         whole = parsed(chunks, parser, f"{source}: {file}")
         return self.writer.add(entry_name(file), whole, identity=identity, source=source, parsed=True, **facts)
 
@@ -98,7 +98,7 @@ def is_checked(entry: Entry) -> bool:
 
 
 def files_in(chunks: Generator[bytes, None, None], place: str) -> Iterator[tuple[str, int, IO[bytes]]]:
-    """Yield name, size and content of the regular files in a tar stream. Raises StepFailed, and what `chunks` do."""
+    """Yield name, size and content of the regular files in a tar stream. Raises StepFailed, and errors of `chunks`."""
     with closing(chunks), ChunkReader(chunks) as stream:
         try:
             with tarfile.open(fileobj=stream, mode="r|", bufsize=1 << 16) as archive:

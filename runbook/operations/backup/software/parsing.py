@@ -31,7 +31,7 @@ Parser = Callable[[IO[bytes]], Iterator[None]]
 
 
 def parsed(chunks: Iterable[bytes], parser: Parser, place: str) -> Iterator[bytes]:
-    """Yield the chunks while `parser` reads them. Raises StepFailed for a defect, and what `chunks` do."""
+    """Yield the chunks while `parser` reads them. Raises StepFailed for a defect, and errors of `chunks`."""
     consumed: list[bytes] = []
 
     def remembered() -> Iterator[bytes]:
