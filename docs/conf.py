@@ -1,15 +1,23 @@
 """Settings of the documentation site; `make docs` builds it.
 
 The source directory is the top of the repository, so that every page has the same address here and on a code host, and
-relative links work in both.
+relative links work in both. The README is the start page, and its table of pages becomes the sidebar.
 """
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from sphinx.application import Sphinx
 
 project = "runbook"
 author = copyright = "the authors of runbook"
 html_show_copyright = False
 
 extensions = ["myst_nb"]
-root_doc = "docs/index"
+root_doc = "README"
 include_patterns = [
     "docs/**",
     "notebooks/**",
@@ -35,3 +43,29 @@ html_show_search_summary = False  # it fetches pages, which browsers refuse for 
 html_static_path = ["static"]
 html_css_files = ["site.css"]
 templates_path = ["templates"]
+
+FURTHER_GROUPS = {
+    "chapters": ["notebooks/[0-9]*"],
+    "operations": ["notebooks/operations/*", "notebooks/fleet"],
+    "benchmark results": ["benchmarks/results/*"],
+    "中文": ["README.zh", "notebooks/zh/*", "notebooks/zh/operations/*"],
+}
+
+
+def groups(readme: str) -> dict[str, list[str]]:
+    """Return the paths in each row of the README's table of pages, by the text of its first cell."""
+    rows = re.findall(r"(?m)^\| (.+?) \| (\[.*)", readme.partition("## Documentation")[2])
+    return {caption: re.findall(r"\]\((.+?)\)", links) for caption, links in rows}
+
+
+def add_sidebar(_app: Sphinx, name: str, source: list[str]) -> None:
+    """Append a hidden table of contents for each group to the start page."""
+    if name != root_doc:
+        return
+    for caption, pages in (groups(source[0]) | FURTHER_GROUPS).items():
+        lines = ["", "```{toctree}", ":hidden:", ":glob:", f":caption: {caption}", "", *pages, "```", ""]
+        source[0] += "\n".join(lines)
+
+
+def setup(app: Sphinx) -> None:
+    app.connect("source-read", add_sidebar)

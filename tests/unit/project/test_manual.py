@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
-from docs import reference
+from docs import conf, reference
 from runbook.workspace import layout
 
 ROOT = Path(__file__).parents[3]
@@ -35,13 +35,25 @@ def anchors(page: Path) -> set[str]:
 def command_lines(page: Path) -> list[str]:
     """Return the calls of `runbook` in the shell blocks of a page, and in its text."""
     text = page.read_text("utf-8")
-    scripts = "".join(re.findall(r"(?ms)^ *```sh\n(.*?)^ *```", text))
+    scripts = "".join(re.findall(r"(?ms)^ *```sh\n(.*?)^ *```", text)).replace("\\\n", " ")
     calls = re.findall(r"(?m)^ *(runbook [^#'\n]*)", scripts) + re.findall(r"`(runbook\s[^`]*)`", CODE.sub("", text))
     return [" ".join(call.split()) for call in calls]
 
 
 def test_links_lead_to_a_file_and_a_heading() -> None:
     assert [link for page in PAGES for link in broken_links(page)] == []
+
+
+def test_the_readme_lists_every_page() -> None:
+    """The sidebar of the site is made from that list."""
+    listed = {ROOT / page for pages in conf.groups((ROOT / "README.md").read_text("utf-8")).values() for page in pages}
+    assert set(PAGES) - listed == {ROOT / "README.md", ROOT / "README.zh.md"}
+
+
+def test_every_table_follows_a_blank_line() -> None:
+    """Otherwise it is rendered as a part of the list before it."""
+    joined = re.compile(r"(?m)^ *[^|\s].*\n *\|.*")
+    assert [match for page in PAGES for match in joined.findall(CODE.sub("", page.read_text("utf-8")))] == []
 
 
 def test_a_working_directory_has_no_link_to_the_manual(tmp_path: Path) -> None:
