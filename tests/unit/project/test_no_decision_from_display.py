@@ -1,4 +1,4 @@
-"""Decide on data, draw last: no code examines a mark, a summary, or the English name of a known failure."""
+"""Decide on data, draw last: no code examines a mark, a summary, a manifest's sentence, or a failure's name."""
 
 from __future__ import annotations
 
@@ -16,8 +16,16 @@ DRAWING = "views"
 """The package that turns marks into colours. It decides nothing about the cluster."""
 
 MARKS = re.compile("[✓✗⚠]")
-DISPLAY = re.compile(r"(?:.*\.(?:summary|consequence|symbol)|(?:.*\.)?(?:failure|known)\.name)(?:\.str)?")
-"""Expressions whose value is display text."""
+DISPLAY = re.compile(
+    r"(?:.*\.(?:summary|consequence|symbol|uncovered|shortcoming)"
+    r"|(?:.*\.)?(?:failure|known)\.name"
+    r"|.*summary(?:\['text'\]|\.get\('text'.*\)))(?:\.str)?"
+)
+"""Expressions whose value is display text, or a list of such texts."""
+EARLIER_FORMATS = ("store/format1.py", "_released/store.py")
+"""Modules that read manifests of format 1, which have only sentences. Those can no longer be reworded."""
+CHOOSE_NOTES = ("text.startswith(f'the data of {name} in ')", "'pod' in text")
+"""These select the sentences of a manifest that a restore and an export display, and decide nothing else."""
 EXAMINING = {
     *("startswith", "endswith", "contains", "find", "index", "count"),
     *("eq", "ne", "isin", "match", "fullmatch", "search"),
@@ -39,8 +47,33 @@ def has_mark(node: ast.AST) -> bool:
     return any(isinstance(part, ast.Constant) and MARKS.search(str(part.value)) for part in ast.walk(node))
 
 
+def is_display(node: ast.AST) -> bool:
+    if isinstance(node, ast.Call) and ast.unparse(node.func) == "str":
+        return any(map(is_display, node.args))
+    return bool(DISPLAY.fullmatch(ast.unparse(node)))
+
+
+def variables(node: ast.AST) -> Iterator[str]:
+    """Yield the variables to which a loop, a comprehension or a function gives display text."""
+    loops = [node] if isinstance(node, ast.For) else getattr(node, "generators", [])
+    yield from (ast.unparse(loop.target) for loop in loops if is_display(loop.iter))
+    if isinstance(node, ast.FunctionDef):
+        for statement in node.body:
+            if isinstance(statement, ast.Assign) and is_display(statement.value):
+                yield from map(ast.unparse, statement.targets)
+
+
+def examining(node: ast.AST, names: set[str]) -> Iterator[str]:
+    """Yield the places in a node that examine display text, or one of these names."""
+    names = names.union(variables(node))
+    if any(has_mark(part) or is_display(part) or ast.unparse(part) in names for part in operands(node)):
+        yield f"{getattr(node, 'lineno', 0)}: {ast.unparse(node)}"
+    for child in ast.iter_child_nodes(node):
+        yield from examining(child, names)
+
+
 def decisions(source: str) -> Iterator[str]:
-    """Yield each place that examines display text, also by way of a constant of the module."""
+    """Yield each place that examines display text, also by way of a variable, or a constant of the module."""
     tree = ast.parse(source)
     constants = {
         ast.unparse(target)
@@ -48,12 +81,7 @@ def decisions(source: str) -> Iterator[str]:
         if isinstance(node, ast.Assign) and not isinstance(node.value, ast.Dict) and has_mark(node.value)
         for target in node.targets
     }
-    for node in ast.walk(tree):
-        for operand in operands(node):
-            text = ast.unparse(operand)
-            if has_mark(operand) or text in constants or DISPLAY.fullmatch(text):
-                yield f"{getattr(node, 'lineno', 0)}: {ast.unparse(node)}"
-                break
+    yield from examining(tree, constants)
 
 
 @pytest.mark.parametrize(
@@ -69,6 +97,9 @@ def decisions(source: str) -> Iterator[str]:
         'result.summary.startswith("create")',
         'match change.summary:\n case "restart": pass',
         "known.name in NAMES",
+        'str(summary.get("text")).startswith("0 ")',
+        '[text for text in manifest.uncovered if text.startswith("image ")]',
+        'def decide():\n text = change.summary\n return text == "restart"',
     ],
 )
 def test_a_decision_from_display_text_is_found(source: str) -> None:
@@ -83,7 +114,8 @@ def test_the_package_takes_no_decision_from_display_text() -> None:
     found = [
         f"{path.relative_to(PACKAGE)}:{place}"
         for path in sorted(PACKAGE.rglob("*.py"))
-        if path.relative_to(PACKAGE).parts[0] != DRAWING
+        if path.relative_to(PACKAGE).parts[0] != DRAWING and not path.as_posix().endswith(EARLIER_FORMATS)
         for place in decisions(path.read_text())
+        if not place.endswith(CHOOSE_NOTES)
     ]
     assert found == []

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
@@ -38,6 +38,7 @@ from runbook.services.mesos.election import Election, MasterView
 from runbook.services.zookeeper.checks import Ensemble, EnsembleMember
 from runbook.services.zookeeper.client import parse_srvr
 from runbook.services.zookeeper.config import ZooCfg, server_lines
+from runbook.services.zookeeper.daemon import MemberService
 from runbook.services.zookeeper.running import RunningMember
 from runbook.site import Site
 
@@ -127,29 +128,42 @@ def test_without_a_leader_only_a_stopped_member_is_spared(member: EnsembleMember
 
 
 @pytest.mark.parametrize(
-    ("size", "listed", "lost", "started"),
-    [(4, 4, "", ["node4"]), (4, 3, "", []), (4, 4, "node4", []), (5, 5, "", [])],
+    ("size", "listed", "lost", "started", "may_restart"),
+    [(4, 4, "", True, True), (4, 3, "", False, False), (4, 4, "node4", False, False), (5, 5, "", False, True)],
     ids=["needed", "no longer listed", "lost", "not needed"],
 )
 def test_leaving_member_that_was_left_stopped_is_started(
-    monkeypatch: pytest.MonkeyPatch, size: int, listed: int, lost: str, started: list[str]
+    monkeypatch: pytest.MonkeyPatch, size: int, listed: int, lost: str, started: bool, may_restart: bool
 ) -> None:
     before, after, known = (FIVE.model_copy(update={"hosts": FIVE.hosts[:n]}) for n in (size, size - 1, listed))
     stats = parse_srvr((Path(__file__).parents[3] / "payloads" / "zookeeper-3.8" / "leader.srvr.txt").read_text())
-    leader = EnsembleMember("node1", stats, followers=size - 2, synced=size - 2)
-    followers = [EnsembleMember(host.name, replace(stats, mode="follower")) for host in after.hosts[1:]]
-    seen = Ensemble((leader, *followers, EnsembleMember(f"node{size}", runs=False, has_process=False)))
-    shown = {host.name: RunningMember("1" * (host in after.hosts), "", config_of(known)) for host in before.hosts}
-    applied: list[str] = []
-    monkeypatch.setattr(Ensemble, "ask", lambda site: seen)
-    monkeypatch.setattr(ChangeMembers, "_ensemble", lambda *_: seen)
-    monkeypatch.setattr(ChangeMembers, "_running_members", lambda _, hosts: {h.name: shown[h.name] for h in hosts})
-    monkeypatch.setattr(Hosts, "apply", lambda hosts, steps: applied.extend(h.name for h in hosts if steps[0].running))
-    monkeypatch.setattr(Hosts, "rolling", lambda *_, **__: applied.append("restarts"))
-    monkeypatch.setattr(ensemble, "_serves", lambda *_: CheckOutcome(True, "it serves"))
+    running = {host.name for host in after.hosts}
+    spared: dict[str, bool] = {}
+
+    def member(name: str) -> EnsembleMember:
+        if name not in running:
+            return EnsembleMember(name, runs=False, has_process=False)
+        if name == "node1":
+            return EnsembleMember(name, stats, followers=len(running) - 1, synced=len(running) - 1)
+        return EnsembleMember(name, replace(stats, mode="follower"))
+
+    def start(hosts: Hosts, steps: list[MemberService]) -> None:
+        running.update(host.name for host in hosts if steps[0].running)
+
+    def restart(hosts: Hosts, steps: object, before: Callable[..., CheckOutcome], **_: object) -> None:
+        spared.update({host.name: before(host).holds for host in hosts})
+
+    monkeypatch.setattr(Ensemble, "ask", lambda site: Ensemble(tuple(member(host.name) for host in before.hosts)))
+    monkeypatch.setattr(Hosts, "run", lambda hosts, *_, **__: {h.name: Output(status=0, stdout=h.name) for h in hosts})
+    monkeypatch.setattr(
+        RunningMember, "parse", lambda name: RunningMember("1" if name in running else "", "", config_of(known))
+    )
+    monkeypatch.setattr(Hosts, "apply", start)
+    monkeypatch.setattr(Hosts, "rolling", restart)
     members = operation(before, after, lost)
     members._restart(members._transition.stages[0])
-    assert applied == [*started, "restarts"]
+    assert (f"node{size}" in running) == started
+    assert spared == {host.name: may_restart for host in after.hosts}
 
 
 @pytest.fixture

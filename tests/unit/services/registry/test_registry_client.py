@@ -566,14 +566,14 @@ def test_valid_names_are_accepted_unchanged(name: str) -> None:
 
 
 @examples
-@given(st.text())
-def test_accepted_names_are_safe_in_a_path(text: str) -> None:
+@given(st.from_regex(r"[a-z0-9]{1,8}([._-][a-z0-9]{1,8}){0,2}", fullmatch=True))
+def test_a_valid_name_is_refused_with_anything_that_is_unsafe_in_a_path(name: str) -> None:
     for validate in (repository_name, tag_name):
-        with contextlib.suppress(NameInvalid):
-            name = validate(text)
-            assert name == text
-            assert not set(name) & set("?#%&:@ \\\n")
-            assert ".." not in name.split("/")
+        assert validate(name) == name
+        for unsafe in (*"?#%&:@ \\\n", "/../", "/./", "//"):
+            for place in range(len(name) + 1):
+                with pytest.raises(NameInvalid):
+                    validate(name[:place] + unsafe + name[place:])
 
 
 @examples
