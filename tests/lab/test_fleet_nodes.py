@@ -9,6 +9,7 @@ from __future__ import annotations
 import ipaddress
 import json
 import os
+import shutil
 import signal
 import subprocess
 from contextlib import ExitStack
@@ -34,6 +35,9 @@ CONTROL = "203.0.113"
 @pytest.fixture
 def other_lab(lab, tmp_path):
     given = os.environ.get("RUNBOOK_OTHER_LAB_DIR")
+    if not given:
+        for built in ("packages", "images"):  # else the other lab would build them again
+            shutil.copytree(lab.directory.path / built, tmp_path / "lab" / built, symlinks=True)
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("RUNBOOK_LAB_DIR", given or str(tmp_path / "lab"))
         patch.setenv("RUNBOOK_LAB_SITE", os.environ.get("RUNBOOK_OTHER_LAB_SITE") or str(tmp_path / "lab.yml"))

@@ -138,6 +138,7 @@ def test_three_hosts_become_five_and_three_again(
 
 
 @pytest.mark.operations
+@pytest.mark.timeout(3600)  # each of the two lost hosts costs ten more minutes if its master led
 def test_lost_host_is_replaced(operate: Operate, variant: Variant, site: Site, larger: Lab, ask: Ask) -> None:
     replaced = variant(node3=None, node4={"roles": ALL})
     with pytest.raises(CheckFailed, match="node3 is declared lost, but answers"):

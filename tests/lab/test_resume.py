@@ -28,7 +28,7 @@ PROGRAM = "import signal; signal.signal(signal.SIGINT, signal.SIG_DFL); from run
 """The command, which reacts to Ctrl-C even if the tests run in the background."""
 VICTIMS = ("rollout", "kernel", "rollout and kernel")
 SHORT = [(110, "rollout and kernel")]
-"""The line of the journal at which a process is killed, and which one: chapters 1 to 3 write about 270 lines."""
+"""The line of the journal at which a process is killed, and which one: chapters 1 to 3 write over 300 lines."""
 SWEEP = list(zip(range(2, 270, 14), itertools.cycle(VICTIMS)))
 STAGED = "find / -xdev -name '.runbook.*' 2>/dev/null || true"
 """Prints the staging directories on a node (`runbook/steps/files.py`)."""
@@ -89,7 +89,8 @@ class Command:
 
 @pytest.fixture(scope="module")
 def parameters(lab: Lab) -> Iterator[Path]:
-    """The parameters of the lab. Its nodes are new after the tests, which leave other settings on them."""
+    """The parameters of the lab. Its nodes are new before the tests, and again after them."""
+    lab.reset(*lab.nodes)
     yield lab.site_file
     lab.reset(*lab.nodes)
 
@@ -138,11 +139,16 @@ def test_killed_rollout_ends_like_an_undisturbed_one(
 ) -> None:
     with command.applying("1-3") as process:
         wait_for(lambda: len(command.entries()) >= line or process.poll() is not None)
-        if process.poll() is None:
-            kill(process, victim, command.entries())
-        ended = process.wait() == 0  # before it was killed
-    if not ended:
-        command.run("--resume", str(command.record), "--yes")
+        assert process.poll() is None, f"the rollout ended before it was killed\n{command.log}"
+
+        def is_killed() -> bool:
+            kill(process, victim, command.entries())  # between two chapters no kernel runs: the next one is killed
+            return process.poll() is not None
+
+        wait_for(is_killed)
+        assert process.returncode != 0, command.log
+    command.run("--resume", str(command.record), "--yes")
+    assert len(record.history_of(command.record).attempts) == 2
     check_end(command, lab, ask, "1-3")
 
 
