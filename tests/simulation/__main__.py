@@ -49,18 +49,24 @@ def _search(seed: int, subjects: tuple[str, ...], numbers: range, jobs: int) -> 
     return not total["violations"]
 
 
-def _hunt(seed: int, limit: int) -> bool:
-    missed = False
-    for name, defect in DEFECTS.items():
-        began = time.process_time()
-        number, example = hunt(defect, seed, limit)
-        found = f"found by scenario {number}" if example else f"NOT FOUND in {limit} scenarios"
-        click.echo(f"{name}: {found}, {time.process_time() - began:.1f} s of CPU")
-        with simulated(defect.put_back):
-            example = example and search.shrunk(example)
-        click.echo(f"{example or ''}\n")
-        missed |= example is None
-    return not missed
+def _hunt_one(seed: int, limit: int, name: str) -> tuple[bool, str]:
+    """Search for one defect. Return whether it was found, and a report with a reduced example."""
+    began = time.process_time()
+    number, example = hunt(DEFECTS[name], seed, limit)
+    cost = f"{time.process_time() - began:.1f} s of CPU"
+    if example is None:
+        return False, f"{name}: NOT FOUND in {limit} scenarios, {cost}\n"
+    with simulated(DEFECTS[name].put_back):
+        return True, f"{name}: found by scenario {number}, {cost}\n{search.shrunk(example)}\n"
+
+
+def _hunt(seed: int, limit: int, jobs: int) -> bool:
+    all_found = True
+    with multiprocessing.get_context("fork").Pool(jobs) as pool:
+        for found, report in pool.imap(partial(_hunt_one, seed, limit), DEFECTS):
+            click.echo(report)
+            all_found &= found
+    return all_found
 
 
 @click.command()
@@ -75,7 +81,7 @@ def main(scenarios: int, seed: int, first: int, subject: str | None, jobs: int, 
     gc.freeze()
     gc.set_threshold(50_000)
     subjects = (subject,) if subject else drawing.SUBJECTS
-    ok = _hunt(seed, scenarios) if defects else _search(seed, subjects, range(first, first + scenarios), jobs)
+    ok = _hunt(seed, scenarios, jobs) if defects else _search(seed, subjects, range(first, first + scenarios), jobs)
     sys.exit(not ok)
 
 

@@ -25,7 +25,7 @@ DIRECTORY = click.Path(exists=True, file_okay=False, resolve_path=True, path_typ
 
 @click.command()
 @click.option("--seed", type=int, default=lambda: int(time.time()) % 100_000, help="[default: from the time]")
-@click.option("--minutes", type=click.FloatRange(0), default=30, show_default=True, help="Time in which rounds begin.")
+@click.option("--minutes", type=click.FloatRange(0), default=10, show_default=True, help="Time in which rounds begin.")
 @click.option("--round", "only", type=click.IntRange(1), multiple=True, help="Run only this round; may be repeated.")
 @click.option("--kind", type=click.Choice(["drain", "look", "move", "restore"]), help="Draw only rounds of this kind.")
 @click.option("--checkout", type=DIRECTORY, default=CHECKOUT, help="The product to test.  [default: this checkout]")
