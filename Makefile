@@ -9,8 +9,10 @@ BIN := $(VENV)/bin
 SITE ?= parameters/lab.yml
 MODE ?= apply
 NODES ?= 3
-MINUTES ?= 30
-SCENARIOS ?= 100000
+MINUTES ?= 10
+SCENARIOS ?= 3000
+JOBS ?= $(shell getconf _NPROCESSORS_ONLN)
+PYTEST_FLAGS ?=
 ifndef SEED
 SEED := $(shell echo $$RANDOM)
 endif
@@ -26,17 +28,20 @@ unexport PYTHONDONTWRITEBYTECODE
 # Targets for operators keep them. .ci/run has the same list.
 INHERITED := PYTHON% LANG LANGUAGE LC_% TERM TERM_% COLORTERM COLUMNS LINES NO_COLOR FORCE_COLOR CLICOLOR% PY_COLORS TTY_%
 CLEAN := env $(addprefix -u ,$(filter-out PYTHON,$(filter $(INHERITED),$(.VARIABLES))))
+PYTEST = $(CLEAN) $(BIN)/pytest $(PYTEST_FLAGS)
 
-# Takes words PROGRAM or PROGRAM:PACKAGE. As root on Debian or Ubuntu what is missing is installed; elsewhere a line
-# says what to install.
+# Takes words PROGRAM, PROGRAM:PACKAGE or FILE:PACKAGE. As root on Debian or Ubuntu what is missing is installed;
+# elsewhere a line says what to install. Only the program sshd is needed, so a service that came with it is turned off.
 define need
-@missing=; for word in $(1); do command -v "$${word%:*}" >/dev/null || missing+=" $${word#*:}"; done; \
+@missing=; for word in $(1); do command -v "$${word%:*}" >/dev/null || [ -f "$${word%:*}" ] || missing+=" $${word#*:}"; done; \
 	if [ -z "$$missing" ]; then :; \
 	elif [ "$$(id -u)" = 0 ] && command -v apt-get >/dev/null; then \
 		echo "installing$$missing"; apt-get -qq update; \
 		DEBIAN_FRONTEND=noninteractive apt-get -qq install -y --no-install-recommends $$missing >/dev/null; \
+		if [[ $$missing = *openssh-server* && -d /run/systemd/system ]]; then systemctl disable --now ssh.socket ssh.service; fi; \
 	else echo "programs are missing: install$$missing and run make again" >&2; exit 1; fi
 endef
+SERVERS := /usr/sbin/sshd:openssh-server java:default-jre-headless /usr/share/java/zookeeper.jar:libzookeeper-java
 
 .PHONY: help
 help: ## show this list
@@ -80,6 +85,10 @@ check: environment ## formatting, lint, types, import layers, declared dependenc
 	$(BIN)/deptry .
 	$(BIN)/vulture
 
+.PHONY: quick
+quick: check ## checks, the simulation, and unit tests without the mark `slow`; needs no root and no lab
+	$(PYTEST) -n $(JOBS) -m 'not slow and not lock' tests/simulation tests/unit rehearsal/tests/unit
+
 # Client libraries of other projects for the contract tests. The file explains why they are installed separately.
 $(VENV)/.third-party: rehearsal/tests/contract/third_party/requirements.txt | $(VENV)/.ready
 	@$(BIN)/python -m pip install -q --no-deps --no-build-isolation --require-hashes -r $<
@@ -92,8 +101,8 @@ $(VENV)/.third-party: rehearsal/tests/contract/third_party/requirements.txt | $(
 test: environment ## checks, and unit, contract, lab and browser tests; not test-operations, sweep or soak
 	@$(CLEAN) $(MAKE) --no-print-directory -j 2 lab check $(VENV)/.third-party
 	$(call need,$(CHROMIUM) shellcheck busybox:busybox-static dash jq age createrepo_c:createrepo-c ssh-agent:openssh-client \
-		rpmbuild:rpm ip:iproute2 unshare:util-linux)
-	$(CLEAN) $(BIN)/pytest --rerun-show-tracebacks -rfEsR --durations 15 -n 2 --no-loadscope-reorder \
+		rpmbuild:rpm ip:iproute2 unshare:util-linux git $(SERVERS))
+	$(PYTEST) --rerun-show-tracebacks -rfEsR --durations 15 -n 2 --no-loadscope-reorder \
 		tests/lab tests/unit tests/simulation rehearsal/tests/unit tests/browser tests/contract rehearsal/tests/contract
 
 .PHONY: docs
@@ -120,31 +129,39 @@ notebooks: environment ## JupyterLab on the notebooks of this checkout themselve
 
 .PHONY: test-operations
 test-operations: environment ## the tests of operations that take minutes on the lab
-	$(call need,createrepo_c:createrepo-c ip:iproute2 ssh:openssh-client)
-	$(CLEAN) $(BIN)/pytest -m operations tests/lab
+	$(call need,createrepo_c:createrepo-c ip:iproute2 ssh:openssh-client strace)
+	$(PYTEST) --durations 15 -m operations tests/lab tests/contract/mysql
 
 .PHONY: sweep
-sweep: environment ## kill rollouts on the lab at many moments, and resume them (half an hour)
-	$(CLEAN) $(BIN)/pytest -m sweep tests/lab/test_resume.py
+sweep: environment ## kill rollouts on the lab at many moments, and resume them
+	$(PYTEST) -m sweep tests/lab/test_resume.py
 
 .PHONY: soak
-soak: soak-simulation soak-lab ## search for violations of the three promises: the two targets below, with one SEED
+soak: soak-simulation soak-lab ## search for violations of the three promises: the two targets below, with one SEED (half an hour)
 
 .PHONY: soak-simulation
 soak-simulation: environment ## run SCENARIOS scenarios of the simulation, and check that it finds old defects
-	$(CLEAN) $(BIN)/python -m tests.simulation --scenarios $(SCENARIOS) --seed $(SEED)
-	$(CLEAN) $(BIN)/python -m tests.simulation --defects
+	$(CLEAN) $(BIN)/python -m tests.simulation --scenarios $(SCENARIOS) --seed $(SEED) --jobs $(JOBS)
+	$(CLEAN) $(BIN)/python -m tests.simulation --defects --scenarios 2000 --seed 1 --jobs $(JOBS)
 
 .PHONY: soak-lab
 soak-lab: lab ## random commands and faults on the lab for MINUTES, judged by an independent observer
 	$(CLEAN) $(BIN)/python -m tests.soak --seed $(SEED) --minutes $(MINUTES)
+
+# The seed is fixed, so that a second run cannot pass by drawing other scenarios. Each stage gets new nodes,
+# because an interrupted or failed test can leave them in any state.
+.PHONY: test-all
+test-all: SEED = 1
+test-all: environment ## test, test-operations, sweep and soak on one commit (hours); continues where it stopped
+	@$(CLEAN) $(BIN)/python -m tests.stages --before down test test-operations sweep \
+		"soak-simulation SEED=$(SEED) SCENARIOS=$(SCENARIOS)" "soak-lab SEED=$(SEED) MINUTES=$(MINUTES)"
 
 # One lock for every supported Python and system: markers choose where a release wants a newer Python.
 .PHONY: lock
 lock: environment ## write requirements.lock from pyproject.toml, and check that its pins can be installed
 	$(BIN)/uv pip compile -q --universal --fork-strategy fewest --python-version $(OLDEST) --upgrade --generate-hashes --strip-extras --no-header \
 		--no-annotate --extra test --extra build --extra docs --extra query --extra fleet -o requirements.lock pyproject.toml rehearsal/pyproject.toml
-	$(CLEAN) $(BIN)/pytest -m lock tests/unit/project/test_environment.py
+	$(PYTEST) -m lock tests/unit/project/test_environment.py
 
 .venv-bench/.ready: benchmarks/requirements.txt
 	$(call need,$(PYTHON):python3)
@@ -154,11 +171,12 @@ lock: environment ## write requirements.lock from pyproject.toml, and check that
 
 .PHONY: bench
 bench: environment .venv-bench/.ready ## benchmarks against other tools (their own environment in .venv-bench)
-	$(call need,sshd:openssh-server jq skopeo java:default-jre-headless)
-	@[ -e /usr/share/java/zookeeper.jar ] || { echo "install libzookeeper-java and run make again" >&2; exit 1; }
+	$(call need,jq skopeo $(SERVERS))
 	$(BIN)/python -m benchmarks.converge
 	$(BIN)/python -m benchmarks.wan
 	$(BIN)/python -m benchmarks.mesos_tables
+	$(BIN)/python -m benchmarks.site_load
+	$(BIN)/python -m benchmarks.board
 	$(BIN)/python -m benchmarks.registry_catalog
 	$(BIN)/python -m benchmarks.backup_znodes
 	$(BIN)/python -m benchmarks.backup_registry

@@ -1,7 +1,7 @@
 """The part `database` against MySQL 5.7.20 and 8.4 and MariaDB, with their own programs.
 
 RUNBOOK_CONTRACT_SEEDS=N draws N schemas for each server instead of one. It also runs on all servers the tests that
-otherwise run on 5.7 alone, and one that crashes the server.
+otherwise run on 5.7 alone.
 """
 
 from __future__ import annotations
@@ -365,7 +365,7 @@ def test_damaged_files_fail_alone_and_are_restored(bench: Bench) -> None:
     assert bench.part().compare(partial) == ()
 
 
-@pytest.mark.skipif(not SEEDS, reason="MySQL takes half a minute to crash; set RUNBOOK_CONTRACT_SEEDS")
+@pytest.mark.operations  # MySQL takes half a minute to crash
 def test_corrupt_page_is_restored_even_if_it_crashes_the_server(empty: Bench) -> None:
     values = ", ".join(f"({number}, REPEAT('x', 1000))" for number in range(200))
     empty.sql("CREATE DATABASE d", "CREATE TABLE d.t (a INT PRIMARY KEY, b TEXT)", f"INSERT INTO d.t VALUES {values}")

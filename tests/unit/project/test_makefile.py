@@ -36,16 +36,24 @@ def make(directory: Path, target: str) -> set[str]:
     """Make a target without installing anything."""
     doubles = ("BIN=bin", "MAKE=bin/make", "need=")
     program = shutil.which("make") or pytest.skip("make is not installed")
-    return received(directory, program, "-s", "-f", ROOT / "Makefile", "-o", "environment", *doubles, target)
+    return received(
+        directory, program, "-s", "-f", ROOT / "Makefile", "-o", "environment", "-o", "check", *doubles, target
+    )
 
 
-@pytest.mark.parametrize("target", ["test", "test-operations", "sweep", "soak-simulation"])
+@pytest.mark.parametrize("target", ["quick", "test", "test-all", "test-operations", "sweep", "soak-simulation"])
 def test_tests_do_not_inherit_settings(tmp_path: Path, target: str) -> None:
     assert make(tmp_path, target) == {*KEPT}
 
 
 def test_ci_does_not_inherit_settings(tmp_path: Path) -> None:
     assert received(tmp_path, ROOT / ".ci" / "run") == {*KEPT}
+
+
+def test_ci_allows_no_skip(tmp_path: Path) -> None:
+    write_program(tmp_path, "make", f'exec {shutil.which("make")} --dry-run -o environment MAKE=true "$@"')
+    printed = subprocess.check_output([ROOT / ".ci" / "run"], env={"PATH": f"{tmp_path}:{os.defpath}"}, text=True)
+    assert "/pytest -p no_skips " in printed
 
 
 @pytest.mark.parametrize("target", ["rollout", "open"])
