@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from runbook import outcomes
 from runbook.outcomes import Outcome
 from runbook.records.journal import Entry
-from runbook.remote.modes import DOES_NOT_APPLY, Mode
+from runbook.remote.modes import DOES_NOT_APPLY, Mode, Verdict
 from runbook.wording import plural
 
 
@@ -92,9 +92,15 @@ class SectionHistory:
 
     @property
     def outcome_text(self) -> str:
-        """The outcome as it is shown: `does not apply` if the section has only checks that do not apply."""
-        if self.outcome is Outcome.NOT_EVALUATED and set(map(outcomes.verdict_text, self.checks)) == {DOES_NOT_APPLY}:
+        """The outcome as it is shown.
+
+        `does not apply`: the section has only such checks. `does not hold yet`: a check fails, which a plan tolerates.
+        """
+        verdicts = set(map(outcomes.verdict_text, self.checks))
+        if self.outcome is Outcome.NOT_EVALUATED and verdicts == {DOES_NOT_APPLY}:
             return DOES_NOT_APPLY
+        if self.outcome is Outcome.OK and Verdict.FAILS in verdicts:
+            return "does not hold yet"
         return self.outcome.value
 
     @property

@@ -42,7 +42,7 @@ class Summary:
     def rows(self) -> list[tuple[str, ...]]:
         """Return a row per section, with the columns of `COLUMNS`."""
         return [
-            (section.number, section.title, section.outcome_text, *_counts(section), f"{section.seconds or 0.0:.1f}")
+            (section.number, section.title, _outcome(section), *_counts(section), f"{section.seconds or 0.0:.1f}")
             for section in self.chapter.sections
         ]
 
@@ -82,6 +82,13 @@ class Summary:
             f'<div class="runbook-summary">{STYLE}<div class="rb"><table><caption>{html.escape(self.heading)}</caption>'
             f"<thead><tr>{line('th', self.COLUMNS)}</tr></thead><tbody>{rows}</tbody></table></div>{remarks}</div>"
         )
+
+
+def _outcome(section: SectionHistory) -> str:
+    """Return `done` in place of `ok` for a section without steps and checks: its table may list problems."""
+    if section.outcome is Outcome.OK and not (section.steps or section.checks):
+        return "done"
+    return section.outcome_text
 
 
 def _counts(section: SectionHistory) -> tuple[str, str]:

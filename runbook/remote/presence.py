@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from enum import StrEnum
 
-from runbook.errors import TunnelFailed
+from runbook.errors import RunbookError, TunnelFailed
 from runbook.remote.routes import open_connection
 
 
@@ -49,6 +49,19 @@ def failed_tunnel(error: BaseException) -> TunnelFailed | None:
     return next((cause for cause in _causes(error) if isinstance(cause, TunnelFailed)), None)
 
 
+def cause_of(error: BaseException) -> BaseException | None:
+    """Return the error directly behind `error`; None if there is none.
+
+    A request that is made inside an `except` block has the earlier failure as its context, which is not its cause.
+    """
+    if error.__cause__ is not None:
+        return error.__cause__
+    context = error.__context__
+    if isinstance(error, RunbookError) or isinstance(context, TunnelFailed):
+        return context
+    return None if isinstance(context, RunbookError) else context
+
+
 def _causes(error: BaseException) -> Iterator[BaseException]:
     """Yield an error and those behind it. urllib3 keeps the cause in `reason`, and requests in the arguments."""
     seen: set[int] = set()
@@ -58,4 +71,4 @@ def _causes(error: BaseException) -> Iterator[BaseException]:
         if isinstance(cause, BaseException) and id(cause) not in seen:
             seen.add(id(cause))
             yield cause
-            left += [cause.__cause__ or cause.__context__, getattr(cause, "reason", None), *cause.args]
+            left += [cause_of(cause), getattr(cause, "reason", None), *cause.args]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from html import escape
 from typing import TYPE_CHECKING, ClassVar
 
 from rich.console import Console, ConsoleOptions, RenderResult
@@ -29,11 +30,13 @@ class Distribution:
     """Where the instances of an app run.
 
     `tasks` is the table of its tasks (task, host, ports, state); `hosts` are the hosts on which they may run.
+    `problem` is shown instead if the tasks could not be read.
     """
 
     app: str
     tasks: pd.DataFrame
     hosts: Sequence[str]
+    problem: str = ""
 
     COLOURS: ClassVar = {"healthy": "#2da44e", "running": "#2f81f7", "staging": "#bf8700", "unhealthy": "#cf222e"}
 
@@ -94,14 +97,16 @@ class Distribution:
         return boxes
 
     def _repr_html_(self) -> str:
+        if self.problem:
+            return f"<p>{escape(self.problem)}</p>"
         return f'<div class="runbook-distribution">{self.svg()}{self.table()._repr_html_()}</div>'
 
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
         table = RichTable("host", "instances", "ports", title=self.title, title_justify="left", show_edge=False)
         for host, count, ports in self.table().frame.itertuples(index=False):
             table.add_row(host, Text("█" * min(count, 40) + f" {count}", style="blue" if count else "dim"), ports)
-        yield table
+        yield Text(self.problem) if self.problem else table
 
     def __repr__(self) -> str:
         counts = ", ".join(f"{host} {count}" for host, count in self.counts.items())
-        return f"{self.title}: {counts or 'no hosts'}"
+        return self.problem or f"{self.title}: {counts or 'no hosts'}"

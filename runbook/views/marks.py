@@ -54,11 +54,13 @@ MARKS: Mapping[str, Mark] = {
     "failed": Mark("✗", Tone.BAD),
     "died": Mark("✗", Tone.BAD),
     "skipped": Mark("–", Tone.QUIET),
+    "done": Mark("·", Tone.QUIET),
     "partial": Mark("◐", Tone.QUIET),
     "unreachable": Mark("⚡", Tone.BAD),
     # checks
     "holds": Mark("✓", Tone.GOOD),
     "does not hold": Mark("✗", Tone.BAD),
+    "does not hold yet": Mark("○", Tone.WARNING),
     "not evaluated": Mark("–", Tone.QUIET),
     "does not apply": Mark("–", Tone.QUIET),
     # findings

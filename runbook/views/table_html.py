@@ -34,7 +34,10 @@ def render(columns: Sequence[TextColumn], caption: str, *, searchable: bool) -> 
     """Return the columns as one table, or as several below each other if they are wider than `WIDTH`.
 
     A searchable table scrolls. Where the page runs scripts, it gets a search field, and a click on a heading sorts it.
+    Without rows only the caption is shown.
     """
+    if not any(column.cells for column in columns):
+        return str(Markup("<p><b>{}</b> <small>(no rows)</small></p>").format(caption))
     tables = (_table(part, "" if position else caption) for position, part in enumerate(split(columns, WIDTH, gap=2)))
     if not searchable:
         return f'{STYLE}<div class="rb">{"".join(tables)}</div>'

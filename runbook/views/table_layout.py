@@ -33,12 +33,15 @@ def split(columns: Sequence[TextColumn], width: int, gap: int) -> Iterator[list[
     """Yield the columns in parts of at most `width` characters, where each column needs `gap` more than its text.
 
     Every further part repeats the columns that identify a row. Neighbours whose names begin with the same word
-    (`CPUs total`, `CPUs used`) stay together, even if they do not fit.
+    (`CPUs total`, `CPUs used`) stay together, even if they do not fit. Empty columns are left out before a table
+    is split.
     """
 
     def needed(part: Sequence[TextColumn]) -> int:
         return sum(max([column.width, *map(len, column.name.split())]) + gap for column in part)
 
+    if needed(columns) > width:
+        columns = [column for column in columns if any(column.cells)] or columns
     if needed(columns) <= width:
         yield list(columns)
         return

@@ -9,7 +9,7 @@ from __future__ import annotations
 import io
 import shutil
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from numbers import Real
 from typing import TYPE_CHECKING, Any
 
@@ -37,6 +37,7 @@ class Table:
     Cells in the columns `states` are coloured by their words (`marks.tone`). Cells in the columns `literal` keep their
     line breaks, in a fixed-width font; those in the columns `logs` also are masked, and collapsed to the relevant
     lines. The columns `hidden` are in the frame for programs, and are not shown. The index is shown if it has a name.
+    `headings` has the heading of each column whose name is not for people.
     """
 
     frame: pd.DataFrame
@@ -45,6 +46,7 @@ class Table:
     literal: tuple[str, ...] = field(default=(), kw_only=True)
     logs: tuple[str, ...] = field(default=(), kw_only=True)
     hidden: tuple[str, ...] = field(default=(), kw_only=True)
+    headings: Mapping[str, str] = field(default_factory=dict, kw_only=True)
 
     def __post_init__(self) -> None:
         if masked := {name: self.frame[name].map(_masked) for name in self.logs if name in self.frame}:
@@ -63,7 +65,8 @@ class Table:
 
     def _text_columns(self, most: int | None = None) -> list[TextColumn]:
         kinds = {"state": self.states, "literal": self.literal, "log": self.logs}
-        return _text_columns(self.shown.iloc[:most], {name: kind for kind, names in kinds.items() for name in names})
+        columns = _text_columns(self.shown.iloc[:most], {name: kind for kind, names in kinds.items() for name in names})
+        return [replace(column, name=self.headings.get(column.name, column.name)) for column in columns]
 
     def _repr_html_(self) -> str:
         content = table_html.render(self._text_columns(), self.caption, searchable=self.large)

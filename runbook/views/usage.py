@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass
+from html import escape
 from typing import TYPE_CHECKING, ClassVar
 
 from rich.console import Console, ConsoleOptions, RenderResult
@@ -51,9 +52,13 @@ class _Resource:
 
 @dataclass(frozen=True)
 class Usage:
-    """A picture of the resources in a table of slaves (`services.mesos.slaves_table`). Only active slaves are shown."""
+    """A picture of the resources in a table of slaves (`services.mesos.slaves_table`). Only active slaves are shown.
+
+    `problem` is shown instead if the slaves could not be read.
+    """
 
     frame: pd.DataFrame
+    problem: str = ""
 
     RESOURCES: ClassVar = (
         _Resource("CPUs", "CPUs", "cpus", "cpus_used"),
@@ -72,7 +77,7 @@ class Usage:
     def svg(self) -> str:
         active = self.active
         if active.empty:
-            return "<p>no active slaves</p>"
+            return f"<p>{escape(self.problem or 'no active slaves')}</p>"
         if len(active) <= FEW:
             parts, width, height = [*self._bars(active)], _LEFT + 4 * _COLUMN, 22 + len(active) * _ROW
         else:
@@ -128,12 +133,12 @@ class Usage:
             table.add_row(str(host), *(_cell(resource, frame.iloc[row]) for resource, frame in frames))
         totals = [(resource, frame.sum(), _share(frame)) for resource, frame in frames]
         table.add_row("all", *(_cell(resource, total, share) for resource, total, share in totals))
-        yield table
+        yield Text(self.problem) if self.problem else table
 
     def __repr__(self) -> str:
         active = self.active
         shares = ", ".join(f"{resource.name} {_share(resource.of(active)):.0%}" for resource in self.RESOURCES)
-        return f"Usage of {len(active)} slaves: {shares}"
+        return self.problem or f"Usage of {len(active)} slaves: {shares}"
 
 
 def _share(frame: pd.DataFrame) -> float:

@@ -29,6 +29,7 @@ from runbook.outcomes import Outcome
 from runbook.records import journal, record
 from runbook.records.journal import Entry
 from runbook.records.verification import verify
+from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
 from runbook.rollout.holder import Holder
 from runbook.rollout.lock import SiteLock
@@ -431,6 +432,15 @@ def test_failure_is_replaced_only_by_a_repetition_of_the_same_call(instances: in
     with pytest.raises(ChapterFailed) if fails else nullcontext():
         opened.finish()
     assert recorded(opened.directory)["outcome"] == ("failed" if fails else "ok")
+
+
+def test_summary_shows_ok_only_for_what_was_examined_and_held() -> None:
+    opened = Chapter.open(SITE, "plan")
+    with opened.section("1.1", "Leader"):
+        opened.check("one leads", lambda: CheckOutcome(False, "none"))
+    with opened.section("1.2", "Versions"):
+        opened.versions("node1", {"mesos": "0.28.0"})
+    assert [row[2] for row in opened.finish().rows()] == ["does not hold yet", "done"]
 
 
 def test_summary_names_what_was_left_out_and_the_gates_of_the_apply() -> None:

@@ -24,7 +24,7 @@ import ssl
 import threading
 import time
 from abc import ABC, abstractmethod
-from collections.abc import Container, Iterator, Mapping
+from collections.abc import Container, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from typing import Any, NoReturn, Self
@@ -47,6 +47,7 @@ from runbook.errors import (
     TunnelFailed,
     UnexpectedAnswer,
 )
+from runbook.remote.presence import cause_of
 from runbook.secrets import mask
 from runbook.services.common.routed_pools import RoutedPools
 
@@ -389,7 +390,7 @@ class Endpoint(HttpClient):
         cause: BaseException | None = error
         while cause is not None:
             causes.append(cause)
-            cause = cause.__cause__ or cause.__context__
+            cause = cause_of(cause)
         named, message, hint = next(
             (named, message, hint)
             for kinds, named, message, hint in _ERRORS
@@ -397,6 +398,19 @@ class Endpoint(HttpClient):
         )
         values = {"reason": _reason(causes), "connect": self.timeouts.connect, "silence": silence}
         return named(f"{self._service(url)}{message.format(**values)}", hint)
+
+
+_FAILURE = re.compile(r"(?:\S+: )?(?P<service>\S+) on (?P<host>\S+) \(https?://[^/]+:(?P<port>\d+)/\S*\)(?P<cause>.*)")
+
+
+def join_failures(messages: Sequence[str]) -> str:
+    """Join the messages of the instances of a service. If all failed alike, state the cause once."""
+    matches = [match for message in messages if (match := _FAILURE.fullmatch(message))]
+    failures = {match.group("service", "port", "cause") for match in matches}
+    if len(messages) < 2 or len(matches) < len(messages) or len(failures) > 1:
+        return "; ".join(messages)
+    service, port, cause = failures.pop()
+    return f"{service} on {', '.join(match['host'] for match in matches)} (port {port}){cause}"
 
 
 _CUT = (

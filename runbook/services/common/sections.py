@@ -16,14 +16,20 @@ from runbook.views.tables import Table
 from runbook.wording import first
 
 
+def record_unavailable(mode: Mode, error: RunbookError) -> str:
+    """Record that a section could not read its service, and return `unknown: REASON`. In apply mode, raise `error`."""
+    if mode is Mode.APPLY:
+        raise error
+    check("the service answers", lambda: CheckOutcome.not_evaluated(error.message), mode=mode)
+    return f"unknown: {error.message}"
+
+
 def unavailable(mode: Mode, error: RunbookError) -> Table:
     """Return a table that shows `error`: before the first rollout no service answers. In apply mode, raise it.
 
     The section counts as not evaluated.
     """
-    if mode is Mode.APPLY:
-        raise error
-    check("the service answers", lambda: CheckOutcome.not_evaluated(error.message), mode=mode)
+    record_unavailable(mode, error)
     return Table(pd.DataFrame({"not available": [error.message]}))
 
 

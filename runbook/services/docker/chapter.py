@@ -17,7 +17,7 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult
 from runbook.remote.step import Step
-from runbook.services.common.sections import skipped
+from runbook.services.common.sections import record_unavailable, skipped
 from runbook.services.docker import checks, client, diagnose, steps, tables
 from runbook.services.marathon import temporary
 from runbook.services.marathon.app_chapter import TITLE, ChapterWithApps
@@ -227,9 +227,8 @@ class DockerHosts(ChapterWithApps):
         """Return the app's tasks, or None if Marathon does not answer; in apply mode its error is raised."""
         try:
             return self._tasks()
-        except ServiceError:
-            if self.mode is Mode.APPLY:
-                raise
+        except ServiceError as error:
+            record_unavailable(self.mode, error)
             return None
 
     def _last_lines(self, tasks: pd.DataFrame) -> pd.DataFrame:

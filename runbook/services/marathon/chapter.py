@@ -26,7 +26,7 @@ from runbook.services.common import logs
 from runbook.services.common.fitting import fitting
 from runbook.services.common.flags import OwnUnit
 from runbook.services.common.host_data import host_data
-from runbook.services.common.sections import if_available, skipped, unavailable
+from runbook.services.common.sections import if_available, record_unavailable, skipped, unavailable
 from runbook.services.marathon import checks, restore_guard, stalls, steps, temporary
 from runbook.services.marathon.app_chapter import TITLE, ChapterWithApps
 from runbook.services.marathon.apps import App, app_from_file, app_id, app_of
@@ -262,10 +262,12 @@ class MarathonChapter(ChapterWithApps):
     def tasks(self, name: str = HELLO) -> Table:
         """4.3: the host and port of each instance of an app."""
         name = self._subject(name)
-        frame = self._tasks(name)
+        frame, problem = self._tasks(name)
         started = frame["started"].dt.strftime("%Y-%m-%d %H:%M:%S")
         shown = frame[["task", "host", "ports", "state"]].assign(**{"started (UTC)": started})
-        return Table(blank_missing(shown), f"{app_id(name)}: {plural(len(frame), 'task')}", states=("state",))
+        return Table(
+            blank_missing(shown), f"{app_id(name)}: {problem or plural(len(frame), 'task')}", states=("state",)
+        )
 
     @section(_about("answer"), "Ask it at its host and port")
     def answers(self, name: str = HELLO, text: str = GREETING) -> CheckResult:
@@ -293,7 +295,8 @@ class MarathonChapter(ChapterWithApps):
     def distribution(self, name: str = HELLO) -> Distribution:
         """4.3: a picture of the instances on each host."""
         name, hosts = self._subject(name), [host.name for host in self.site.having("mesos_slave")]
-        return Distribution(app_id(name), self._tasks(name), hosts)
+        tasks, problem = self._tasks(name)
+        return Distribution(app_id(name), tasks, hosts, problem)
 
     @section(_about("crash"), "A task that crashes comes back")
     def crash(self, name: str = HELLO) -> CheckResult | ApplyResult:
@@ -460,12 +463,12 @@ class MarathonChapter(ChapterWithApps):
         for request in requests:
             self.hosts().approval.expect(request)
 
-    def _tasks(self, name: str) -> pd.DataFrame:
+    def _tasks(self, name: str) -> tuple[pd.DataFrame, str]:
+        """Return the tasks of an app, and the reason if they are unknown."""
         try:
-            return tasks_of(self.site, name)
+            return tasks_of(self.site, name), ""
         except ServiceError as error:
-            display(unavailable(self.mode, error))
-            return tasks_table([])
+            return tasks_table([]), record_unavailable(self.mode, error)
 
     def _losses(self, silent: Sequence[str]) -> CheckOutcome:
         registrations = Registrations.ask(self.site)

@@ -28,7 +28,7 @@ from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
 from runbook.remote.routes import route_note
 from runbook.secrets import mask
-from runbook.services.common.http import Endpoint, Timeouts
+from runbook.services.common.http import Endpoint, Timeouts, join_failures
 from runbook.services.common.protection import without_digest
 from runbook.services.common.spellings import same_machines
 from runbook.services.common.zookeeper_session import read_children, session_of
@@ -172,6 +172,8 @@ class Instances:
 
     def complete(self) -> CheckOutcome:
         """4.2: every instance answers, has exactly one election znode, and names the same leader."""
+        if not self.answering:
+            return self.led()
         return self._judge([*self._leader_findings(), *self._instance_findings()])
 
     def can_spare(self, host: str) -> CheckOutcome:
@@ -215,7 +217,12 @@ class Instances:
 
     def table(self) -> Table:
         """Return a table with one row per instance."""
-        return Table(self._frame, f"Marathon: {plural(len(self.views), 'instance')}", states=("role",))
+        return Table(
+            self._frame,
+            f"Marathon: {plural(len(self.views), 'instance')}",
+            states=("role",),
+            headings={"names": "names as leader"},
+        )
 
     @property
     def _frame(self) -> pd.DataFrame:
@@ -250,7 +257,7 @@ class Instances:
 
     def _leader_findings(self) -> Iterator[Finding]:
         if not self.answering:
-            evidence = "; ".join(f"{name}: {view.problem}" for name, view in self.views.items())
+            evidence = join_failures([f"{name}: {view.problem}" for name, view in self.views.items()])
             host = next((name for name, view in self.views.items() if view.address == self.elected), None)
             hint = "start the instances, and read their logs: journalctl -t marathon"
             if host is not None:  # ZooKeeper names it as the leader, but it does not answer

@@ -43,7 +43,7 @@ from runbook.errors import (
 from runbook.remote import routes
 from runbook.remote.presence import Presence, presence_of
 from runbook.services.common.deployments import instance_url as instance_url
-from runbook.services.common.http import Answer, Endpoint, HttpClient, Timeouts
+from runbook.services.common.http import Answer, Endpoint, HttpClient, Timeouts, join_failures
 from runbook.services.common.protection import OPEN, Protection
 from runbook.services.marathon import groups
 from runbook.services.marathon.apps import (
@@ -482,7 +482,7 @@ class Marathon(HttpClient):
         # an instance without a leader, or one that may run but cannot be asked, explains more than one that is down
         telling = (error for kind in (ELECTING, TlsFailed, TunnelFailed) for error in errors if isinstance(error, kind))
         worst = next(telling, errors[-1])
-        messages = "; ".join(error.message for error in errors)
+        messages = join_failures([error.message for error in errors])
         raise type(worst)(f"no instance of Marathon answers: {messages}", worst.hint, answer=worst.answer)
 
     def _view(self, name: str, endpoint: Endpoint) -> InstanceView:

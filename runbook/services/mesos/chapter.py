@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from functools import partial
 from typing import ClassVar
 
@@ -24,7 +25,7 @@ from runbook.services.common import logs
 from runbook.services.common.daemon import AllowUnitStart
 from runbook.services.common.fitting import Fit, RefusedSettings, fitting
 from runbook.services.common.flags import Flags, OwnUnit
-from runbook.services.common.sections import check_selected, if_available, selected_for, unavailable
+from runbook.services.common.sections import check_selected, if_available, record_unavailable, selected_for, unavailable
 from runbook.services.mesos import forecast, slaves, steps
 from runbook.services.mesos.checks import MasterEnsemble, Registrations, masters_complete, masters_of
 from runbook.services.mesos.diagnose import ELECTION, KNOWN, REGISTRATION
@@ -180,7 +181,7 @@ class MesosMasters(MesosChapter):
                 seconds=FAILOVER if self.mode is Mode.APPLY else 0.0,
             ).leaderless
         except RunbookError as error:
-            display(unavailable(self.mode, error))
+            display(replace(unavailable(self.mode, error), caption="the current leader, which is restarted last"))
         fit = self._fitting()
         return self.members.rolling(
             lambda host: fit(host, self._start_steps(host, leaderless, upgrade)),
@@ -391,8 +392,8 @@ class MesosSlaves(MesosChapter):
     def slaves(self) -> Table:
         """Return the slaves with their total, used and free resources, as the web UI of the leader shows them."""
         registrations = Registrations.ask(self.site)
-        if registrations.problem is not None and self.mode is Mode.APPLY:
-            raise registrations.problem
+        if registrations.problem is not None:
+            return replace(registrations.table(), caption=record_unavailable(self.mode, registrations.problem))
         return registrations.table()
 
     @section("3.4 usage", "Used and free resources")
@@ -403,7 +404,5 @@ class MesosSlaves(MesosChapter):
                 state = masters.state()
                 names, table = host_names(self.site, state), slaves_table(state)
                 return Usage(table.assign(host=[names.get(host, host) for host in table["host"]]))
-            except RunbookError:
-                if self.mode is Mode.APPLY:
-                    raise
-                return Usage(slaves_table({"slaves": [], "frameworks": []}))
+            except RunbookError as error:
+                return Usage(slaves_table({"slaves": [], "frameworks": []}), record_unavailable(self.mode, error))

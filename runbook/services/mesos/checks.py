@@ -494,6 +494,8 @@ class Registrations:
         slaves = {} if self.state is None else slaves_table(self.state).set_index("id", drop=False).to_dict("index")
         rows = [_row(name, slaves[self.entries[name]["id"]] if name in self.entries else None) for name in names]
         rows = [row | {"state": "deactivated"} if self.is_deactivated(row["host"]) else row for row in rows]
+        if self.problem is not None:
+            rows = [row | {"state": "unknown"} for row in rows]
         attributes = ["attributes"] if any(row.get("attributes") for row in rows) else []
         frame = pd.DataFrame(rows, columns=[*SLAVE_COLUMNS, *attributes], dtype=object).fillna("")
         frame[list(_AMOUNTS)] = pd.DataFrame(rows, columns=list(_AMOUNTS), dtype="float64")

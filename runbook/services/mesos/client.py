@@ -23,7 +23,7 @@ from urllib.parse import urljoin, urlsplit
 from runbook.concurrency import run_concurrently
 from runbook.errors import NoLeader, NotReady, RunbookError, ServiceError, TunnelFailed, UnexpectedAnswer
 from runbook.remote import routes
-from runbook.services.common.http import Answer, HttpClient, Timeouts
+from runbook.services.common.http import Answer, HttpClient, Timeouts, join_failures
 from runbook.services.common.protection import OPEN, Protection
 from runbook.services.mesos.election import MasterView, address_of, uptime_of
 from runbook.site import HostParameters, Site
@@ -224,7 +224,7 @@ class Masters(HttpClient):
                 unrouted = error if isinstance(error, TunnelFailed) else unrouted
         if unrouted:
             raise type(unrouted)(f"the leading master is unknown: {'; '.join(answers)}", unrouted.hint)
-        raise NoLeader(f"no master leads: {'; '.join(answers) or 'the site has none'}", _WAIT_FOR_LEADER)
+        raise NoLeader(f"no master leads: {join_failures(answers) or 'the site has none'}", _WAIT_FOR_LEADER)
 
     def state(self) -> State:
         """Return the state of the cluster from its leader. Raises `NoLeader` if there is none."""

@@ -53,7 +53,9 @@ class MySql(ChapterWithApps):
     def prepare(self) -> ApplyResult:
         """6.1: prepare the host that holds the data. Raises ApplyFailed, and SecretError before any host is changed."""
         access = ClosedToOthers("MySQL's data", (self.site.mysql.volume,))
-        return apply_images(self._data_host, (*steps.preparation(self.site), access))
+        return apply_images(
+            self._data_host, (*steps.preparation(self.site), access), name="image, data directory, passwords"
+        )
 
     @section("6.3", "Prerequisites")
     def nothing_is_in_the_way(self) -> CheckResult:

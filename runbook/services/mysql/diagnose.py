@@ -72,7 +72,7 @@ def _unhealthy(hosts: Hosts) -> list[Finding]:
             return [Finding("", "MySQL is not deployed", f"Marathon has no app {name}", "deploy it (section 6.2)")]
         causes = explain_app(app, queue, slaves_of(site))
     except ServiceError as error:
-        return [of_error("", error)]
+        return [Finding("", "Marathon or Mesos could not be asked", error.message, error.hint or "")]
     names = host_names(site)
     named = [replace(cause, subject=names.get(cause.subject, cause.subject)) for cause in causes]
     return [*named, *ended_containers(hosts)]

@@ -17,7 +17,7 @@ from runbook.remote.results import ApplyResult
 from runbook.remote.shell import quote
 from runbook.remote.step import Step, state_path
 from runbook.secrets import mask
-from runbook.services.common.sections import check_selected
+from runbook.services.common.sections import check_selected, record_unavailable
 from runbook.services.docker.client import SETTINGS
 from runbook.services.docker.diagnose import LAST_START, of_daemon
 from runbook.services.docker.steps import one_at_a_time
@@ -187,13 +187,15 @@ class RegistryChapter(ChapterWithApps):
         """
         content, extent = self._survey()
         frame = for_people(tags_table(content))
-        return Table(frame, f"{plural(len(frame), 'tag')} of {extent}" if content.repositories else extent)
+        caption = f"{plural(len(frame), 'tag')} of {extent}" if content.repositories else extent
+        return Table(frame, caption, headings={"shared_with": "same image as"})
 
     @section("7.4.6 layers", "Layers")
     def layers(self) -> Table:
         """7.4.6: show the layers, the largest first, and the images that share them."""
         content, extent = self._survey()
-        return Table(for_people(layers_table(content)), f"layers of {extent}" if content.repositories else extent)
+        caption = f"layers of {extent}" if content.repositories else extent
+        return Table(for_people(layers_table(content)), caption, headings={"used_by": "used by"})
 
     # 7.5
 
@@ -268,9 +270,7 @@ class RegistryChapter(ChapterWithApps):
                     names = list(islice(registry.repositories(), LISTED + 1))
                     content = survey(registry, names[:LISTED])
             except ServiceError as error:
-                if self.mode is Mode.APPLY:
-                    raise
-                return Survey((), (), 0.0), f"unknown: {error.message}"
+                return Survey((), (), 0.0), record_unavailable(self.mode, error)
             count = plural(len(content.repositories), "repository", "repositories")
             self._surveyed = content, f"the first {count}" if len(names) > LISTED else count
         return self._surveyed

@@ -27,6 +27,7 @@ from runbook.errors import (
     TlsMismatch,
     TooManyRequests,
 )
+from runbook.remote.presence import cause_of
 from runbook.services.common.http import Answer
 
 _BY_CODE: Mapping[str, tuple[type[ServiceError], str]] = {
@@ -116,7 +117,7 @@ def _handshake_error(error: ServiceError, request: str) -> ServiceError:
         # Go before 1.12, as in registry 2.3, answers plain HTTP with a TLS alert.
         if isinstance(cause, http.client.BadStatusLine) and str(cause).startswith("\x15\x03"):
             return _requires_tls(request, None)
-        cause = cause.__cause__ or cause.__context__
+        cause = cause_of(cause)
     return error
 
 

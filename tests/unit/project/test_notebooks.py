@@ -41,6 +41,16 @@ def test_notebook_opens_its_chapter_and_names_its_roles(path: Path) -> None:
     assert tuple(notebook.metadata.get("runbook", {}).get("needs", ())) == needs
 
 
+@pytest.mark.parametrize("path", NOTEBOOKS, ids=lambda path: path.stem)
+def test_parameters_are_explained_and_survive_a_rerun_of_the_opening_cell(path: Path) -> None:
+    cells = nbformat.read(path, as_version=4).cells
+    code = [cell.source for cell in cells if cell.cell_type == "code"]
+    prose = " ".join(cell.source for cell in cells if cell.cell_type == "markdown")
+    parameters, assigned = (set(re.findall(r"^(\w+) = ", source, re.MULTILINE)) for source in code[:2])
+    assert not parameters & assigned
+    assert {name for name in parameters if f"`{name}`" not in prose} <= {"site_file", "mode", "yes"}
+
+
 def notebook_with(*cells: str) -> NotebookNode:
     """A notebook that follows the rules, with more cells in its middle."""
     parameters = "site_file = 'parameters/lab.yml'\nmode = 'plan'\nyes = False"

@@ -23,7 +23,8 @@ from runbook.errors import (
     ServiceError,
     UnexpectedAnswer,
 )
-from runbook.services.common.http import Answer, Endpoint, Timeouts, redact_url
+from runbook.remote.presence import Presence, presence_of
+from runbook.services.common.http import Answer, Endpoint, Timeouts, join_failures, redact_url
 
 SHORT = Timeouts(connect=1.0, read=0.1, whole=0.25)
 
@@ -114,6 +115,26 @@ def test_a_closed_port_is_unreachable() -> None:
         port = listener.getsockname()[1]
     with Endpoint(f"http://127.0.0.1:{port}") as endpoint, pytest.raises(EndpointUnreachable, match="refused"):
         endpoint.get("/state")
+
+
+def test_an_earlier_refusal_is_not_the_cause_of_a_later_failure() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        port = listener.getsockname()[1]
+    with Endpoint(f"http://127.0.0.1:{port}") as closed, asking(b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n") as cut:
+        try:
+            closed.get("/state")
+        except EndpointUnreachable:
+            with pytest.raises(ServiceError) as later:
+                cut.get("/state")
+    assert "refused" not in later.value.message
+    assert presence_of(later.value) is Presence.UNKNOWN
+
+
+def test_instances_that_fail_alike_share_one_cause() -> None:
+    refused = [f"marathon on node{n} (http://127.0.0.{n}:8080/v2/apps): Connection refused" for n in (1, 2)]
+    assert join_failures(refused) == "marathon on node1, node2 (port 8080): Connection refused"
+    mixed = [refused[0], refused[1].replace("Connection refused", "silent for 5 s")]
+    assert join_failures(mixed) == "; ".join(mixed)
 
 
 def test_an_unknown_name_is_unreachable() -> None:

@@ -160,7 +160,9 @@ def test_without_marathon_a_plan_evaluates_no_check_and_apply_fails(opened: Open
     opened.port = 5  # nothing listens there
     plan = opened("plan")
     assert plan.tasks().frame.empty
-    assert plan.distribution().counts == {"node1": 0}
+    for shown in (plan.tasks()._repr_html_(), plan.distribution()._repr_html_()):
+        assert "unknown: " in shown
+        assert "<table" not in shown
     assert "Connection refused" in plan.apps().frame.iloc[0, 0]
     assert "Connection refused" in plan.instances().frame["problem"][0], "ZooKeeper is not asked"
     checks = [plan.one_leader(), plan.every_instance(), plan.registered(), plan.kept(), plan.answers()]

@@ -84,6 +84,7 @@ def test_an_unreachable_registry_is_not_shown_as_empty(parameters: Path, registr
     for table in (opened.repositories(), opened.tags(), opened.layers()):
         assert table.caption == "unknown: http://198.51.100.11:8600/v2/_catalog: Connection refused"
         assert table.frame.empty
+    assert {row[2] for row in opened.finish().rows()} == {"not evaluated"}
 
 
 def test_the_tables_show_the_first_repositories(
