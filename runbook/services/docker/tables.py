@@ -85,7 +85,7 @@ def images_table(site: Site, hosts: Hosts) -> Table:
     answers = hosts.run(_IMAGES)
     rows = [row for host in hosts for row in image_rows(site, host, answers[host.name])]
     frame = pd.DataFrame(rows, columns=["host", "image", "state", "id", "size", "made"])
-    return Table(frame, "images", states=("state",))
+    return Table(frame, "images", states=("state",), headings={"made": "created"})
 
 
 _IMAGES = (

@@ -256,7 +256,9 @@ class MarathonChapter(ChapterWithApps):
         if foreign:
             emit(event="note", text=f"apps that no parameter names, and that are left alone: {first(foreign, NAMED)}")
         others = f", {len(foreign)} not in the parameters" if foreign else ""
-        return Table(blank_missing(frame), f"{plural(len(frame), 'app')}{others}", states=("parameters",))
+        headings = {"mem": "mem (MB)", "last_failure": "last failure", "parameters": "in the parameters"}
+        caption = f"{plural(len(frame), 'app')}{others}"
+        return Table(blank_missing(frame), caption, states=("parameters",), headings=headings)
 
     @section(_about("tasks"), "Where it runs")
     def tasks(self, name: str = HELLO) -> Table:

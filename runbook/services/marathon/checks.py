@@ -428,7 +428,7 @@ class StoredState:
         """4.2: every znode is smaller than 400 KB. ZooKeeper's limit is 1 MB."""
         large = [f"{name} ({size / 1024:.0f} KB)" for name, size in self.sizes.items() if size >= LARGE]
         if not large:
-            return CheckOutcome(True, f"{len(self.sizes)} znodes, all below 400 KB", self.table())
+            return CheckOutcome(True, f"{plural(len(self.sizes), 'znode')}, all below 400 KB", self.table())
         hint = "use fewer or smaller apps; set Marathon's flag zk_max_versions to 3; cancel deployments that never end"
         return CheckOutcome(False, f"near ZooKeeper's limit of 1024 KB: {', '.join(large)}", self.table(), hint)
 

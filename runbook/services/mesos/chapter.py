@@ -302,7 +302,8 @@ def _formatted(frame: pd.DataFrame, caption: str) -> Table:
     """Return `frame` as a table, with numbers written like 20,656,316,416 and 0.25."""
     numbers = frame.select_dtypes("number").columns
     texts = frame[numbers].map(lambda value: "" if pd.isna(value) else readable(value))
-    return Table(frame.astype(object).assign(**{name: texts[name] for name in numbers}), caption)
+    shown = frame.astype(object).assign(**{name: texts[name] for name in numbers})
+    return Table(shown, caption, headings={"used_share": "share used (0 to 1)"})
 
 
 class MesosSlaves(MesosChapter):

@@ -351,7 +351,12 @@ class MasterEnsemble:
 
     def table(self) -> Table:
         """Return the masters as a table."""
-        return Table(self._frame().copy(), f"Mesos: {len(self.views)} masters", states=("role", "log replica"))
+        return Table(
+            self._frame().copy(),
+            f"Mesos: {plural(len(self.views), 'master')}",
+            states=("role", "log replica"),
+            headings={"names": "names as leader"},
+        )
 
     def _frame(self) -> pd.DataFrame:
         znodes = {record.address: record.znode for record in self.election.masters}

@@ -14,7 +14,7 @@ from datetime import datetime, timedelta
 from functools import partial
 
 from runbook.errors import ConnectionCut, LoginRefused, NotFound, RunbookError, ServiceError, StatementRefused
-from runbook.findings import Finding, Findings
+from runbook.findings import Finding, Findings, Severity
 from runbook.remote.hosts import Hosts
 from runbook.remote.probes import values
 from runbook.remote.shell import quote
@@ -51,14 +51,26 @@ def explain(hosts: Hosts) -> Findings:
     except RunbookError as error:
         causes = _unhealthy(hosts) or [of_error(data_host(site).name, error)]
         return Findings(app_id(site.mysql.app), tuple(causes))
-    causes = [] if place.state == "healthy" else _unhealthy(hosts)  # earlier failures of a healthy task are over
+    causes = _refusals(site, place)
+    if place.state == "running" and not causes:  # as just after the test of 6.4, whose kill is no fault
+        evidence = f"{place.task} serves clients, and Marathon has no result of a health check"
+        hint = "run this again in a minute; if it stays, check that Marathon's hosts reach the task's port"
+        causes = [Finding(place.host, "the health of a task is unknown", evidence, hint, Severity.UNKNOWN)]
+    elif place.state != "healthy":  # earlier failures of a healthy task are over
+        causes = [*_unhealthy(hosts), *causes]
+    return Findings(app_id(site.mysql.app), tuple(causes))
+
+
+def _refusals(site: Site, place: Placement) -> list[Finding]:
+    """Return a finding for each account of the parameters that cannot log in."""
+    causes = []
     for account, database in ((Account.root(site), None), (Account.of_app(site), site.mysql.database)):
         try:
             with place.server(site).session(account, database):
                 pass
         except RunbookError as error:
             causes.append(of_error(place.host, error))
-    return Findings(app_id(site.mysql.app), tuple(causes))
+    return causes
 
 
 def _unhealthy(hosts: Hosts) -> list[Finding]:

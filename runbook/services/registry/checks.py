@@ -127,7 +127,10 @@ def reached(hosts: Hosts) -> CheckOutcome:
         failed.append(host)
         hints |= {hint: None} if hint else {}
     table = pd.DataFrame(rows, columns=["host", f"reaches {address}", "output of Docker"])
-    text = f"{', '.join(failed)}: see the table" if failed else plural(len(rows), "host")
+    if failed:
+        text = f"Docker on {', '.join(failed)} does not reach {address}"
+    else:
+        text = f"{plural(len(rows), 'host')} got the expected answer: the test image does not exist"
     return CheckOutcome(not failed, text, table, "; ".join(hints) or None, evaluated=evaluated)
 
 

@@ -13,8 +13,10 @@ from local_host import PRESENT
 from mysql_site import CONTAINER, PASSWORD, ROOT_PASSWORD, site
 
 from runbook.errors import ConnectionCut, EndpointUnreachable, LoginRefused, NotFound, NotReady, RunbookError
+from runbook.findings import Finding, Severity
 from runbook.remote.hosts import Hosts, Output
 from runbook.services.mysql import diagnose
+from runbook.services.mysql.checks import Placement
 from runbook.services.mysql.diagnose import ended_containers, exposed_passwords, of_error, of_log
 from runbook.services.mysql.host import DataHost
 from runbook.services.mysql.steps import secrets_directory
@@ -201,3 +203,16 @@ def test_files_and_containers_that_expose_a_password_are_found(
     assert [finding.evidence for finding in found] == [f"file {updates}", "docker inspect aaa"]
     assert all("ALTER USER" in finding.hint for finding in found)
     assert "heron" not in f"{found} {outputs}"
+
+
+@pytest.mark.parametrize(
+    ("state", "severities"), [("healthy", []), ("running", [Severity.UNKNOWN]), ("unhealthy", [Severity.PROBLEM])]
+)
+def test_an_earlier_kill_is_no_problem_of_a_new_task_that_serves(
+    monkeypatch: pytest.MonkeyPatch, state: str, severities: list[Severity]
+) -> None:
+    monkeypatch.setattr(Placement, "find", lambda _: Placement("mysql.2", "node1", "127.0.0.1", 1, state))
+    monkeypatch.setattr(diagnose, "_refusals", lambda *_: [])
+    monkeypatch.setattr(diagnose, "_unhealthy", lambda _: [Finding("node1", "the server was killed", "", "")])
+    with Hosts.of(site()) as hosts:
+        assert [finding.severity for finding in diagnose.explain(hosts)] == severities
