@@ -2,21 +2,18 @@
 
 from __future__ import annotations
 
-import html
-import re
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Sequence
 from pathlib import Path
 from typing import Literal, NamedTuple, get_args
 
-import jinja2
 import msgspec
-from markupsafe import Markup
 
 from runbook.export import addresses, decisions, differences, secret_script
 from runbook.export.ledger import CAUSES, Need, Remark, Treatment, dotted
 from runbook.export.plan import AddressChange, DataMove, ExportPlan, PlannedApp
 from runbook.export.sources import SourceItem
+from runbook.records import templates
 from runbook.wording import plural
 
 Readiness = Literal["ready", "needs a decision", "blocked", "skipped"]
@@ -192,19 +189,10 @@ class ExportReport(msgspec.Struct, frozen=True):
 
     def files(self) -> dict[str, str]:
         """Return report.html and report.json."""
-        environment = jinja2.Environment(autoescape=True, undefined=jinja2.StrictUndefined, trim_blocks=True)
-        environment.filters["code"] = _with_code
-        template = environment.from_string((_HERE / "report.html.j2").read_text(encoding="utf-8"))
-        style = Markup((_HERE.parent / "records" / "page.css").read_text(encoding="utf-8"))
         data = msgspec.json.format(msgspec.json.encode(self), indent=1).decode()
         numbers = {item.id: number for number, item in enumerate(self.items, 1)}
-        page = template.render(report=self, style=style, numbers=numbers, plural=plural)
+        page = templates.render("report", _HERE, report=self, numbers=numbers, plural=plural)
         return {"report.html": page, "report.json": f"{data}\n"}
-
-
-def _with_code(text: str) -> Markup:
-    """Return a text as HTML, in which backticks mark code."""
-    return Markup(re.sub("`([^`]+)`", r"<code>\1</code>", html.escape(text)))
 
 
 def aligned(rows: Sequence[Sequence[str]]) -> Iterator[str]:

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from markupsafe import Markup
-
 from runbook.fleet.continuing import ways_on
 from runbook.fleet.history import FleetHistory, SiteState
 from runbook.fleet.tables import mark_of
@@ -18,13 +16,11 @@ HERE = Path(__file__).parent
 
 def render(history: FleetHistory, directory: Path) -> str:
     """Return the page of a closed run, whose record is in `directory`."""
-    template = templates.environment().from_string((HERE / "report.html.j2").read_text(encoding="utf-8"))
-    style = templates.read("page.css") + (HERE / "report.css").read_text(encoding="utf-8")
     ways = list(ways_on(history, directory))
-    return template.render(run=history, ways=ways, style=Markup(style), link=_link, mark=mark_of, plural=plural)
+    return templates.render("report", HERE, run=history, ways=ways, link=_link, mark=mark_of, plural=plural)
 
 
 def _link(state: SiteState) -> str:
-    """Return the address of a site's report from that of the run; empty if no record came home."""
+    """Return the address of a site's report from that of the run; empty if no record was fetched."""
     name = state.result.record if state.result else ""
     return f"../../sites/{state.site.name}/{name}/{REPORT}" if name else ""

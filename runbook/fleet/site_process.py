@@ -210,8 +210,9 @@ def _warm_up() -> None:
     """Import and compile what each site would, and what depends on nothing but this package."""
     for name in (*fork_server.LIBRARIES, *PRELOADED):
         pkgutil.resolve_name(name)
-    for name in templates.environment().list_templates(extensions=["j2"]):
-        templates.environment().get_template(name)
+    environment = templates.environment(templates.HERE)
+    for name in environment.list_templates(extensions=["j2"]):
+        environment.get_template(name)
     nbformat.validate(nbformat.v4.new_notebook())
 
 

@@ -1,10 +1,12 @@
-"""Pages made from the templates in this directory. They contain their style and script, and load nothing."""
+"""The frame of all HTML files. Each contains its style and script, and loads nothing."""
 
 from __future__ import annotations
 
 import base64
 import functools
 import hashlib
+import html
+import re
 from datetime import datetime
 from pathlib import Path
 from typing import Any
@@ -12,36 +14,40 @@ from typing import Any
 import jinja2
 from markupsafe import Markup
 
+from runbook.stdio import VISIBLE
 from runbook.views.marks import MARKS
 from runbook.wording import duration
 
 HERE = Path(__file__).parent
+_CONTROLS = re.compile("[" + "".join(chr(code) for code in VISIBLE if chr(code) != "\r") + "]")
+"""What a page shows as symbols. A browser reads CR as the end of a line."""
 
 
-def render(name: str, **values: Any) -> str:
-    """Return the page of the template `NAME.html.j2` with `page.css`, `NAME.css` and `NAME.js`."""
-    script = read(f"{name}.js")
-    return (
-        environment()
-        .get_template(f"{name}.html.j2")
-        .render(
-            **values,
-            style=Markup(read("page.css") + read(f"{name}.css")),
-            script=Markup(script),
-            script_hash=base64.b64encode(hashlib.sha256(script.encode()).digest()).decode(),
-        )
+def render(name: str, directory: Path = HERE, /, **values: Any) -> str:
+    """Return the page of the template `NAME.html.j2` in `directory`, filled with `values`.
+
+    The template extends `page.html.j2`. The page contains `page.css`, `NAME.css` and, if that exists, `NAME.js`.
+    """
+    script = read(f"{name}.js", directory) if (directory / f"{name}.js").exists() else ""
+    template = environment(directory).get_template(f"{name}.html.j2")
+    page = template.render(
+        **values,
+        style=Markup(read("page.css") + read(f"{name}.css", directory)),
+        script=Markup(script),
+        script_hash=base64.b64encode(hashlib.sha256(script.encode()).digest()).decode(),
     )
+    return _CONTROLS.sub(lambda match: match[0].translate(VISIBLE), page)  # translating a whole page is slow
 
 
-def read(name: str) -> str:
-    return (HERE / name).read_text(encoding="utf-8")
+def read(name: str, directory: Path = HERE) -> str:
+    return (directory / name).read_text(encoding="utf-8")
 
 
 @functools.cache
-def environment() -> jinja2.Environment:
-    """Return the environment of all templates, with the filters that several of them use."""
+def environment(directory: Path = HERE) -> jinja2.Environment:
+    """Return the environment of the templates in `directory`, with the frame and the common filters."""
     created = jinja2.Environment(
-        loader=jinja2.FileSystemLoader(HERE),
+        loader=jinja2.FileSystemLoader([directory, HERE]),
         autoescape=True,
         undefined=jinja2.StrictUndefined,
         trim_blocks=True,
@@ -49,8 +55,14 @@ def environment() -> jinja2.Environment:
     )
     created.filters |= {
         "moment": lambda time: f"{datetime.fromisoformat(time):%Y-%m-%d %H:%M:%S} UTC",
+        "code": _with_code,
         "duration": duration,
         "slug": lambda word: word.replace(" ", "-"),
         "symbol": lambda word: MARKS[word].symbol,
     }
     return created
+
+
+def _with_code(text: str) -> Markup:
+    """Return a text as HTML, in which backticks mark code."""
+    return Markup(re.sub("`([^`]+)`", r"<code>\1</code>", html.escape(text)))

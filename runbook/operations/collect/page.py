@@ -6,18 +6,15 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from pathlib import Path
 
-import jinja2
 from markupsafe import Markup
 
-from runbook import records
 from runbook.findings import Finding
 from runbook.operations.collect.timeline import Incident
+from runbook.records import templates
 from runbook.views import svg
 from runbook.views.marks import Tone
 from runbook.wording import size
 
-STYLE = Path(records.__file__).parent / "report.css"
-"""The style of the record's report."""
 _LEFT, _WIDTH, _ROW = 150, 900, 24
 
 
@@ -31,15 +28,10 @@ def render(
     notes: Mapping[str, str],
 ) -> str:
     """Return the page. `period` is in seconds since 1970; `files` has sizes in bytes, `notes` what is incomplete."""
-    environment = jinja2.Environment(
-        loader=jinja2.FileSystemLoader(Path(__file__).parent),
-        autoescape=True,
-        undefined=jinja2.StrictUndefined,
-        trim_blocks=True,
-        lstrip_blocks=True,
-    )
     begin, end = (datetime.fromtimestamp(moment, UTC) for moment in period)
-    return environment.get_template("index.html.j2").render(
+    return templates.render(
+        "index",
+        Path(__file__).parent,
         site=site,
         begin=begin,
         end=end,
@@ -49,7 +41,6 @@ def render(
         directories=_by_directory(files),
         notes=notes,
         size=size,
-        style=Markup(STYLE.read_text(encoding="utf-8")),
     )
 
 
