@@ -531,7 +531,9 @@ class Chapter(metaclass=OpensParameterFile):
 
     def _record_end(self, outcome: Outcome, **more: object) -> None:
         seconds = round(time.monotonic() - self._opened_at, 3)
-        events.emit(event="chapter_finished", mode=self.mode, outcome=outcome, seconds=seconds, **more)
+        events.emit(
+            event="chapter_finished", title=self.title, mode=self.mode, outcome=outcome, seconds=seconds, **more
+        )
 
     def _refuse_closed(self) -> None:
         if Chapter.current is not self:

@@ -53,3 +53,14 @@ def clock(seconds: float) -> str:
     """Return elapsed time as `MM:SS`, which lines up in a column."""
     minutes, rest = divmod(int(seconds), 60)
     return f"{minutes:02}:{rest:02}"
+
+
+def chapter_name(number: str, title: str) -> str:
+    """Return `chapter 6 MySQL`, because a bare number reads as a count. The `number` of an operation is its name."""
+    name = f"{number} {title}".rstrip()
+    return f"chapter {name}" if number.isdecimal() else name
+
+
+def chapter_ending(number: str, title: str, outcome: str) -> str:
+    """Return `chapter 6 MySQL: changed`; for an operation, `backup changed`."""
+    return f"{chapter_name(number, title)}: {outcome}" if number.isdecimal() else f"{number} {outcome}"

@@ -5,6 +5,7 @@ Steps, checks and gates come from the journal, other outputs from the executed n
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
 from itertools import chain
@@ -48,10 +49,17 @@ def render(directory: Path, history: History) -> str:
         totals=totals,
         names=lambda hosts: first(hosts, COLUMNS),
         diff_lines=diff_lines,
-        verdict=outcomes.verdict,
+        verdict=outcomes.verdict_text,
+        verdicts=_verdicts(history),
         in_order=outcomes.in_order,
         flat=chain.from_iterable,
     )
+
+
+def _verdicts(history: History) -> Counter[str]:
+    """Count the checks of `History.counts` by their `verdict_text`."""
+    sections = (section for chapter in history.chapters for section in chapter.counted)
+    return Counter(outcomes.verdict_text(check) for section in sections for check in section.checks)
 
 
 def changes(section: SectionHistory, order: Sequence[str]) -> list[tuple[Entry, list[str]]]:

@@ -74,7 +74,7 @@ def _section(section: SectionHistory, selection: Selection, order: Sequence[str]
         return
     title = f"{section.number} {section.title}" if section.number else "between the sections"
     title += f", attempt {section.attempt}" if section.attempt > 1 else ""
-    yield Text("  ") + _heading(title, section.outcome, section.seconds)
+    yield Text("  ") + _heading(title, section.outcome_text, section.seconds)
     for step, hosts in alike(steps, order):
         summary = f": {step['summary']}" if step.get("summary") else ""
         where = (f" ({first(hosts, HOSTS)})", "dim")
@@ -84,7 +84,7 @@ def _section(section: SectionHistory, selection: Selection, order: Sequence[str]
     for host, label in unknown:
         yield Text.assemble("    ", (f"? {UNKNOWN}", "bold red"), f" {label}", (f" ({host})", "dim"))
     for check in checks:
-        yield Text.assemble("    ", _marked(outcomes.verdict(check)), f" {check['name']}")
+        yield Text.assemble("    ", _marked(outcomes.verdict_text(check)), f" {check['name']}")
         yield _indented(check["evidence"], 8)
     for gate in gates:
         reason = f": {gate['reason']}" if gate.get("reason") else ""

@@ -17,6 +17,7 @@ from runbook.records.journal import Entry
 from runbook.remote.modes import Mode
 from runbook.rollout.reviewed_plan import gate_lines
 from runbook.views.tables import WIDEST
+from runbook.wording import chapter_ending
 
 
 @dataclass(frozen=True)
@@ -49,7 +50,10 @@ class Finished:
         counts = ", ".join(f"{count} {name.replace('_', ' ')}" for name, count in history.counts.items())
         printed = [row for result in self.results for row in result.get("rows", ())]
         gates = gate_lines(self.directory, history, printed) if history.mode is Mode.PLAN else ()
-        failures = [f"{chapter.number} {chapter.outcome}: {reason}" for chapter, reason in self._failures()]
+        failures = [
+            f"{chapter_ending(chapter.number, chapter.title, chapter.outcome)}: {reason}"
+            for chapter, reason in self._failures()
+        ]
         found = [*self._result_lines(width), *self._further_differences(), *failures]
         return [*found, *self._limits(), *gates, f"{history.outcome}: {counts}", str(self.directory)]
 

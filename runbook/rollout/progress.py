@@ -28,7 +28,7 @@ from runbook.records.journal import Entry, Tail
 from runbook.remote.modes import Mode, Status, Verdict
 from runbook.rollout.pulse import Pulse
 from runbook.views.marks import MARKS
-from runbook.wording import clock, duration
+from runbook.wording import chapter_ending, chapter_name, clock, duration
 
 LONGEST = 1000
 """Maximum number of characters shown of a step's text: the evidence of a check may be long."""
@@ -190,17 +190,16 @@ def line_of(entry: Entry) -> Text | None:
     """Return the log line for an entry of the journal; None for entries that are not shown."""
     match entry["event"]:
         case "chapter_started":
-            return Text(f"{entry['chapter']} {entry['title']} ({entry['mode']})", style="bold")
+            return Text(f"{chapter_name(entry['chapter'], entry['title'])} ({entry['mode']})", style="bold")
         case "chapter_finished":
             outcome = Outcome(entry["outcome"])
             reason = f": {entry['reason']}" if outcome is Outcome.DIED else ""  # a failure was shown with its section
             remarks = f" ({'; '.join(entry['remarks'])})" if entry.get("remarks") else ""
-            return _text(outcome, f"{entry['chapter']} {outcome}{reason}{remarks}")
+            ending = chapter_ending(entry["chapter"], entry.get("title", ""), outcome)
+            return _text(outcome, f"{ending}{reason}{remarks}")
         case "section_finished":
             outcome = Outcome(entry["outcome"])
-            error = f": {entry['error']}" if entry.get("error") else ""
-            error = error or (f", {entry['omissions']}" if entry.get("omissions") else "")
-            text = f"  {entry['section']} {entry['title']}: {outcome}{error} ({duration(entry['seconds'])})"
+            text = f"  {entry['section']} {entry['title']}: {_section_ending(entry)} ({duration(entry['seconds'])})"
             return _text(outcome, text)
         case "section_skipped":
             return Text(f"  {entry['section']} {entry['title']}: {entry['reason']}", style="dim")
@@ -208,7 +207,7 @@ def line_of(entry: Entry) -> Text | None:
             return Text(f"    {entry['status']}: {outcomes.describe(entry)}")
         case "check":
             verdict = outcomes.verdict(entry)
-            word = verdict.upper() if verdict is Verdict.FAILS else verdict
+            word = verdict.upper() if verdict is Verdict.FAILS else outcomes.verdict_text(entry)
             return Text(f"    {word}: {outcomes.describe(entry)}")
         case "gate":
             return Text(f"    gate {entry['name']}: {entry['answer']} {entry.get('how', entry['by'])}".rstrip())
@@ -217,6 +216,19 @@ def line_of(entry: Entry) -> Text | None:
         case "stopped":
             return Text(f"stopped: {entry['reason']}", style="bold red")
     return None
+
+
+def _section_ending(entry: Entry) -> str:
+    """Return the outcome of a `section_finished` entry, with its error or what it left out."""
+    outcome: str = entry["outcome"]
+    omissions: str = entry.get("omissions", "")
+    if entry.get("error"):
+        return f"{outcome}: {entry['error']}"
+    if not omissions:
+        return outcome
+    if outcome == Outcome.NOT_EVALUATED:  # the omissions also state whether its checks apply
+        return omissions
+    return f"{outcome}, {omissions}"
 
 
 def brief_line_of(entry: Entry, mode: Mode) -> Text | None:

@@ -6,10 +6,10 @@ from html.parser import HTMLParser
 from pathlib import Path
 
 import pytest
-from sample_records import HOSTILE, PICTURE, begin, chapter, full, section, step, write
+from sample_records import HOSTILE, PICTURE, begin, chapter, check, full, section, step, write
 
 from runbook.interactive import operator
-from runbook.records import closing, listing, record, report
+from runbook.records import closing, listing, record, report, terminal
 from runbook.records.history import ChapterHistory, SectionHistory
 from runbook.records.notebook_outputs import outputs_of
 from runbook.records.timeline import timelines
@@ -101,6 +101,22 @@ def test_checks_that_a_plan_did_not_evaluate_are_counted_apart(tmp_path: Path) -
     assert "– not evaluated one leads no answer" in " ".join(page.texts)
     assert "○ does not hold yet it runs no answer" in " ".join(page.texts)
     assert (page.before("checks"), page.before("not evaluated")) == ("3", "1")
+
+
+def test_checks_that_do_not_apply_are_shown_apart_with_their_reason(tmp_path: Path) -> None:
+    unchecked = section("1.1", "Write", "not evaluated", check("it writes", False, "not allowed", evaluated=False))
+    idle = section("1.2", "Pull", "not evaluated", check("it pulls", False, "no image", evaluated=False, applies=False))
+    directory = begin(tmp_path)
+    write(directory, *chapter("1", "Practice", Mode.APPLY, "skipped", *unchecked, *idle))
+    closing.close(directory)
+    page = Page(directory)
+    assert [page.before(tile) for tile in ("checks", "not evaluated", "does not apply")] == ["2", "1", "1"]
+    in_terminal = " ".join(map(str, terminal.lines(record.history_of(directory))))
+    for text in (" ".join(page.texts), in_terminal):
+        assert "not evaluated: section 1.1: not allowed" in text
+        assert "does not apply: section 1.2: no image" in text
+        assert "1.2 Pull – does not apply" in text
+        assert "– does not apply it pulls" in text
 
 
 def test_kept_drift_is_counted_apart_from_what_apply_removes(tmp_path: Path) -> None:

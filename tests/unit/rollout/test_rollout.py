@@ -136,9 +136,9 @@ def test_chapter_ends_with_its_true_reason_and_cell_states(verified: Rollout, na
 
 def test_command_prints_failures_and_drift(verified: Rollout) -> None:
     lines = verified.result.stdout.splitlines()
-    assert "1 failed: section 1.5: node1: /etc/conf: exit status 1" in lines
-    assert "1 failed: section 1.4: one leader: node1 leads" in lines
-    assert "1 died: cell 6 (import os): kernel killed by signal 9 (SIGKILL)" in lines
+    assert "chapter 1 Practice: failed: section 1.5: node1: /etc/conf: exit status 1" in lines
+    assert "chapter 1 Practice: failed: section 1.4: one leader: node1 leads" in lines
+    assert "chapter 1 Practice: died: cell 6 (import os): kernel killed by signal 9 (SIGKILL)" in lines
     assert "section 1.3: drift: node1: /etc/conf:4: conf" in lines
     assert lines[-2].endswith("checks, 1 not evaluated")
 

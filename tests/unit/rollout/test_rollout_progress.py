@@ -17,10 +17,11 @@ from runbook.rollout import progress
 from runbook.rollout.progress import Board, Channel, PlainProgress, ProgressServer
 
 STARTED = {"event": "chapter_started", "chapter": "01", "section": None, "title": "ZooKeeper", "mode": "apply"}
-FINISHED = {"event": "chapter_finished", "chapter": "01", "section": None, "outcome": "changed", "seconds": 1.0}
+FINISHED = {**STARTED, "event": "chapter_finished", "outcome": "changed", "seconds": 1.0}
 SECTION = {"event": "section_started", "chapter": "01", "section": "1.2", "title": "Start"}
 SECTION_END = {**SECTION, "event": "section_finished", "outcome": "changed", "error": None, "seconds": 1.0}
 STEP = {"event": "step", "chapter": "01", "section": "1.2", "host": "node1", "step": "service zookeeper", "summary": ""}
+UNEVALUATED = {"event": "check", "name": "it pulls", "holds": False, "evaluated": False, "evidence": "no image"}
 UPLOAD = {"event": "progress", "host": "node1", "step": "upload image.tar", "done": 30, "total": 100}
 
 
@@ -140,15 +141,33 @@ def test_log_has_a_line_for_each_result() -> None:
         f"00:00 {line}"
         for line in (
             "note: ann is applying",
-            "01 ZooKeeper (apply)",
+            "chapter 01 ZooKeeper (apply)",
             "    changed: node1: service zookeeper:7: restarted",
             "    DOES NOT HOLD: one leader: two lead",
             "    gate restart: approved --yes",
             "  1.2 Start: changed (1.0 s)",
-            "01 died: kernel killed by signal 9 (SIGKILL)",
+            "chapter 01 ZooKeeper: died: kernel killed by signal 9 (SIGKILL)",
             "stopped: interrupted by SIGTERM",
         )
     ]
+
+
+@pytest.mark.parametrize(
+    ("entry", "line"),
+    [
+        (FINISHED, "chapter 01 ZooKeeper: changed"),
+        ({**FINISHED, "chapter": "backup"}, "backup changed"),
+        (UNEVALUATED, "not evaluated: it pulls: no image"),
+        ({**UNEVALUATED, "applies": False}, "does not apply: it pulls: no image"),
+        (
+            {**SECTION_END, "outcome": "not evaluated", "omissions": "1 check does not apply"},
+            "1.2 Start: 1 check does not apply (1.0 s)",
+        ),
+        ({**SECTION_END, "omissions": "1 step skipped"}, "1.2 Start: changed, 1 step skipped (1.0 s)"),
+    ],
+)
+def test_a_line_names_its_subject_and_what_was_left_out(entry: Entry, line: str) -> None:
+    assert str(progress.line_of(entry)).strip() == line
 
 
 def text(board: Board) -> str:

@@ -107,7 +107,9 @@ def test_chapters_that_end_in_reverse_are_recorded_and_shown_in_order() -> None:
     for number, outcome in enumerate(["drift", "died", "failed", "ok"], 1):
         banner = nbformat.read(done.directory / f"{number:02}_practice.ipynb", 4).cells[0].source
         assert f"Chapter {number}: {outcome}" in banner
-    lines = [line.split()[1:3] for line in done.result.stderr.splitlines()]
+    lines = [
+        line.replace("chapter ", "").replace("Practice: ", "").split()[1:3] for line in done.result.stderr.splitlines()
+    ]
     assert [" ".join(words).rstrip(":") for words in lines if words[0][0].isdecimal()] == [
         *("1 Practice", "1.1 Nothing", "1.3 Differ", "1 drift"),
         *("2 Practice", "1.1 Nothing", "2 died"),
@@ -144,9 +146,15 @@ def test_signal_ends_all_chapters_and_resume_runs_what_is_left(tmp_path: Path, n
     if number is signal.SIGINT:
         assert (process.returncode, kernels_of(tmp_path)) == (130, [])
         assert [line[6:] for line in shown.splitlines() if line[6] != " "] == [
-            *("1 Practice (verify)", "1 died: cell 5 (chapter.hold()): interrupted by SIGINT"),
-            *("2 Practice (verify)", "2 ok"),
-            *("3 Practice (verify)", "3 died: cell 5 (chapter.hold()): interrupted by SIGINT"),
+            *(
+                "chapter 1 Practice (verify)",
+                "chapter 1 Practice: died: cell 5 (chapter.hold()): interrupted by SIGINT",
+            ),
+            *("chapter 2 Practice (verify)", "chapter 2 Practice: ok"),
+            *(
+                "chapter 3 Practice (verify)",
+                "chapter 3 Practice: died: cell 5 (chapter.hold()): interrupted by SIGINT",
+            ),
             "stopped: interrupted by SIGINT",
         ]
     until(lambda: not kernels_of(tmp_path), seconds=60)
