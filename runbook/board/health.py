@@ -60,7 +60,8 @@ def _workloads(site: Site, readings: ClusterReadings) -> Iterator[tuple[tuple[st
             silent = host.name in containers.errors
             failure = UNKNOWN if host.name in containers.unreachable else SILENT
             yield (host.name, "docker"), failure if silent else "running"
-            yield (host.name, "registry_web"), failure if silent else "running" if host.name in running else "down"
+            web_state = "running" if host.name in running else "down"
+            yield (host.name, "registry_web"), failure if silent else web_state
     for host in site.having("registry"):
         if readings.registry.error:
             yield (host.name, "registry"), failure_state(readings.registry.error)

@@ -81,7 +81,7 @@ site_options = combined(
     json_option,
 )
 record_options = combined(
-    click.option("--store", metavar="URL", help="The directory or s3://BUCKET/PREFIX through which records come home."),
+    click.option("--store", metavar="URL", help="The directory or s3://BUCKET/PREFIX to which workers send records."),
     click.option("--notebooks", metavar="DIRECTORY", help="Directory of the notebooks.  [default: notebooks]"),
     cell_timeout_option,
 )

@@ -57,7 +57,7 @@ class SentJob:
 class Dispatcher:
     """Runs the waves of one attempt of a fleet run. `errors` has the sites that have ended with one in this attempt.
 
-    `outputs` is where records come home. `addresses` has, for each site that is to run, what its rollout locks.
+    `outputs` receives the sites' records. `addresses` has, for each site that is to run, what its rollout locks.
     """
 
     def __init__(

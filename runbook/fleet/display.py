@@ -32,7 +32,7 @@ def line_of(entry: Entry, history: FleetHistory) -> Text | None:
             details = f": {text}" if (text := tables.details(state)) else ""
             return Text.assemble(
                 (f"{mark.symbol} {state.site.name}: {state.outcome}", mark.tone.style),
-                f" ({time})" * bool(time),
+                f" ({time})" if time else "",
                 details,
             )
         case "note":

@@ -35,7 +35,9 @@ def check(site: Site) -> SiteResult:
         for name, findings in result.checks.items():
             found += [(f"{name}: {severity}", f"{name}: {item}") for item in findings if item.severity is severity]
     found += [(f"{problem.field}: no effect", str(problem)) for problem in result.unused]
-    outcome = Severity.PROBLEM if not result.ok else Severity.WARNING if found else Severity.OK
+    outcome = Severity.WARNING if found else Severity.OK
+    if not result.ok:
+        outcome = Severity.PROBLEM
     texts = tuple(text for _, text in found)
     reason = texts[0].partition("\n")[0] if texts else ""
     if len(texts) > 1:
@@ -56,10 +58,11 @@ def worsened(site: Site, before: Mapping[str, str], *, may_reduce: bool) -> tupl
     So a member that was down already, or a chapter that was never rolled out, does not count; a further one does.
     `may_reduce` accepts a part that works with less than it should have: that is the purpose of a drain, for instance.
     """
+    accepted = Severity.WARNING if may_reduce else Severity.OK
 
     def is_worse(part: PartStatus) -> bool:
         earlier = before.get(part.part, Severity.UNKNOWN)
-        if _RANKS[part.state] > max(_RANKS[earlier], may_reduce):
+        if _RANKS[part.state] > max(_RANKS[earlier], _RANKS[accepted]):
             return True
         further = any(f"{part.part}: {name}" not in before for name in part.ill)
         return further and not may_reduce and earlier != Severity.UNKNOWN

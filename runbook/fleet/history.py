@@ -28,7 +28,7 @@ class SiteState:
     """A site in a run. `jobs` counts those that were sent for it; `station` got the first, and gets all others.
 
     `result` is None before the first job, and while one runs. `doing` is the chapter that its worker last announced.
-    `has_record` is whether any job has brought a record home. `record_names` has the name that each job would give it.
+    `has_record` is whether the record of any job was fetched. `record_names` has the name that each job would give it.
     A site that `is_left_out` of the last attempt keeps the `result` of an earlier one.
     It `is_requeued` from when it gets a new place in the waves until its turn comes.
     """
@@ -52,7 +52,9 @@ class SiteState:
     def outcome(self) -> str:
         if self.is_left_out:
             return LEFT_OUT
-        return self.result.outcome if self.result else RUNNING if self.jobs else NOT_STARTED
+        if self.result:
+            return self.result.outcome
+        return RUNNING if self.jobs else NOT_STARTED
 
     @property
     def is_done(self) -> bool:
@@ -196,7 +198,7 @@ class FleetHistory:
 
     @property
     def status(self) -> int:
-        """The exit status of the worst site; 4 if none has an error, but some have no result."""
+        """The exit status of the worst site; 4 if sites are unfinished and none has failed."""
         ended = [state.result for state in self.states.values() if state.result]
         if len(ended) < len(self.states) and not any(result.is_error for result in ended):
             return 4
@@ -206,7 +208,8 @@ class FleetHistory:
     def outcome(self) -> str:
         """The outcome of the worst site, also of one that was left out after its error.
 
-        If none has an error but some have no result, it is `running`, `stopped`, or `incomplete` if these are left out.
+        While sites are unfinished and none has failed, it is `running` or `stopped`.
+        It is `incomplete` if the unfinished sites were left out.
         """
         status, counts = self.status, self.counts
         ended = (state.result for state in self.states.values() if state.result)

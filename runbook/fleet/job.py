@@ -17,7 +17,7 @@ class SiteJob(msgspec.Struct, frozen=True, kw_only=True):
     station: the only one that may carry it out, because only that one can tell what earlier jobs did.
     record: the name of the site's record if this job begins it. It is new for each job, because records sort by name.
     earlier: the names that earlier jobs had. If one of them began its record, no other record is begun.
-    begun: whether a record has come home before. Then the site is not begun again, even if the record is gone.
+    begun: whether a record was fetched before. Then the site is not begun again, even if the record is gone.
     resumes: the outcomes after which that record is continued.
     store: the URL to which the record is sent; empty if the command reads it in place.
     """
@@ -59,5 +59,5 @@ class SiteAnswer(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def records_of(site: str, outputs: Path) -> Path:
-    """Return the directory with the records of a site, on a worker or at home. Each site has a chain of its own."""
+    """Return the directory with the records of a site, on any machine. Each site has a chain of its own."""
     return outputs / "sites" / site

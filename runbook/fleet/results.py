@@ -26,7 +26,7 @@ class SiteResult(msgspec.Struct, frozen=True, omit_defaults=True):
     """The end of one site.
 
     status: the exit status that the command has for this site alone.
-    record, sha256: the name of its record and the SHA-256 of its `record.json`, if that came home intact.
+    record, sha256: the name of its record and the SHA-256 of its `record.json`, if it was fetched intact.
     changed, differing: the number of steps that changed something, and of those that found a difference and left it.
     causes: what differs or does not hold, without the names of hosts, so that sites can be grouped by it.
     gates: those that a plan foresees.

@@ -139,7 +139,7 @@ def _store(order: FleetOrder, access: FleetAccess) -> RecordStore | None:
     if not access.store:
         if access.scheduler and order.command not in QUESTIONS:
             hint = "name a directory that the workers have at the same path, or s3://BUCKET/PREFIX"
-            raise refusal("--store", "needed with --scheduler: the records come home through it", hint)
+            raise refusal("--store", "needed with --scheduler: the workers send their records to it", hint)
         return None
     return RecordStore(access.store)
 
@@ -210,7 +210,7 @@ class FleetAttempt:
         return FleetEnd(self.fleet.directory, history, 128 + self.stop.signal if self.stop.signal else history.status)
 
     def _waves(self) -> tuple[str, int]:
-        """Return why the attempt ends early, and the number of the wave that lacks its approval."""
+        """Run the waves. Return the reason for an early stop, and the wave that awaits approval (0: none)."""
         history, budget, errors = self.fleet.history, self.dispatcher.budget, self.dispatcher.errors
         done = 0
         for number, wave in enumerate(history.waves, 1):

@@ -74,7 +74,7 @@ def counts(history: FleetHistory) -> str:
 
 
 def of_sites(history: FleetHistory) -> Table:
-    """Return the table with a row for each site. Its frame also has the name of each record that came home."""
+    """Return the table with a row for each site. Its frame also has the name of each record that was fetched."""
     import pandas as pd
 
     from runbook.views.tables import Table
@@ -82,8 +82,9 @@ def of_sites(history: FleetHistory) -> Table:
     def row(state: SiteState) -> tuple[object, ...]:
         result, time = state.result, seconds(state)
         steps = (result.changed, result.differing) if result and result.record else (None, None)
-        rest = None if time is None else round(time, 1), state.worker, details(state), result.record if result else ""
-        return state.site.name, state.wave, state.outcome, *steps, *rest
+        rounded = None if time is None else round(time, 1)
+        record = result.record if result else ""
+        return state.site.name, state.wave, state.outcome, *steps, rounded, state.worker, details(state), record
 
     frame = pd.DataFrame(map(row, history.states.values()), columns=list(COLUMNS))
     frame = frame.astype({"changed": "Int64", "differing": "Int64", "seconds": "Float64"}).set_index("site")

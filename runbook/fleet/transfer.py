@@ -1,9 +1,9 @@
-"""How records come home: through a directory or an object store that the workers and the command can reach.
+"""The transfer of records, through a directory or an object store that the workers and the command can reach.
 
     runs/RUN                      written by the command; a worker that does not see it has another store
     sites/SITE/RECORD.N.tar       a closed record after its attempt N; never changed
 
-The store is not trusted. A record is verified before it gets its place at home, and its digest comes by the scheduler,
+The store is not trusted. A record is verified before it is moved into outputs/, and its digest comes by the scheduler,
 or from the record after it.
 """
 
@@ -74,7 +74,7 @@ class RecordStore:
                         _pack(place, file)
 
     def fetch(self, directory: Path, name: str, sha256: str) -> list[str]:
-        """Bring the record `name` with this digest home to a site's directory, and those that its chain there lacks.
+        """Fetch the record `name` with this digest into a site's directory, and those that its chain there lacks.
 
         Returns an error message for each earlier record that did not arrive; these do not affect `name`.
         """
