@@ -74,6 +74,14 @@ def test_records_of_earlier_versions_are_intact(directory: Path, tmp_path: Path)
     assert f'{RECORD}:{line}: modified: according to the other files, expected "hosts": {{' in faults(copy)
 
 
+def test_chapters_whose_entries_alternate_are_read_in_order() -> None:
+    directory = EARLIER / "20261228T024538Z-practice-b55f20"
+    entries = journal.read(directory / journal.NAME)
+    assert [entry["chapter"] for entry in entries if entry["event"] == "chapter_finished"] == ["3", "2", "1"]
+    chapters = record.history_of(directory).chapters
+    assert [(chapter.number, chapter.outcome) for chapter in chapters] == [("1", "drift"), ("2", "died"), ("3", "ok")]
+
+
 # one modification
 
 

@@ -12,6 +12,7 @@ from runbook.cli import main
 from runbook.errors import ParameterError
 from runbook.services.overview import preflight
 from runbook.site import Site
+from runbook.site.rollout_secrets import check_rollout_secrets
 
 TEXT = """\
 name: demo
@@ -79,6 +80,16 @@ def test_only_secrets_for_the_given_chapters_are_checked(
     with pytest.raises(ParameterError) as caught:
         site.check_secrets(chapters)
     assert caught.value.problems == tuple(problems)
+
+
+@pytest.mark.parametrize(("chapter", "deploys"), [("7", True), ("8", False)])
+def test_a_rollout_needs_the_secrets_of_the_apps_that_it_deploys(file: Path, chapter: str, deploys: bool) -> None:
+    image = f"{Site.load(file).registry_address}/web:1"
+    file.write_text(TEXT.replace("cmd: sleep 1", f"container: {{type: DOCKER, docker: {{image: '{image}'}}}}"))
+    site = Site.load(file)
+    with pytest.raises(ParameterError) as caught:
+        check_rollout_secrets(site, [chapter])
+    assert ("apps.web.env.A" in [problem.field for problem in caught.value.problems]) is deploys
 
 
 def test_a_problem_has_line_and_reason_but_no_value(file: Path) -> None:
