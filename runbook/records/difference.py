@@ -94,7 +94,9 @@ def _as_today(old: Mapping[Subject, str], new: Mapping[Subject, str]) -> dict[Su
 
 def _only_in(history: History, other: History, titles: Mapping[str, str]) -> list[str]:
     """Return the chapters that `other` lacks and, for chapters in both records, the sections that it lacks."""
-    chapters = {chapter.number: {_title(section, titles) for section in chapter.sections} for chapter in other.chapters}
+    chapters: dict[str, set[str]] = {}
+    for chapter in other.chapters:  # a record may have several runs of one chapter
+        chapters.setdefault(chapter.number, set()).update(_title(section, titles) for section in chapter.sections)
     lines = []
     for chapter in history.chapters:
         if chapter.number not in chapters:

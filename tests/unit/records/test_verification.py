@@ -74,6 +74,12 @@ def test_records_of_earlier_versions_are_intact(directory: Path, tmp_path: Path)
     assert f'{RECORD}:{line}: modified: according to the other files, expected "hosts": {{' in faults(copy)
 
 
+@pytest.mark.parametrize("directory", record.all_of(EARLIER), ids=lambda path: path.name)
+def test_an_earlier_record_does_not_differ_from_itself(directory: Path) -> None:
+    result = invoke("diff", directory, directory)
+    assert (result.exit_code, "only in" in result.output) == (0, False), result.output
+
+
 def test_chapters_whose_entries_alternate_are_read_in_order() -> None:
     directory = EARLIER / "20261228T024538Z-practice-b55f20"
     entries = journal.read(directory / journal.NAME)
