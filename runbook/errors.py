@@ -13,7 +13,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
 
-from runbook._released import released_members
+from runbook._released import released_argument, released_members, released_names
+
+released_names(__name__)
+_accepts_remedy = released_argument("remedy", "hint")
 
 
 @released_members
@@ -23,6 +26,7 @@ class RunbookError(Exception):
     `message` states what is wrong and where, the optional `hint` what to do about it. `str()` returns both.
     """
 
+    @_accepts_remedy
     def __init__(self, message: str, hint: str | None = None) -> None:
         super().__init__(message, hint)
         self.message = message
@@ -53,6 +57,7 @@ class ResultError(RunbookError):
 
     displayed = False
 
+    @_accepts_remedy
     def __init__(self, message: str, hint: str | None = None, *, result: object = None) -> None:
         super().__init__(message, hint)
         self.result = result
@@ -68,6 +73,8 @@ COMMAND_LINE = Path("command line")
 """The file name shown in a `Problem` with a command's option or argument."""
 
 
+@released_members
+@_accepts_remedy
 @dataclass(frozen=True, order=True)
 class Problem:
     """Something wrong in a parameter file: its place, a message, and a hint.
@@ -182,6 +189,7 @@ class GateRefused(ResultError):
 class ServiceError(RunbookError):
     """A service did not answer as expected. `answer` is its response (`services.common.http.Answer`), if any."""
 
+    @_accepts_remedy
     def __init__(self, message: str, hint: str | None = None, *, answer: object = None) -> None:
         super().__init__(message, hint)
         self.answer = answer
@@ -246,6 +254,7 @@ class AppExists(ServiceError):
 class AppLocked(ServiceError):
     """A running deployment locks the app (409). `deployments` holds the ids of the deployments."""
 
+    @_accepts_remedy
     def __init__(
         self, message: str, hint: str | None = None, *, answer: object = None, deployments: tuple[str, ...] = ()
     ) -> None:
@@ -311,6 +320,7 @@ class MountRefused(ServiceError):
 class TooManyRequests(ServiceError):
     """A registry, or a proxy in front of it, limits requests (429). `seconds` is how long to wait, if it was given."""
 
+    @_accepts_remedy
     def __init__(
         self, message: str, hint: str | None = None, *, answer: object = None, seconds: float | None = None
     ) -> None:

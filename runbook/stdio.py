@@ -9,7 +9,9 @@ import os
 import sys
 from collections.abc import Iterator
 
-VISIBLE = {code: 0x2400 + code for code in range(32) if chr(code) not in "\n\t"} | dict.fromkeys(range(127, 160), "�")
+_NO_SYMBOL = (*range(127, 160), *range(0x2028, 0x202F), *range(0x2066, 0x206A))
+"""DEL, the C1 controls, Unicode's separators of lines, and the controls that reverse the direction of text."""
+VISIBLE = {code: 0x2400 + code for code in range(32) if chr(code) not in "\n\t"} | dict.fromkeys(_NO_SYMBOL, "�")
 """Table for `str.translate` that makes control characters in text from hosts or records harmless in a terminal."""
 
 

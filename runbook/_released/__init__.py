@@ -1,8 +1,9 @@
 """Names and calls of earlier releases. New code uses none of this; each use warns and names its successor.
 
 This module has the hooks by which the rest of the package refers to this one, and loads no adapter until one is used.
-`names` lists every old name. `mesos`, `marathon`, `docker`, `registry`, `store` and `lab` adapt those whose successors
-differ in more than the name. `records`, `locks` and `checkout` deal with files of earlier releases.
+`names` lists every old name. `mesos`, `marathon`, `docker`, `registry`, `store`, `errors` and `lab` adapt those whose
+successors differ in more than the name. `site` keeps lookups in a `Site` working.
+`records`, `locks` and `checkout` deal with files of earlier releases.
 """
 
 from __future__ import annotations

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import warnings
 from collections.abc import Sequence
 
 from runbook.errors import StepFailed
@@ -25,5 +26,6 @@ def logs(hosts: Hosts, host: str, container_id: str, lines: int = 20) -> str:
 
 def restart_gently(hosts: Hosts, steps: Sequence[Step] | Step, name: str = "", deadline: float = 0.0) -> ApplyResult:
     """Apply steps that may restart Docker. `deadline` no longer applies: time limits now bound silence, not work."""
-    del deadline
+    if deadline:
+        warnings.warn("the argument deadline of restart_gently has no effect: remove it", UserWarning, stacklevel=2)
     return apply_with_restarts(hosts, (steps,) if isinstance(steps, Step) else tuple(steps), name)

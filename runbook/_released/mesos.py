@@ -103,7 +103,7 @@ class ReleasedMasterView(MasterView):
 
     @classmethod
     def extending(cls, view: MasterView, state: Mapping[str, Any], **values: Any) -> ReleasedMasterView:
-        """Return a view with the fields that its successor lacks, from the master's own state."""
+        """Convert a `MasterView` to the released class. The removed fields are read from `state`."""
         names = ("address", "version", "leader", "elected", "quorum", "recovered", "uptime")
         return cls(
             **{name: getattr(view, name) for name in names} | values,

@@ -15,14 +15,15 @@ def _moved(module: str, names: str) -> dict[str, str]:
 
 
 NAMES: dict[str, dict[str, str]] = {
+    "runbook.errors": {"LabError": "rehearsal.errors:LabError by .errors:LabError"},
     "runbook.lab": {
         "Lab": "rehearsal.cluster:Lab by .lab:ReleasedLab",
         "Node": "rehearsal.nodes:Node",
         "NodeStatus": "rehearsal.cluster:NodeStatus by .lab:ReleasedNodeStatus",
         "Output": "rehearsal.engine:Output",
         "attach": "rehearsal.cluster:attach by .lab:attach",
-        "down": "rehearsal.cluster:down",
-        "status": "rehearsal.cluster:status",
+        "down": "rehearsal.cluster:down by .lab:down",
+        "status": "rehearsal.cluster:status by .lab:status",
         "up": "rehearsal.cluster:up by .lab:up",
     },
     "runbook.remote.hosts": {"Session": "runbook.remote.session:SshSession"},
@@ -121,6 +122,7 @@ MEMBERS: dict[str, dict[str, str]] = {
     "KnownFailure": {"remedy": "hint"},
     "Finding": {"remedy": "hint"},
     "Manifest": {"size": "len(raw) by .registry:manifest_size"},
+    "Problem": {"remedy": "hint"},
     "Registry": {
         "address": "endpoint.address by .registry:address",
         "asks_who": "requires_login",

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import atexit
 import gc
+import sys
 from collections.abc import Mapping
 from importlib import import_module
 from importlib.metadata import EntryPoints, entry_points
@@ -24,7 +25,7 @@ EXIT_STATUSES: Mapping[str, str] = {
     "2": "parameters or usage refused; nothing was done",
     "3": "`verify` found drift",
     "4": "a chapter died: its kernel was killed or a cell timed out, or the rollout was stopped between two chapters",
-    "130, 143": "ended by Ctrl-C or SIGTERM; the record is closed",
+    "129, 130, 143": "ended by SIGHUP, Ctrl-C or SIGTERM; the record is closed",
 }
 """What the exit statuses of all commands mean."""
 
@@ -64,6 +65,14 @@ def _plugins() -> EntryPoints:
     return checkout.with_lab(entry_points(group="runbook.commands"))
 
 
+def _keep_summaries_whole(command: click.Command) -> None:
+    """Make lists of commands wrap the first sentence of each help text. By default, click cuts it off."""
+    command.short_help = command.short_help or command.get_short_help_str(limit=sys.maxsize)
+    if isinstance(command, click.Group):
+        for inner in command.commands.values():
+            _keep_summaries_whole(inner)
+
+
 class Commands(click.Group):
     """A group that shows a RunbookError without a traceback, and includes commands from plugins (`lab`)."""
 
@@ -78,6 +87,8 @@ class Commands(click.Group):
             command = _plugins()[cmd_name].load()
         elif cmd_name == "lab":
             command = import_module(f"{__name__}.missing_lab").lab
+        if command is not None:
+            _keep_summaries_whole(command)
         return command
 
     def format_epilog(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import sys
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -18,6 +19,8 @@ from runbook.cli.common import (
     combined,
     cut_off,
     echo,
+    json_option,
+    print_json,
     print_table,
     showing_progress,
     site_argument,
@@ -119,7 +122,11 @@ class _BackupCommands(click.Group):
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         is_named = not args or args[0] in (*self.commands, *ctx.help_option_names)
-        return super().parse_args(ctx, args if is_named else ["make", *args])
+        if is_named:
+            return super().parse_args(ctx, args)
+        if args[0].isalpha() and not os.path.exists(args[0]) and not ctx.resilient_parsing:
+            ctx.fail(f"No such command or parameter file: {args[0]!r}. The commands are {', '.join(self.commands)}.")
+        return super().parse_args(ctx, ["make", *args])
 
 
 @click.group(cls=_BackupCommands)
@@ -195,15 +202,43 @@ def _print_parts(item: Backup) -> None:
         echo(f"  {proofs}")
 
 
+def _data(item: Backup) -> dict[str, object]:
+    """Return a backup as `--json` prints it."""
+    import msgspec
+
+    from runbook.store.proofs import proofs_of
+
+    manifest = item.manifest
+    return {
+        "backup": item.id,
+        "started": manifest.started.isoformat(),
+        "complete": manifest.complete,
+        "state": _state(item),
+        "whole_parts": _whole_parts(item),
+        "shortcomings": manifest.shortcomings,
+        "bytes": manifest.size,
+        "encrypted": bool(manifest.recipients),
+        "proofs": msgspec.to_builtins(proofs_of(item)),
+    }
+
+
+def _messages(errors: Mapping[str, BackupError]) -> dict[str, str]:
+    return {name: error.message for name, error in errors.items()}
+
+
 @backup.command("list")
 @store_argument
-def backup_list(directory: Path) -> None:
+@json_option
+def backup_list(directory: Path, as_json: bool) -> None:
     """List the backups in DIR, the oldest first. Needs no key."""
     import pandas as pd
 
     from runbook.views.tables import Table
 
     readable, damaged = _open(directory).backups()
+    if as_json:
+        print_json({"backups": [_data(item) for item in readable], "errors": _messages(damaged)})
+        return
     rows = [
         (
             item.id,
@@ -246,7 +281,7 @@ def backup_verify(ctx: click.Context, /, site: Path | None, **options: Any) -> N
 
     if site is not None:
         run_operation(ctx, "prove_backup", site, "verify", options)
-    idle = given_options(ctx, options.keys() - {"directory", "backup", "identities", "signers"})
+    idle = given_options(ctx, options.keys() - {"directory", "backup", "identities", "signers", "as_json"})
     if flags := [option.opts[-1] for option in ctx.command.params if option.name in idle]:
         raise click.UsageError(f"{flags[0]} needs --restore")
     store = _open(options["directory"], options["identities"])
@@ -256,6 +291,7 @@ def backup_verify(ctx: click.Context, /, site: Path | None, **options: Any) -> N
         for line in store.passed_over(backups[0]):
             echo(line, err=True)
     intact: set[str] = set()  # backups share most of their files
+    verified = []
     for item in backups:
         files = {entry.stored: name for name, entry in item.manifest.entries.items() if entry.stored not in intact}
         try:
@@ -268,12 +304,19 @@ def backup_verify(ctx: click.Context, /, site: Path | None, **options: Any) -> N
             intact.update(files)
         except BackupError as error:
             errors[item.id] = error
+            continue
+        if options["as_json"]:
+            verified.append({**_data(item), "signature": signature})
         else:
             echo(f"{item.id}: intact, {_state(item)}, {signature}")
             _print_parts(item)
-    for name, problem in errors.items():
-        echo(f"{name}: {problem.message}")
-    if not (errors or any(item.manifest.complete for item in backups)):
+    has_complete = any(item.manifest.complete for item in backups)
+    if options["as_json"]:
+        print_json({"ok": has_complete and not errors, "backups": verified, "errors": _messages(errors)})
+    else:
+        for name, problem in errors.items():
+            echo(f"{name}: {problem.message}")
+    if not (errors or has_complete):
         raise BackupError("no complete backup was found", "make one; what a partial one holds can be restored")
     ctx.exit(1 if errors else 0)
 

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 import click
 
 from runbook.cli.backup import backup_option, identity_option
-from runbook.cli.common import DIRECTORY, FILE, echo, showing_progress
+from runbook.cli.common import DIRECTORY, FILE, echo, json_option, print_json, showing_progress
 from runbook.stdio import VISIBLE
 
 if TYPE_CHECKING:
@@ -56,6 +56,17 @@ def _name_lacks(contents: BundleContents) -> None:
         echo(f"warning: the bundle lacks {item}: {reason}", err=True)
 
 
+def _data(contents: BundleContents, signature: str) -> dict[str, object]:
+    """Return what `--json` prints of every bundle."""
+    return {
+        "bundle": contents.id,
+        "backup": contents.backup,
+        "files": len(contents.files),
+        "lacks": contents.lacks,
+        "signature": signature,
+    }
+
+
 @click.group()
 def bundle() -> None:
     """Take the software of a backup into a closed network."""
@@ -72,6 +83,7 @@ def bundle() -> None:
 @click.option("--no-wheels", is_flag=True, help="Leave out the runbook itself.")
 @click.option("--no-repository", is_flag=True, help="Leave out yum's metadata, which a rollout does not need.")
 @click.option("--sign", "key", metavar="KEY", help="The private SSH key that signs.  [default: that of the settings]")
+@json_option
 def bundle_make(
     backups: Path,
     path: Path,
@@ -83,6 +95,7 @@ def bundle_make(
     no_wheels: bool,
     no_repository: bool,
     key: str | None,
+    as_json: bool,
 ) -> None:
     """Write a bundle from a backup in the directory BACKUPS.
 
@@ -108,10 +121,13 @@ def bundle_make(
             note=_note,
         )
     _name_lacks(contents)
+    signature = signed_by(SoftwareBundle.open(path).envelope, None)
+    if as_json:
+        print_json({**_data(contents, signature), "parts": {str(part): part.stat().st_size for part in parts}})
+        return
     for part in parts:
         echo(f"{part}  {size(part.stat().st_size)}")
     earlier = f", of which {sum(file.earlier for file in contents.files.values())} are left out" if since else ""
-    signature = signed_by(SoftwareBundle.open(path).envelope, None)
     echo(
         f"bundle {contents.id} of backup {contents.backup}: {plural(len(contents.files), 'file')}{earlier}; {signature}"
     )
@@ -121,8 +137,11 @@ def bundle_make(
 @click.argument("path", metavar="BUNDLE", type=_ANY)
 @click.option("--with", "earlier", type=_ANY, metavar="OLD", multiple=True, help="A bundle that `--since` built on.")
 @signers_option
+@json_option
 @click.pass_context
-def bundle_verify(ctx: click.Context, path: Path, earlier: tuple[Path, ...], signers: Path | None) -> None:
+def bundle_verify(
+    ctx: click.Context, path: Path, earlier: tuple[Path, ...], signers: Path | None, as_json: bool
+) -> None:
     """Check every file of a bundle, and name what is missing or damaged.
 
     BUNDLE and OLD are archives, one of their parts, or directories into which they were unpacked.
@@ -137,10 +156,13 @@ def bundle_verify(ctx: click.Context, path: Path, earlier: tuple[Path, ...], sig
     with showing_progress():
         faults = opened.faults(digest for old in earlier for digest in SoftwareBundle.open(old).digests())
     _name_lacks(opened.contents)
-    for name, text in faults.items():
-        echo(f"{name}: {text}")
-    result = plural(len(faults), "fault") if faults else "intact"
-    echo(f"bundle {opened.contents.id}: {plural(len(opened.contents.files), 'file')}, {result}; {signature}")
+    if as_json:
+        print_json({"ok": not faults, **_data(opened.contents, signature), "faults": faults})
+    else:
+        for name, text in faults.items():
+            echo(f"{name}: {text}")
+        result = plural(len(faults), "fault") if faults else "intact"
+        echo(f"bundle {opened.contents.id}: {plural(len(opened.contents.files), 'file')}, {result}; {signature}")
     ctx.exit(1 if faults else 0)
 
 
@@ -150,8 +172,9 @@ def bundle_verify(ctx: click.Context, path: Path, earlier: tuple[Path, ...], sig
 @backup_option
 @identity_option
 @signers_option
+@json_option
 def bundle_unpack(
-    source: Path, target: Path, backup: str | None, identities: tuple[Path, ...], signers: Path | None
+    source: Path, target: Path, backup: str | None, identities: tuple[Path, ...], signers: Path | None, as_json: bool
 ) -> None:
     """Verify a bundle and unpack it, for the parameter `software`.
 
@@ -172,5 +195,9 @@ def bundle_unpack(
         signature = signed_by(opened.envelope, AllowedSigners.load(signers) if signers else None)
         written = opened.unpack(target)
     _name_lacks(opened.contents)
+    software = target.absolute() / "software"
+    if as_json:
+        print_json({**_data(opened.contents, signature), "written": written, "software": software})
+        return
     echo(f"{plural(written, 'new file')} from backup {opened.contents.backup}; {signature}")
-    echo(f"add to the parameter file:\nsoftware: {target.absolute() / 'software'}")
+    echo(f"add to the parameter file:\nsoftware: {software}")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -29,6 +30,13 @@ ssh_config_option = click.option(
     callback=lambda _context, _option, text: None if text == "none" else Path(text),
     help="OpenSSH's configuration, or `none`. A host may be named by its alias there.",
 )
+json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+_ESCAPED = {code: f"\\u{code:04x}" for code in VISIBLE}
+
+
+def print_json(data: object) -> None:
+    """Print JSON in which the control characters above 31, which `json` leaves as they are, are escaped too."""
+    click.echo(json.dumps(data, indent=2, ensure_ascii=False, default=str).translate(_ESCAPED))
 
 
 def print_table(table: Any) -> None:

@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import gc
 import shlex
+from dataclasses import asdict
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import click
 
-from runbook.cli.common import DIRECTORY, FILE, echo, print_table
+from runbook.cli.common import DIRECTORY, FILE, echo, json_option, print_json, print_table
 
 if TYPE_CHECKING:
+    from runbook.export.report import ExportReport
     from runbook.export.run import Target
 
 _sources = click.argument("paths", metavar="SOURCE...", nargs=-1, required=True, type=click.Path(path_type=Path))
@@ -38,12 +40,13 @@ def export() -> None:
 @_strict
 @_details
 @_identities
-def kubernetes(paths: tuple[Path, ...], to: Path, strict: bool, identities: tuple[Path, ...], details: bool) -> None:
+@json_option
+def kubernetes(**options: Any) -> None:
     """Write a file for each app, a kustomization, and a report on every field.
 
     The first run also writes decisions.yml into the directory. Edit it, and repeat the command.
     """
-    _export("kubernetes", paths, to, strict, identities, details)
+    _export("kubernetes", **options)
 
 
 @export.command()
@@ -52,24 +55,45 @@ def kubernetes(paths: tuple[Path, ...], to: Path, strict: bool, identities: tupl
 @_strict
 @_details
 @_identities
-def compose(paths: tuple[Path, ...], to: Path, strict: bool, identities: tuple[Path, ...], details: bool) -> None:
+@json_option
+def compose(**options: Any) -> None:
     """Write a file for each app, compose.yaml, and a report on every field.
 
     The first run also writes decisions.yml into the directory. Edit it, and repeat the command.
     """
-    _export("compose", paths, to, strict, identities, details)
+    _export("compose", **options)
 
 
 def _export(
-    target: Target, paths: tuple[Path, ...], to: Path, strict: bool, identities: tuple[Path, ...], details: bool
+    target: Target,
+    paths: tuple[Path, ...],
+    to: Path,
+    strict: bool,
+    identities: tuple[Path, ...],
+    details: bool,
+    as_json: bool,
 ) -> None:
-    from runbook.export import overview, run, sources
+    import msgspec
+
+    from runbook.export import run, sources
 
     gc.disable()  # the ledgers are a million small objects, none of which is garbage
     try:
         report = run.export(target, sources.read(paths, identities=identities, without=to), to)
     finally:
         gc.enable()
+    if as_json:
+        print_json(msgspec.to_builtins(report))
+    else:
+        _print_report(report, target, to, details)
+    if strict and not report.is_exact:
+        echo("--strict: the export is not exact", err=True)
+        raise click.exceptions.Exit(3)
+
+
+def _print_report(report: ExportReport, target: Target, to: Path, details: bool) -> None:
+    from runbook.export import overview
+
     echo("\n".join(report.text() if details else overview.lines(report)))
     echo(f"report on every field: {to / 'report.html'}")
     if any(item.status == "needs a decision" for item in report.items):
@@ -77,9 +101,6 @@ def _export(
     if report.command:
         purpose = "to start the apps with their secrets" if target == "compose" else "to create namespaces and secrets"
         echo(f"{purpose}: (cd {shlex.quote(str(to))} && {report.command})")
-    if strict and not report.is_exact:
-        echo("--strict: the export is not exact", err=True)
-        raise click.exceptions.Exit(3)
 
 
 @export.command()
@@ -95,6 +116,7 @@ def _export(
 @click.option("--path", "urls", metavar="PATH", multiple=True, help="Request this path from both sides as well.")
 @click.option("--status-only", is_flag=True, help="Do not compare the bodies of the answers to --path.")
 @_identities
+@json_option
 def compare(
     paths: tuple[Path, ...],
     new: tuple[str, ...],
@@ -102,6 +124,7 @@ def compare(
     urls: tuple[str, ...],
     status_only: bool,
     identities: tuple[Path, ...],
+    as_json: bool,
 ) -> None:
     """Probe old and new side by side, with the health checks of each app and with given paths.
 
@@ -116,15 +139,19 @@ def compare(
 
     content = sources.read(paths, identities=identities)
     pairs = probes.compare(content, new, old, urls, bodies=not status_only)
+    same, left_out = (sum(pair.outcome == outcome for pair in pairs) for outcome in ("same", "not evaluated"))
+    uncompared = probes.uncompared(pairs)
+    ok = not uncompared and same + left_out == len(pairs)
+    if as_json:
+        print_json({"ok": ok, "probes": [asdict(pair) for pair in pairs], "not_compared": uncompared})
+        raise click.exceptions.Exit(0 if ok else 3)
     table = Table("app", "probe", "old", "new", "outcome", box=None, pad_edge=False)
     for pair in pairs:
         table.add_row(*map(Text, (pair.app, pair.probe, pair.old, pair.new, pair.outcome)))
     print_table(table)
-    same, left_out = (sum(pair.outcome == outcome for pair in pairs) for outcome in ("same", "not evaluated"))
-    uncompared = probes.uncompared(pairs)
     apps = f"{len({pair.app for pair in pairs}) - len(uncompared)} of {len(content.workloads)} apps compared"
     echo(f"{apps}: {same} of {len(pairs)} probes the same, {left_out} not evaluated")
     for app in uncompared:
         echo(f"{app} was not compared: none of its health checks could be run; add --path, or run them yourself")
-    if uncompared or same + left_out < len(pairs):
+    if not ok:
         raise click.exceptions.Exit(3)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import os
 import re
 from collections.abc import Iterable, Sequence
@@ -24,7 +23,9 @@ from runbook.cli.common import (
     close_dead,
     cut_off,
     echo,
+    json_option,
     point_in_time,
+    print_json,
     print_table,
     record_path,
     table_console,
@@ -43,9 +44,9 @@ GAP = "  "
 
 
 def _outputs(ctx: click.Context, parameter: click.Parameter, outputs: Path) -> Path:
-    """Refuse a directory that was named but does not exist. The default is missing until the first rollout."""
+    """Warn of a named directory that does not exist. It is no error: the first rollout creates it."""
     if ctx.get_parameter_source("outputs") is not ParameterSource.DEFAULT and not os.path.isdir(outputs):
-        raise click.BadParameter(f"the directory {outputs} does not exist")
+        echo(f"warning: the directory {outputs} does not exist", err=True)
     return outputs
 
 
@@ -62,7 +63,6 @@ def _outcome(text: str) -> str:
 outputs_argument = click.argument(
     "outputs", type=DIRECTORY, required=False, default=lambda: upwards("outputs"), callback=_outputs
 )
-json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 
 
 @click.command("list")
@@ -97,7 +97,7 @@ def list_records(outputs: Path, as_json: bool, text: str | None, **criteria: Any
     if text is not None:
         rows = [row for row in rows if listing.contains(outputs / row.record, text)]
     if as_json:
-        _print_json(msgspec.to_builtins(rows))
+        print_json(msgspec.to_builtins(rows))
     else:
         _print_list(rows)
 
@@ -126,12 +126,6 @@ def _aligned(rows: Sequence[Sequence[str]], width: int) -> list[str] | None:
         for column, longest in zip(columns, widths, strict=True)
     )
     return [GAP.join(row) for row in zip(*padded, strict=True)]
-
-
-def _print_json(data: object) -> None:
-    """Print JSON in which the control characters above 31, which `json` leaves as they are, are escaped too."""
-    text = json.dumps(data, indent=2, ensure_ascii=False, default=str)
-    click.echo(re.sub("[\x7f-\x9f]", lambda match: f"\\u{ord(match[0]):04x}", text))
 
 
 def _cells(row: RecordRow) -> tuple[object, ...]:
@@ -177,7 +171,8 @@ def show_record(record: Path, host: str | None, changed: bool, failed: bool) -> 
 @click.command("diff")
 @click.argument("first", type=record_path, shell_complete=completion.records)
 @click.argument("second", type=record_path, shell_complete=completion.records)
-def diff_records(first: Path, second: Path) -> None:
+@json_option
+def diff_records(first: Path, second: Path, as_json: bool) -> None:
     """Compare two records: parameters, versions, what each step found and changed, checks.
 
     Times, durations and ids are ignored. FIRST and SECOND are records as in `runbook record show`.
@@ -186,6 +181,9 @@ def diff_records(first: Path, second: Path) -> None:
     from runbook.records.difference import compare
 
     differences = compare(records.history_of(first), records.history_of(second))
+    if as_json:
+        print_json(differences)
+        return
     for group, lines in differences.items():
         echo(group)
         for line in lines:
@@ -216,7 +214,7 @@ def query_records(sql: str, outputs: Path, as_json: bool) -> None:
     result = query.select(sql, records.all_of(outputs))
     if as_json:
         rows = [dict(zip(result.columns, row, strict=True)) for row in result.rows]
-        _print_json(rows)
+        print_json(rows)
         return
     print_table(_table([Column(Text(name)) for name in result.columns], result.rows))
 

@@ -4,13 +4,19 @@ from __future__ import annotations
 
 import functools
 import gc
+from collections.abc import Sequence
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import click
 
 from runbook.cli import completion
-from runbook.cli.common import DIRECTORY, FILE, close_dead, echo, record_path
+from runbook.cli.common import DIRECTORY, FILE, close_dead, echo, json_option, print_json, record_path
 from runbook.cli.reading import READING
+
+if TYPE_CHECKING:
+    from runbook.records.verification import Verification
+    from runbook.rollout.anchors import AnchorAudit
 
 
 @click.group()
@@ -32,6 +38,7 @@ def record(ctx: click.Context) -> None:
 @click.option("--authorities", type=FILE, help="Root certificates (PEM) with which timestamps are verified.")
 @click.option("--require-signature", is_flag=True, help="Fail if a closed record has no trusted signature.")
 @click.option("--anchors", type=FILE, metavar="SITE", help="Compare with the anchors of SITE (ZooKeeper, system logs).")
+@json_option
 @click.pass_context
 def record_verify(
     ctx: click.Context,
@@ -40,6 +47,7 @@ def record_verify(
     authorities: Path | None,
     require_signature: bool,
     anchors: Path | None,
+    as_json: bool,
 ) -> None:
     """Check that records are unmodified, and who signed them.
 
@@ -69,34 +77,60 @@ def record_verify(
     results = [verify(path)] if records.is_record(path) or not several else []
     results += [verify(directory, chain) for directory in several]
     good = all(result.ok for result in results)
+    rows = []
     for result in results:
         counts, lines = signatures.describe(result, allowed, authorities)
-        state = f", {'signed' if counts else 'unsigned'}" if result.ok and result.closed else ""
         good = good and (counts or not result.closed or not require_signature)
-        echo(f"{result.directory}: {result.verdict}{state}")
-        for line in (*result.faults, *result.unverified, *lines, *result.notes):
-            echo(f"  {line}")
-        if result.interrupted:
-            echo(f"  to close it: runbook record close {result.directory}")
+        if as_json:
+            rows.append(_verification_data(result, counts, lines))
+        else:
+            _print_verification(result, counts, lines)
+    anchored = None
     if anchors is not None:
-        good = _compare_anchors(anchors, path if several else records.parent_of(path)) and good
+        audit = _audit(anchors, path if several else records.parent_of(path))
+        good = good and audit.ok
+        anchored = {"ok": audit.ok, "notes": list(audit.lines())}
+        if not as_json:
+            echo("\n".join(audit.lines()))
+    if as_json:
+        print_json({"ok": good, "records": rows, "anchors": anchored})
     ctx.exit(0 if good else 1)
 
 
-def _compare_anchors(site: Path, outputs: Path) -> bool:
-    """Compare records with the anchors of a site, print the result, and return whether they match."""
+def _print_verification(result: Verification, is_signed: bool, signatures: Sequence[str]) -> None:
+    state = f", {'signed' if is_signed else 'unsigned'}" if result.ok and result.closed else ""
+    echo(f"{result.directory}: {result.verdict}{state}")
+    for line in (*result.faults, *result.unverified, *signatures, *result.notes):
+        echo(f"  {line}")
+    if result.interrupted:
+        echo(f"  to close it: runbook record close {result.directory}")
+
+
+def _verification_data(result: Verification, is_signed: bool, signatures: Sequence[str]) -> dict[str, object]:
+    return {
+        "record": result.directory,
+        "intact": result.ok,
+        "closed": result.closed,
+        "signed": is_signed and result.ok and result.closed,
+        "faults": [str(fault) for fault in result.faults],
+        "unverified": result.unverified,
+        "notes": [*signatures, *result.notes],
+    }
+
+
+def _audit(site: Path, outputs: Path) -> AnchorAudit:
+    """Compare records with the anchors of a site."""
     from runbook.rollout.anchors import AnchorAudit
     from runbook.site import Site
 
-    audit = AnchorAudit.of(Site.load(site), outputs)
-    for line in audit.lines():
-        echo(line)
-    return audit.ok
+    return AnchorAudit.of(Site.load(site), outputs)
 
 
 @record.command("sign")
 @click.argument("directory", metavar="RECORD", type=record_path, shell_complete=completion.records)
-@click.option("--key", metavar="KEY", help="A key file, agent, or agent:FINGERPRINT.  [default: as in settings]")
+@click.option(
+    "--key", "--sign", metavar="KEY", help="A key file, agent, or agent:FINGERPRINT.  [default: as in settings]"
+)
 def record_sign(directory: Path, key: str | None) -> None:
     """Add a signature to the closed record RECORD."""
     from runbook.records import signatures

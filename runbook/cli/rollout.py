@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
 import click
 
 from runbook.cli import completion
-from runbook.cli.common import FILE, mode_option, print_table, site_argument
+from runbook.cli.common import FILE, json_option, mode_option, print_json, print_table, site_argument
 from runbook.cli.gates import gate_options
 from runbook.cli.running import FIXED as FIXED
 from runbook.cli.running import Invocation, run_options
@@ -16,10 +17,12 @@ from runbook.cli.running import Invocation, run_options
 
 @click.command()
 @site_argument
+@json_option
 @click.pass_context
-def check(ctx: click.Context, site: Path) -> None:
+def check(ctx: click.Context, site: Path, as_json: bool) -> None:
     """Validate the parameter file SITE and check every host. Changes nothing."""
     from runbook.paths import upwards
+    from runbook.secrets import redact_data
     from runbook.services.overview import preflight
     from runbook.site import Site
 
@@ -29,7 +32,10 @@ def check(ctx: click.Context, site: Path) -> None:
 
         own_code.validate_sections(loaded, upwards("notebooks"))
     result = preflight.run(loaded)
-    print_table(result)
+    if as_json:
+        print_json(redact_data({"ok": result.ok, **asdict(result)}))
+    else:
+        print_table(result)
     ctx.exit(0 if result.ok else 1)
 
 

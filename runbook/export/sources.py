@@ -188,9 +188,9 @@ def _of_files(paths: Sequence[Path], without: Path | None) -> SourceContent:
         path = found.relative_to(Path.cwd()) if found.is_relative_to(Path.cwd()) else found
         try:
             if path.suffix.lower() in (".yml", ".yaml"):
-                file, data = yaml_source.parse_apps(read_text(path), path)
+                file, data = yaml_source.parse_apps(read_text(path), path, any_key=True)
             else:
-                file, data = json_source.parse_apps(read_text(path, LARGEST_JSON_FILE), path)
+                file, data = json_source.parse_apps(read_text(path, LARGEST_JSON_FILE), path, any_key=True)
         except ParameterError as error:
             problems += error.problems
         else:

@@ -124,7 +124,8 @@ def notebook_of(directory: Path, operation: str) -> Notebook:
     if operation not in notebooks:
         available = f"available: {', '.join(notebooks)}" if notebooks else "name their directory with --notebooks"
         message = f"there is no operation {shortened(ascii(operation))}"
-        raise ParameterError.of(COMMAND_LINE, "", message, available)
+        upgrade = "`runbook init --upgrade DIRECTORY` adds the operations of this version"
+        raise ParameterError.of(COMMAND_LINE, "", message, f"{available}; {upgrade}")
     return notebooks[operation]
 
 

@@ -62,7 +62,8 @@ class AllowedSigners:
     def load(cls, path: Path) -> AllowedSigners:
         """Read an allowed signers file.
 
-        Raises SigningError, with the line, for a line that ssh-keygen rejects, and for `cert-authority`.
+        Raises SigningError, with the line, for a line that ssh-keygen rejects, and for `cert-authority`. Unlike for
+        ssh-keygen, the single value of an option needs no quotes.
         """
         try:
             text = decode(read_regular(path, LARGEST), comments=True)
@@ -144,9 +145,9 @@ def _options(text: str) -> dict[str, str]:
     for name, match in zip(names, parsed, strict=True):
         if names.count(name) > 1:
             raise SigningError(f"{name} is given twice", "keep one of them")
-        if match[2] is None:
-            raise SigningError(f"the value of {name} is not in quotes", f'write: {name}="{match[3] or "VALUE"}"')
-    return {name: match[2] for name, match in zip(names, parsed, strict=True)}
+        if match[2] is None and not match[3]:
+            raise SigningError(f"{name} has no value", f'write: {name}="VALUE"')
+    return {name: match[3] or match[2] for name, match in zip(names, parsed, strict=True)}
 
 
 def _time(text: str | None) -> datetime | None:

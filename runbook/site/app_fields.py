@@ -1,8 +1,9 @@
 """The types of the fields of a Marathon app: one validation for `apps:` and for files.
 
 A definition keeps the form of Marathon's API. What has only one reading is converted: `no` for a boolean, `2G` for
-memory, a number for a text. A field that is not listed here is kept as it is: which fields exist depends on the version
-of Marathon, and `runbook.services.marathon.apps.dropped_fields` reports those that it would ignore.
+memory, a number for a text, and `"2"` for a number. A field that is not listed here is kept as it is: which fields
+exist depends on the version of Marathon, and `runbook.services.marathon.apps.dropped_fields` reports those that it
+would ignore.
 
 Sources: AppDefinition.json of Marathon 1.1, and app.raml of 1.5 and later.
 """
@@ -125,6 +126,8 @@ _APP: Mapping[str, Any] = {
 _OWN_SHAPE: Mapping[type, Any] = {dict: {}, list: [_ANY], str: _TEXT}
 """The shape of a value that is not listed, by its type."""
 _LARGEST = {_PORT: 65535, _SHARE: 1, _COUNT: 2**31 - 1}
+_QUOTED_NUMBER = re.compile(r"-?(0|[1-9][0-9]{0,17})(\.[0-9]{1,18})?")
+"""A text with only one reading as a number. `010` may be octal, and `1,5` a list."""
 _IN_TEXTS = "\n\t\r\u200d\ufe0f"
 """The invisible characters that the texts of an app may have: scripts have lines, and emoji have joiners."""
 
@@ -216,6 +219,8 @@ class _Checker:
 
     def _number(self, value: Any, kind: _Kind, place: Location) -> Any:
         number = as_megabytes(value) if kind is _MEGABYTES else value
+        if isinstance(number, str) and _QUOTED_NUMBER.fullmatch(number):
+            number = float(number) if "." in number else int(number)
         if isinstance(number, bool) or not isinstance(number, int | float):
             return self._mismatch(place, value, "a number", MEMORY_HINT if kind is _MEGABYTES else NUMBER_HINT)
         if kind in (_COUNT, _PORT) and number != int(number):

@@ -13,22 +13,28 @@ from pathlib import Path
 from typing import Any
 
 from runbook.site import characters
-from runbook.site.limits import DEEPEST
+from runbook.site.limits import DEEPEST, MOST_JSON_VALUES
 from runbook.site.source import Location, ParameterFile, unreadable
 
 _TOKEN = re.compile(r'"(?:[^"\\]++|\\.)*+"|[\[\]{}\n]|[^\s\[\]{},:"]++')
 _TOO_DEEP = f"more than {DEEPEST} JSON lists or objects inside each other", "look for brackets that are not closed"
 
 
-def parse_apps(text: str, path: Path) -> tuple[ParameterFile, Any]:
-    """Return the lines and problems of a JSON text, and its data. Raises ParameterError if it is not JSON."""
+def parse_apps(text: str, path: Path, *, any_key: bool = False) -> tuple[ParameterFile, Any]:
+    """Return the lines and problems of a JSON text, and its data.
+
+    `any_key`: as in `ParameterFile`. Raises ParameterError if the text is not JSON, or exceeds a limit.
+    """
+    if sum(map(text.count, ",[{")) > MOST_JSON_VALUES:
+        message = f"more than {MOST_JSON_VALUES:,} values, counted by commas and opening brackets"
+        raise unreadable(path, 0, message, "spread the apps over several files")
     try:
         json.loads(text, parse_int=str, parse_float=str)
     except json.JSONDecodeError as error:
         raise unreadable(path, error.lineno, *_syntax_error(error)) from None
     except RecursionError:
         raise unreadable(path, 1, *_TOO_DEEP) from None
-    file = ParameterFile(path)
+    file = ParameterFile(path, any_key=any_key)
     tokens = _tokens(text)
     return file, _value(*next(tokens), tokens, (), file)
 

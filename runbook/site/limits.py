@@ -4,6 +4,8 @@ LARGEST_FILE = 4 << 20
 """The largest size of a YAML file in bytes: a hundred times that of a parameter file with 200 hosts."""
 LARGEST_JSON_FILE = 32 << 20
 """The largest size of a JSON file with apps, in bytes. A saved answer of Marathon has about 2 kB per app and task."""
+MOST_JSON_VALUES = 2_000_000
+"""The largest number of values in a JSON file. Each takes about 200 bytes of memory, however short it is."""
 DEEPEST = 50
 """The largest depth of nested lists and mappings."""
 MOST_ALIASED = 100_000

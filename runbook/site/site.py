@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Self, TypeVar
 from pydantic import JsonValue, PrivateAttr, TypeAdapter, ValidationError, ValidationInfo, create_model, model_validator
 
 from runbook import secrets
+from runbook._released.site import AppsByKey, SiteApprovals
 from runbook.errors import ParameterError, Problem, SecretError
 from runbook.secrets import SecretReference
 from runbook.site import files, rules
@@ -125,7 +126,8 @@ class Site(SiteParameters):
 
             resolved = routes(hosts, file)
             hosts = tuple(host.routed(resolved[host.name]) if host.name in resolved else host for host in hosts)
-        site = self.model_copy(update={"hosts": hosts, "apps": declared.definitions})
+        apps, approvals = AppsByKey(declared.definitions), SiteApprovals(self.approvals)
+        site = self.model_copy(update={"hosts": hosts, "apps": apps, "approvals": approvals})
         if self.software is not None:
             from runbook.site.software import with_software
 

@@ -17,6 +17,8 @@ from runbook.site.limits import LARGEST, LARGEST_FILE, LONGEST_NUMBER, SMALLEST
 Location = tuple[str | int, ...]
 """The keys and list positions that lead to a value."""
 
+_NO_TEXT = re.compile("[\0\ud800-\udfff]")
+"""NUL, and halves of surrogate pairs, which cannot be written as UTF-8."""
 _NUMBER = re.compile(r"[-+]?([0-9]+(\.[0-9]*)?|\.[0-9]+)([eE][-+]?[0-9]+)?")
 
 
@@ -25,7 +27,8 @@ class ParameterFile:
     """The content of a file: its data as plain dicts, lists and scalars, the line of each value, and its problems.
 
     `refused` contains the locations of values that cannot be used; in `data` these values may be None. `written`
-    has numbers and booleans as the file spells them.
+    has numbers and booleans as the file spells them. With `any_key`, keys may have invisible characters, such as a
+    tab: the caller checks them.
     """
 
     path: Path
@@ -34,6 +37,7 @@ class ParameterFile:
     problems: list[Problem] = field(default_factory=list)
     refused: set[Location] = field(default_factory=set)
     written: dict[Location, str] = field(default_factory=dict)
+    any_key: bool = False
 
     @property
     def directory(self) -> Path:
@@ -71,11 +75,17 @@ class ParameterFile:
 
     def accepts_key(self, location: Location, key: str | None, line: int) -> bool:
         """Whether a key of the mapping at a location is visible text; if not, record the problem."""
-        if key is not None and not characters.hidden(key):
+        if self.any_key and key is not None and not _NO_TEXT.search(key):
+            return True
+        character = characters.hidden(key or "")
+        if key is not None and character is None:
             return True
         place = (*location, f"(key in line {line})")
         self.lines[place] = line
-        self.refuse(place, "the key is not a string of visible characters", "put the key in quotes")
+        if character:
+            self.refuse(place, f"the key {characters.describe_hidden(character)}", "remove the character")
+        else:
+            self.refuse(place, "the key is not a string of visible characters", "put the key in quotes")
         return False
 
     def number(self, text: str, location: Location, convert: Callable[[str], float]) -> float | None:
@@ -129,7 +139,7 @@ def read_text(path: Path, largest: int = LARGEST_FILE) -> str:
         message, hint = f"cannot be read: {error.strerror}", "name an existing file that you may read"
         if error.errno == errno.EFBIG:
             message = f"cannot be read: larger than the limit of {largest >> 20} MiB"
-            hint = "check that this is the right file; spread apps over several files under `app_files`"
+            hint = "check that this is the right file; if it defines apps, spread them over several files"
         raise unreadable(path, 0, message, hint) from error
     try:
         return decode(content, comments=True)

@@ -67,7 +67,9 @@ def _address(text: str) -> str:
         pass
     label = r"(?!-)[A-Za-z0-9-]{1,63}(?<!-)"
     # A name whose last label is a number can only be a mistyped address (RFC 3696, section 2).
-    if len(text) > 253 or not re.fullmatch(rf"({label}\.)*(?!\d+$){label}", text):
+    # So is a range (10.0.0.1-3), and three numbers with anything after them (10.0.0.2o1).
+    is_mistyped = re.fullmatch(r"(\d+\.){3}[^.]+|([\d-]+\.)+[\d-]+", text)
+    if len(text) > 253 or is_mistyped or not re.fullmatch(rf"({label}\.)*(?!\d+$){label}", text):
         raise refusal(
             f"{text!r} is neither an IPv4 address nor a host name",
             "write four numbers from 0 to 255 (10.142.233.154), or a name of letters, digits, hyphens and dots",

@@ -42,7 +42,7 @@ def parse(text: str, path: Path, *, may_be_empty: bool = False) -> ParameterFile
     if root is None or root.kind == "null":
         if may_be_empty:
             return file
-        hint = "start from parameters/production.yml, which has every parameter"
+        hint = "write `name` and `hosts`, or create a parameter file with `runbook init` or `runbook adopt`"
         raise unreadable(path, 1, "the file is empty", hint)
     if not isinstance(root, MappingNode) or root.kind != "map":
         raise _not_a_mapping(text, path, root.line)
@@ -51,10 +51,10 @@ def parse(text: str, path: Path, *, may_be_empty: bool = False) -> ParameterFile
     return file
 
 
-def parse_apps(text: str, path: Path) -> tuple[ParameterFile, Any]:
+def parse_apps(text: str, path: Path, *, any_key: bool = False) -> tuple[ParameterFile, Any]:
     """Return the lines and problems of a YAML file with apps, and its data, of any type. Raises ParameterError."""
     root = _compose(text, path)
-    file = ParameterFile(path)
+    file = ParameterFile(path, any_key=any_key)
     return file, None if root is None else _Builder(file, apps=()).value(root, ())
 
 

@@ -241,6 +241,7 @@ def test_the_manual_states_the_limits() -> None:
         "size of a file with a secret": f"{secrets.LONGEST >> 10} KiB",
         "size of an allowed signers file": f"{allowed_signers.LARGEST >> 20} MiB",
         "lists and mappings inside each other": f"{limits.DEEPEST}",
+        "values in a JSON file": f"{limits.MOST_JSON_VALUES:,}",
         "what the aliases": f"{limits.MOST_ALIASED:,} values",
         "hosts of a site": f"{limits.MOST_HOSTS:,}",
         "apps of a site": f"{limits.MOST_APPS:,}",
@@ -273,7 +274,6 @@ def test_prune_states_its_cut_off(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("arguments", "status"),
     [
-        (["missing"], 2),
         ([".", "--outcome", "faild"], 2),
         ([".", "--outcome", "Would-Change"], 0),
         ([".", "--since", "3x"], 2),

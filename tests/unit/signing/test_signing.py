@@ -184,7 +184,8 @@ def test_patterns_are_those_of_ssh_config() -> None:
         ("!bob {key}", "match no name"),
         ('ann valid-before="20200101",valid-before="29990101" {key}', "valid-before is given twice"),
         ('ann namespaces="git",NAMESPACES="runbook" {key}', "namespaces is given twice"),
-        ("ann namespaces=runbook {key}", 'write: namespaces="runbook"'),
+        ("ann namespaces= {key}", "namespaces has no value"),
+        ("ann namespaces=git,runbook {key}", "unknown options"),
         ('ann namespaces="runbook", {key}', "unknown options"),
         ('ann valid-after="20200102",valid-before="20200101" {key}', "not later than valid-after"),
         ("ann ssh-rsa {encoded}", "not of its type"),
@@ -204,6 +205,15 @@ def test_lines_count_as_for_ssh_keygen(tmp_path: Path, key: Path, line: str, mes
             AllowedSigners.load(file)
     else:
         assert AllowedSigners.load(file).find(public.fingerprint, NOW) == (line.split()[0], "")
+
+
+@pytest.mark.parametrize(
+    ("option", "signer"), [("namespaces=runbook", "ann"), ("namespaces=git", None), ("valid-before=20200101", None)]
+)
+def test_an_option_without_quotes_is_in_force(tmp_path: Path, key: Path, option: str, signer: str | None) -> None:
+    public = keys.load(str(key)).public
+    (tmp_path / "allowed").write_text(f"ann {option} {public.text}\n")
+    assert AllowedSigners.load(tmp_path / "allowed").find(public.fingerprint, NOW)[0] == signer
 
 
 # an agent or an authority that fails

@@ -21,5 +21,5 @@ apps:
 #|   hint: write one line of visible characters (`>-` in YAML folds lines into one)
 #| control_characters.yml:11: apps.hello.user: contains a control or invisible character (U+001B)
 #|   hint: remove the character
-#| control_characters.yml:12: apps.hello.(key in line 12): the key is not a string of visible characters
-#|   hint: put the key in quotes
+#| control_characters.yml:12: apps.hello.(key in line 12): the key contains a control or invisible character (U+001B)
+#|   hint: remove the character

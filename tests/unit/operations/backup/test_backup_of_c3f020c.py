@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gzip
+import json
 import shutil
 from pathlib import Path
 
@@ -103,3 +104,9 @@ def test_a_missing_key_is_named_by_its_option() -> None:
     words = ["restore", "site.yml", "--from", "store", "--backup", NAME, "--of-site", "lab"]
     result = CliRunner().invoke(main, [*words, "--notebooks", str(Path(__file__).parents[4] / "notebooks")])
     assert (result.exit_code, "command line: --identity: " in result.output) == (2, True), result.output
+
+
+def test_a_new_bundle_is_described_as_json() -> None:
+    line = f"bundle make store --backup {NAME} {KEY} --to new.tar --no-wheels --no-repository --json"
+    data = json.loads(CliRunner().invoke(main, line).stdout)
+    assert (data["parts"], data["lacks"]) == ({"new.tar": Path("new.tar").stat().st_size}, {})
