@@ -13,15 +13,18 @@ import tomllib
 from pathlib import Path
 from typing import Any
 
+import click
 import filelock
 import pytest
 import releases
+from pydantic import create_model
 from releases import RELEASES
 
 import runbook
 from runbook._released.names import MEMBERS, NAMES
 from runbook.chapter import Chapter
 from runbook.errors import LockHeld, RunbookError
+from runbook.fleet import FleetRun
 from runbook.rollout import outline
 from runbook.rollout.holder import Holder
 from runbook.rollout.lock_files import VARIABLE, LockFiles
@@ -41,7 +44,7 @@ def refusal(line: str) -> str | None:
     """Return why a line of names.txt does not hold."""
     dotted, call, listed = line.removesuffix(")").partition("(")
     try:
-        thing = pkgutil.resolve_name(dotted)
+        thing = releases.resolve(dotted)
     except (ImportError, AttributeError) as error:
         owner, _, member = dotted.rpartition(".")
         return None if ":" in owner and is_field(pkgutil.resolve_name(owner), member) else str(error)
@@ -50,7 +53,7 @@ def refusal(line: str) -> str | None:
     old = list(filter(None, listed.split(",")))
     ordered = [name.strip("=") for name in old if not name.startswith(":")]
     signature = inspect.signature(thing)
-    now = [name for name, item in signature.parameters.items() if item.kind is item.POSITIONAL_OR_KEYWORD]
+    now = [name.strip("=") for name in releases.parameters(thing) or () if not name.startswith(":")]
     try:
         signature.bind(**{name.strip(":="): None for name in old})
         signature.bind(**{name.strip(":"): None for name in old if not name.endswith("=")})
@@ -70,9 +73,39 @@ def test_names_accept_the_calls_of_a_release(release: Path) -> None:
     assert {line: reason for line in lines if (reason := refusal(line))} == {}
 
 
+@pytest.fixture(scope="module")
+def offered() -> set[str]:
+    return set(releases.offers(ROOT))
+
+
+@deprecated
 @each_release
-def test_commands_targets_and_extras_of_a_release_exist(release: Path) -> None:
-    assert set((release / "offers.txt").read_text().splitlines()) <= set(releases.offers(ROOT))
+def test_commands_keys_classes_and_stored_data_of_a_release_work(release: Path, offered: set[str]) -> None:
+    old = set((release / "offers.txt").read_text().splitlines())
+    classes = {line.split()[1] for line in old if line.startswith("class ")}  # some are in no `__all__` now
+    of_classes = {line for name in classes for line in releases.class_offers(name, releases.resolve(name))}
+    assert releases.broken(old, offered | of_classes) == []
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "line"),
+    [
+        ({"default": "plan"}, {"default": "apply"}, "runbook --x defaults to: plan"),
+        ({"multiple": True}, {}, "runbook --x repeats"),
+        ({"is_flag": True}, {}, "runbook --x is a switch"),
+        ({}, {"required": True}, "runbook requires --x"),
+        ({"type": click.Choice("ab")}, {"type": click.Choice("a")}, "runbook --x accepts: b"),
+    ],
+)
+def test_a_changed_option_is_noticed(before: dict[str, Any], after: dict[str, Any], line: str) -> None:
+    old, now = (click.Command("", params=[click.Option(["--x"], **usage)]) for usage in (before, after))
+    assert releases.broken(set(releases.commands(old)), set(releases.commands(now))) == [line]
+
+
+def test_a_renamed_key_is_noticed() -> None:
+    old = set(releases.model_offers(create_model("Old", port=(int, 1)), "key x"))
+    now = set(releases.model_offers(create_model("Now", number=(int, ...)), "key x"))
+    assert releases.broken(old, now) == ["key x as a mapping requires number", "key x.port"]
 
 
 @each_release
@@ -87,7 +120,7 @@ def test_every_call_in_a_released_notebook_is_accepted(notebook: Path) -> None:
     tree = ast.parse("\n".join("".join(cell["source"]) for cell in cells))
     known: dict[str, Any] = {}
     exec(ast.unparse(ast.Module([node for node in tree.body if isinstance(node, ast.ImportFrom)], [])), known)
-    [kind] = [value for value in known.values() if isinstance(value, type) and issubclass(value, Chapter)]
+    [kind] = [value for value in known.values() if isinstance(value, type) and issubclass(value, Chapter | FleetRun)]
     opened, calls = None, 0
     for node in ast.walk(tree):
         match node:
@@ -130,7 +163,7 @@ def test_current_notebooks_load_no_adapter() -> None:
         "print(*sorted(name for name in sys.modules if name.startswith('runbook._released.')))"
     )
     loaded = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout
-    assert {name.rpartition(".")[2] for name in loaded.split()} <= {"names", "locks", "records"}
+    assert {name.rpartition(".")[2] for name in loaded.split()} <= {"names", "locks", "records", "site"}
 
 
 def test_the_version_is_that_of_the_distribution() -> None:
