@@ -9,6 +9,7 @@ queries.py  commands whose output the probes of many steps share
 streams.py  large binary output and input of a script
 relay.py    uploads that hosts pass on to each other
 results.py  the results of a call, hosts x steps
+prediction.py  the summary of a step that depends on an earlier one
 checks.py   claims about the cluster, polled until they hold
 gates.py    approvals before disruptive changes
 """

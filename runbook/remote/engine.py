@@ -19,6 +19,7 @@ from runbook.events import emit_progress
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import Precondition
 from runbook.remote.modes import Mode, Status
+from runbook.remote.prediction import unknown_until
 from runbook.remote.queries import setups
 from runbook.remote.relay import NOTICE, Delivery
 from runbook.remote.results import BAD, StepResult
@@ -359,8 +360,7 @@ class HostRun:
         """Set the result of a step in plan or verify mode."""
         summary, diff = (run.change.summary, run.change.diff) if run.change else ("", "")
         if altered_by is not None and (error or self.mode is Mode.PLAN):
-            now = error.message if error else summary or "nothing to do"
-            summary = f"unknown until '{altered_by.label}' is applied (currently: {now})"
+            summary = unknown_until(altered_by.label, error.message if error else summary)
         if run.change and run.change.uploads and self.session.login.relay:
             run.notes.append(NOTICE)
         kept = run.change is not None and run.change.kept

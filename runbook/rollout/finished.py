@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import Path
 from typing import Any
@@ -12,9 +12,10 @@ from runbook import outcomes
 from runbook.outcomes import Outcome
 from runbook.records import journal
 from runbook.records.coverage import Coverage
-from runbook.records.history import ChapterHistory, History, expected_gates
+from runbook.records.history import ChapterHistory, History, SectionHistory, expected_gates
 from runbook.records.journal import Entry
 from runbook.remote.modes import Mode
+from runbook.remote.prediction import is_idle
 from runbook.rollout.reviewed_plan import gate_lines
 from runbook.views.tables import WIDEST
 from runbook.wording import chapter_ending
@@ -111,7 +112,24 @@ class Finished:
         listed = {result["section"] for result in self.results if result["kind"] == "findings" and result["rows"]}
         sections = (section for section in self.history.sections if section.number in listed)
         repeated = {f"section {section.number}: drift: {section.drift}" for section in sections}
-        return [line for line in self.history.differences if line not in repeated]
+        counted = (section for chapter in self.history.last_runs for section in chapter.counted)
+        lines = (line for section in counted for line in _folded(section).differences(self.history.hosts))
+        return [line for line in lines if line not in repeated]
+
+
+def _folded(section: SectionHistory) -> SectionHistory:
+    """Return the section with one step per host in place of all that only await the same earlier step."""
+    steps = []
+    idle: dict[tuple[str, str], list[Entry]] = {}
+    for step in section.steps:
+        if is_idle(step.get("summary", "")):
+            idle.setdefault((step["host"], step["summary"]), []).append(step)
+        else:
+            steps.append(step)
+    for group in idle.values():
+        label = f"{len(group)} further steps" if len(group) > 1 else group[0]["step"]
+        steps.append({**group[0], "step": label})
+    return replace(section, steps=steps)
 
 
 def _messages(chapter: ChapterHistory, hosts: Sequence[str]) -> Iterator[str]:
