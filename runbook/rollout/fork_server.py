@@ -75,7 +75,7 @@ class ForkServer:
         self.environment = relevant(os.environ)
         self._socket, theirs = socket.socketpair()
         with theirs:
-            command = [sys.executable, "-m", program, str(theirs.fileno()), *preloaded]
+            command = [sys.executable, "-P", "-m", program, str(theirs.fileno()), *preloaded]  # -P: as for a kernel
             self._process = subprocess.Popen(
                 command,
                 env=self.environment,
@@ -300,7 +300,6 @@ def _serve_kernels(control: socket.socket, preloaded: Sequence[str] = ()) -> Non
 
 def prepare() -> socket.socket:
     """Prepare this process for the imports of a server. Return the socket whose descriptor is the first argument."""
-    kernel_app.hide_working_directory()
     skip_iri_grammar()
     return socket.socket(fileno=int(sys.argv[1]))
 

@@ -21,15 +21,15 @@ def application_class() -> Any:
         def _run_startup_files(self) -> None:
             """Run neither PYTHONSTARTUP nor the files in the `startup` directories, for which IPython has no option."""
 
+        def init_path(self) -> None:
+            """Let cells import from the working directory, after the standard library. Under -P, IPython does not."""
+            if os.environ.get("PYTHONSAFEPATH"):
+                return
+            installed = (index for index, path in enumerate(sys.path) if path.endswith("-packages"))
+            sys.path.insert(next(installed, 0), "")
+
     return PlainKernelApp
 
 
-def hide_working_directory() -> None:
-    """Keep the files of the working directory from being imported as libraries. IPython adds it again for the cells."""
-    if sys.path[0] in ("", os.getcwd()):
-        del sys.path[0]
-
-
 if __name__ == "__main__":
-    hide_working_directory()
     application_class().launch_instance()

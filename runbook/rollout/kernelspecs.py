@@ -8,8 +8,8 @@ from jupyter_client.kernelspec import NATIVE_KERNEL_NAME, KernelSpec, KernelSpec
 
 from runbook.rollout import startup
 
-KERNEL = [sys.executable, "-m", "runbook.rollout.kernel_app"]
-"""The command of a kernel."""
+KERNEL = [sys.executable, "-P", "-m", "runbook.rollout.kernel_app"]
+"""The command of a kernel. `-P` keeps files of the working directory from replacing this package or a library."""
 
 
 class OwnPython(KernelSpecManager):

@@ -14,6 +14,7 @@ import pytest
 from nbformat import NotebookNode
 from nbformat.v4 import new_code_cell, new_notebook
 
+import runbook
 from runbook.rollout.engine import RunbookEngine
 from runbook.rollout.fork_server import ForkServer
 from runbook.rollout.forked_kernels import ForkedProvisioner
@@ -78,6 +79,20 @@ def test_forked_kernels_share_nothing_but_modules(server: ForkServer, monkeypatc
     environment = Path(f"/proc/{own_of_first['parent']}/environ").read_text()
     assert "PATH=" in environment
     assert "A_SECRET" not in environment
+
+
+def test_the_working_directory_adds_modules_but_does_not_replace_the_package(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "runbook").mkdir()
+    (tmp_path / "runbook" / "__init__.py").touch()
+    (tmp_path / "mine.py").touch()
+    monkeypatch.chdir(tmp_path)
+    code = f"import mine, os, runbook; print(runbook.__file__, os.getppid() != {os.getpid()})"
+    with ForkServer() as server:
+        for forking in (server, None):
+            (output,) = execute(code, forking).cells[0].outputs
+            assert output.get("text") == f"{runbook.__file__} {forking is not None}\n", output
 
 
 SLOW_FLUSH = """
