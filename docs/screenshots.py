@@ -59,12 +59,16 @@ def _answers(address: str) -> bool:
 
 @contextmanager
 def report(page: Page, site: Path) -> Iterator[None]:
-    """The report of the rollout that changed most."""
+    """The report of the rollout that changed most, at its change of zoo.cfg."""
     histories = {path: record.history_of(path) for path in record.all_of(upwards("outputs"))}
     complete = [path for path, history in histories.items() if history.closed and history.outcome == "changed"]
     if not complete:
         raise SystemExit("outputs has no record of a rollout that changed something: run `make rollout`")
     page.goto((max(complete, key=lambda path: histories[path].counts["changed"]) / "report.html").absolute().as_uri())
+    page.set_viewport_size({"width": 1000, "height": 640})
+    section = page.locator("section.section", has_text="List of members").first
+    section.locator("details:has(.diff) summary").first.click()
+    section.evaluate("section => window.scrollBy(0, section.getBoundingClientRect().top - 60)")
     yield
 
 
@@ -141,7 +145,9 @@ def main(site: str, *names: str) -> None:
     """Make the pictures `names`, or all."""
     expect.set_options(timeout=PATIENCE)
     with sync_playwright() as playwright:
-        browser = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=["--no-sandbox"])
+        browser = playwright.chromium.launch(
+            executable_path=shutil.which("chromium"), args=["--disable-gpu", "--disable-quic"]
+        )
         for name in names or PICTURES:
             print(make(browser, name, Path(site)))
 

@@ -62,6 +62,7 @@ from runbook.site.own import sections_of
 from runbook.site.schema import Parameters
 from runbook.stdio import print_note
 from runbook.steps import api
+from runbook.wording import chapter_name
 from runbook.workspace import chapters, shipped_sections
 
 if TYPE_CHECKING:
@@ -297,7 +298,8 @@ class Chapter(metaclass=OpensParameterFile):
             Mode.APPLY: "removes the differences",
             Mode.VERIFY: "reports differences as drift and changes nothing",
         }[self.mode]
-        return f"{self.number} {self.title} on {self.site.name} ({self.site.file}), mode {self.mode}: {effect}"
+        name = chapter_name(self.number, self.title)
+        return f"{name} on {self.site.name} ({self.site.file}), mode {self.mode}: {effect}"
 
     @property
     def may_act(self) -> bool:

@@ -32,7 +32,7 @@ class Severity(StrEnum):
 @released_members
 @dataclass(frozen=True)
 class Finding:
-    """Something wrong with the cluster: its subject (a host, or empty), its cause, the evidence, and how to fix it.
+    """Something that is wrong: its subject (a host, an app, or empty), its cause, the evidence, and how to fix it.
 
     Findings of the same kind have the same `cause`, so that they can be counted and searched for.
     """
@@ -75,7 +75,8 @@ class Findings:
     def table(self) -> Table:
         """The findings as a table."""
         rows = [(item.subject, f"{item.severity.symbol} {item.cause}", item.evidence, item.hint) for item in self.items]
-        return Table(pd.DataFrame(rows, columns=self.COLUMNS), self._heading, states=("cause",))
+        frame = pd.DataFrame(rows, columns=self.COLUMNS)
+        return Table(frame, self._heading, states=("cause",), headings={"host": "where"})
 
     @property
     def _heading(self) -> str:

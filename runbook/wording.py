@@ -16,6 +16,11 @@ def first(names: Sequence[str], most: int) -> str:
     return f"{', '.join(names[:most])}{more}"
 
 
+def chapter_name(number: str, title: str) -> str:
+    """Return `4 Marathon` for a chapter, and only the title for an operation, whose `number` is its name."""
+    return f"{number} {title}" if number.isdecimal() else title
+
+
 def size(count: int | None) -> str:
     """Return a number of bytes in decimal units, as Docker prints them (`1.5 MB`); empty if it is unknown."""
     import humanize  # every command imports this module, and few print a size

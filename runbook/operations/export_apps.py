@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Annotated
 
@@ -54,7 +55,7 @@ class ExportApps(Chapter):
             if ids
         ]
         rows += [("", "", sentence, "note", "all") for sentence in self._report.differences.values()]
-        return Table(pd.DataFrame(rows, columns=["risk", "cause", "meaning", "state", "apps"]))
+        return self._table(rows, ["risk", "cause", "meaning", "state", "apps"])
 
     @section("2", "What is not exact")
     def remarks(self) -> Table:
@@ -66,9 +67,7 @@ class ExportApps(Chapter):
                 rows.append((item.id, remark.field, remark.treatment, state, remark.reason, remark.hint, remark.cause))
         order = [cause.name for cause in self._report.causes]
         rows.sort(key=lambda row: order.index(row[-1]))
-        return Table(
-            pd.DataFrame(rows, columns=["app", "field", "treatment", "decision", "why", "what to do", "cause"])
-        )
+        return self._table(rows, ["app", "field", "treatment", "decision", "why", "what to do", "cause"])
 
     @section("2.1", "Old and new addresses")
     def addresses(self) -> Table:
@@ -79,7 +78,7 @@ class ExportApps(Chapter):
             for change in app.addresses
         ]
         rows += [("all", "proposed replacement", old, new) for old, new in self._report.proposals.items()]
-        return Table(pd.DataFrame(rows, columns=["app", "kind", "old", "new"]))
+        return self._table(rows, ["app", "kind", "old", "new"])
 
     @section("3", "Secrets and data")
     def by_hand(self) -> Table:
@@ -91,4 +90,9 @@ class ExportApps(Chapter):
                 source = f"{', '.join(move.hosts) or 'unknown host'}: {move.path}"
                 rows.append((item.id, "move", source, move.destination))
         caption = f"in the directory of the export, run: {self._report.command}" if self._report.command else ""
-        return Table(pd.DataFrame(rows, columns=["app", "action", "from", "to"]), caption)
+        return self._table(rows, ["app", "action", "from", "to"], caption)
+
+    def _table(self, rows: Sequence[tuple[object, ...]], columns: list[str], caption: str = "") -> Table:
+        if not self._report.target:
+            caption = "unknown: section 1 has not exported the apps"
+        return Table(pd.DataFrame(rows, columns=columns), caption)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import replace
 
@@ -51,13 +52,14 @@ class Operation(Chapter):
             require([Precondition(claim, probe, deadline)])
 
     def changes(self) -> Table:
-        """Return the running section's steps that found a difference, in order."""
+        """Return the running section's steps that are not `ok`, in order."""
         assert self._running is not None
         steps = self._running.steps
         rows = [step for step in steps if step["status"] != Status.OK]
-        caption = f"{plural(len(rows), 'difference')} in {plural(len(steps), 'step')}" if steps else "nothing to do"
+        counts = ", ".join(f"{count} {status}" for status, count in Counter(step["status"] for step in steps).items())
+        caption = f"{plural(len(steps), 'step')}: {counts}" if steps else "nothing to do"
         frame = pd.DataFrame(rows, columns=["host", "step", "status", "summary"])
-        return StepTable(frame, caption, states=("status",))
+        return StepTable(frame, caption, states=("status",), headings={"host": "where"})
 
     # the released names
     _on, _include, _api, _ask, _agree, _await, _changes = on, include, Chapter.run_step, ask, agree, wait_until, changes

@@ -115,6 +115,10 @@ class CheckResult:
         verdict = "DOES NOT HOLD" if self.verdict is Verdict.FAILS else self.verdict_text
         return f"{verdict}: {self.name}: {self.outcome.text}"
 
+    def _repr_mimebundle_(self, **_: object) -> dict[str, str]:
+        """Return the text that a notebook stores beside the HTML."""
+        return {"text/plain": str(self)}
+
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
         from rich.text import Text
 

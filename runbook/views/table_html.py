@@ -37,7 +37,7 @@ def render(columns: Sequence[TextColumn], caption: str, *, searchable: bool) -> 
     Without rows only the caption is shown.
     """
     if not any(column.cells for column in columns):
-        return str(Markup("<p><b>{}</b> <small>(no rows)</small></p>").format(caption))
+        return str(Markup("<p><b>{}</b> <small>(nothing to list)</small></p>").format(caption))
     tables = (_table(part, "" if position else caption) for position, part in enumerate(split(columns, WIDTH, gap=2)))
     if not searchable:
         return f'{STYLE}<div class="rb">{"".join(tables)}</div>'

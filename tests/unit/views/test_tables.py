@@ -151,3 +151,16 @@ def test_relevant_lines_are_errors_then_warnings_then_the_last() -> None:
     assert relevant(["a", "W1224 slow", "Caused by: x", "b"]) == ["Caused by: x"]
     assert relevant(["a", "b", "c", "d"]) == ["b", "c", "d"]
     assert "<details>" not in excerpt_html("\n".join("abc"[:SHORT]))
+
+
+def test_table_without_rows_shows_only_its_caption() -> None:
+    page = Table(pd.DataFrame(columns=["host"]), "<tasks>")._repr_html_()
+    assert "&lt;tasks&gt;" in page
+    assert "<table" not in page
+
+
+def test_empty_columns_do_not_split_a_table() -> None:
+    frame = pd.DataFrame([{"used_by": "web"} | {f"column{number}": "" for number in range(20)}])
+    page = Table(frame, headings={"used_by": "used by"})._repr_html_()
+    assert page.count("<table>") == 1
+    assert "<tr><th>used by</th></tr>" in page
