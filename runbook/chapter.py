@@ -62,7 +62,7 @@ from runbook.site.own import sections_of
 from runbook.site.schema import Parameters
 from runbook.stdio import print_note
 from runbook.steps import api
-from runbook.wording import chapter_name
+from runbook.wording import chapter_heading
 from runbook.workspace import chapters, shipped_sections
 
 if TYPE_CHECKING:
@@ -129,7 +129,7 @@ def section(
                 return call()
             if chapter._skip(key, name, identity):
                 return cast(Result, None)
-            with chapter.section(key, name, identity), LiveView() as view:
+            with chapter.section(key, name, identity), LiveView(chapter.mode) as view:
                 return view.returns(call() if chapter.number.isdecimal() else _with_result(chapter.site, name, call))
 
         setattr(run, outline.ATTRIBUTE, number)
@@ -298,7 +298,7 @@ class Chapter(metaclass=OpensParameterFile):
             Mode.APPLY: "removes the differences",
             Mode.VERIFY: "reports differences as drift and changes nothing",
         }[self.mode]
-        name = chapter_name(self.number, self.title)
+        name = chapter_heading(self.number, self.title)
         return f"{name} on {self.site.name} ({self.site.file}), mode {self.mode}: {effect}"
 
     @property

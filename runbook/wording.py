@@ -16,7 +16,7 @@ def first(names: Sequence[str], most: int) -> str:
     return f"{', '.join(names[:most])}{more}"
 
 
-def chapter_name(number: str, title: str) -> str:
+def chapter_heading(number: str, title: str) -> str:
     """Return `4 Marathon` for a chapter, and only the title for an operation, whose `number` is its name."""
     return f"{number} {title}" if number.isdecimal() else title
 

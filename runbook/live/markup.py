@@ -111,7 +111,7 @@ def _checks(checks: list[CheckResult]) -> str:
     order = [Verdict.FAILS, Verdict.NOT_EVALUATED, Verdict.HOLDS]
     worst = min(checks, key=lambda check: order.index(check.verdict))
     heading = f"{_symbol(worst)} checks: {describe_checks(check.verdict_text for check in checks)}"
-    opened = "" if worst.holds else " open"
+    opened = " open" if worst.verdict is Verdict.FAILS else ""
     return f"<details{opened}><summary>{heading}</summary>{''.join(map(_check, checks))}</details>"
 
 

@@ -49,12 +49,14 @@ class LiveState:
     """The calls and checks of a section in their order, and what is going on.
 
     active: the last progress event of each host. waiting: what a check waits for. version: increases with each result.
+    mode: that of the section, which the event of an API step does not name.
     """
 
     parts: list[Part] = field(default_factory=list)
     active: dict[str, Event] = field(default_factory=dict)
     waiting: str = ""
     version: int = 0
+    mode: Mode = Mode.APPLY
 
     def add(self, event: Event) -> None:
         """Add an event. Events that are not about progress, steps, checks or gates are ignored."""
@@ -109,7 +111,7 @@ class LiveState:
         result = StepResult(host, step, Status(event["status"]), event["summary"], event["diff"], event["seconds"])
         call = next((call for call in self.calls if call.awaits(host, step)), None)
         if call is None:
-            call = Call(step, Mode.APPLY)
+            call = Call(step, self.mode)
             self.parts.append(call)
         call.results[host, step] = result
         self.active.pop(host, None)

@@ -16,6 +16,7 @@ from runbook.errors import ResultError
 from runbook.interactive import is_interactive
 from runbook.live import markup
 from runbook.live.state import LiveState
+from runbook.remote.modes import Mode
 
 INTERVAL = 0.25
 """Seconds between two updates. A section that ends sooner is not shown live."""
@@ -47,9 +48,9 @@ class LiveView:
     the section's return value does not already show.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, mode: Mode = Mode.APPLY) -> None:
         self._active = is_interactive()
-        self._state = LiveState()
+        self._state = LiveState(mode=mode)
         self._version = 0
         self._lock = threading.Lock()
         self._status, self._parts = _CellOutput(), _CellOutput()

@@ -18,7 +18,7 @@ from runbook.records.coverage import Coverage
 from runbook.records.history import ChapterHistory, SectionHistory, expected_gates
 from runbook.views.marks import MARKS
 from runbook.views.table_html import STYLE
-from runbook.wording import chapter_name
+from runbook.wording import chapter_heading
 
 
 @dataclass(frozen=True, repr=False)
@@ -38,7 +38,7 @@ class Summary:
     @property
     def heading(self) -> str:
         """The chapter, its outcome and its mode in one line."""
-        return f"{chapter_name(self.chapter.number, self.chapter.title)}: {self.outcome} ({self.chapter.mode})"
+        return f"{chapter_heading(self.chapter.number, self.chapter.title)}: {self.outcome} ({self.chapter.mode})"
 
     def rows(self) -> list[tuple[str, ...]]:
         """Return a row per section, with the columns of `COLUMNS`."""

@@ -211,18 +211,31 @@ _STYLE = (
 def matrix_html(heading: str, head: Sequence[str], rows: Iterable[tuple[str, Sequence[Cell | None]]]) -> str:
     """Return a table of cells with a heading, or only the heading if there is no row. Differences open at a click."""
     names = "".join(f"<th>{html.escape(name)}</th>" for name in head)
-    lines = [f"<tr><th>{html.escape(name)}</th>{''.join(map(_td, cells))}</tr>" for name, cells in rows]
+    lines = [f"<tr><th>{html.escape(name)}</th>{_row(cells)}</tr>" for name, cells in rows]
     table = f"<table><thead><tr>{names}</tr></thead><tbody>{''.join(lines)}</tbody></table>" if lines else ""
     return f'<div class="runbook-result {LITERAL}">{_STYLE}<p><b>{html.escape(heading)}</b></p>{table}</div>'
 
 
-def _td(result: Cell | None) -> str:
+def _row(cells: Sequence[Cell | None]) -> str:
+    """Return the cells of a row. A summary that all hosts share gets one wide cell, in which a diff is readable."""
+    results = [cell for cell in cells if isinstance(cell, StepResult) and cell.summary]
+    contents = {(result.step, result.status, result.summary, result.diff) for result in results}
+    if len(results) == len(cells) and len(contents) == 1:
+        return _td(results[0], hosts=len(cells))
+    return "".join(map(_td, cells))
+
+
+def _td(result: Cell | None, hosts: int = 1) -> str:
     if result is None:
         return "<td></td>"
     if isinstance(result, Mark):
         return f"<td>{result.symbol}</td>"
     mark = MARKS[result.status]
     cell = f"{mark.symbol} {result.status}"
+    span = ""
+    if hosts > 1:
+        cell += f" on all {hosts} hosts"
+        span = f' colspan="{hosts}"'
     if result.summary:
         cell += f"<br>{html.escape(result.summary)}"
     if result.diff:
@@ -230,7 +243,7 @@ def _td(result: Cell | None) -> str:
             f"<details><summary>{cell}</summary>"
             f'<pre style="text-align:left;margin:.3em 0">{_coloured(result.diff)}</pre></details>'
         )
-    return f'<td style="background:{mark.tone.tint}">{cell}</td>'
+    return f'<td{span} style="background:{mark.tone.tint}">{cell}</td>'
 
 
 def _badge(status: Status) -> Text:

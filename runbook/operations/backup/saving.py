@@ -232,8 +232,11 @@ class ProveBackup(Operation):
                 note(f"this run does not prove the last backup of {name}: {other.id}")
         if self.mode is Mode.PLAN:
             backup.require()
-            note(f"backup {backup.id} is intact; a plan starts no scratch server")
-            return self.changes()
+            self.check(f"backup {backup.id} is intact", lambda: CheckOutcome(True, "every file has its digest"))
+            untried = CheckOutcome.not_evaluated("a plan starts no scratch server")
+            self.check(f"backup {backup.id} can be restored", lambda: untried)
+            rows = [(kind.name, f"not evaluated: {untried.text}") for kind in kinds]
+            return Table(pd.DataFrame(rows, columns=["part", "proof"]), f"{backup.id} is intact")
         outcomes = self._damaged_parts()
         outcomes |= {kind.name: self._proof(kind) for kind in kinds if kind.name not in outcomes}
         if not outcomes:

@@ -46,6 +46,12 @@ def state(*emitted: events.Event) -> LiveState:
     return state
 
 
+def test_an_api_step_is_shown_with_the_mode_of_its_section() -> None:
+    plan = LiveState(mode=Mode.PLAN)
+    plan.add(step("marathon", "app /web", "would change"))
+    assert "app /web (plan)" in markup.final(plan.parts)
+
+
 def test_steps_belong_to_the_call_that_planned_them() -> None:
     added = state(
         planned("node1", "node2"),

@@ -48,6 +48,16 @@ def test_no_table_is_shown_without_steps() -> None:
     assert printed(result, 80) == ["apps (plan): nothing to do"]
 
 
+def test_only_a_difference_that_all_hosts_share_is_shown_once() -> None:
+    results = [
+        StepResult(host, step, Status.CHANGED, "edit", f"+{host}" if step == "ip" else "+same")
+        for host in ("node1", "node2")
+        for step in ("ip", "port", "quorum")
+    ]
+    page = ApplyResult("flags", Mode.APPLY, tuple(results))._repr_html_()
+    assert (page.count("on all 2 hosts"), page.count("<details>")) == (2, 4)
+
+
 def test_a_service_is_not_called_a_host() -> None:
     result = ApplyResult("apps", Mode.PLAN, (StepResult("marathon", "app /web", Status.OK),))
     assert "<tr><th>step</th><th>marathon</th></tr>" in result._repr_html_()

@@ -692,6 +692,13 @@ def test_a_backup_whose_proof_failed_is_restored_only_by_name(cluster: dict[str,
     assert cluster["database"] == "saved rows"
 
 
+def test_a_plan_states_that_it_proves_nothing(cluster: dict[str, str]) -> None:
+    back_up()
+    chapter = ProveBackup.open("site.yml", "plan", directory="backups", identities="key")
+    chapter.prove()
+    assert chapter.finish().limits() == ["partial: section 1: a plan starts no scratch server"]
+
+
 def test_a_proof_that_cannot_start_is_no_verdict(cluster) -> None:
     back_up()
     InMemory.hooks["znodes.differs"] = fail
