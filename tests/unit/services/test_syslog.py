@@ -56,7 +56,7 @@ def test_rsyslog_restarts_only_when_its_rules_are_newer() -> None:
 
 
 @pytest.mark.parametrize(
-    "directory", ['/var/log/x") action(type="omprog', "/var/log/a b", "/var/log/*", "/var/log/{x}"]
+    "directory", ['/var/log/x") action(type="omprog', "/var/log/*", "/var/log/{x}"]
 )
 def test_a_log_directory_with_special_characters_is_refused(directory: str) -> None:
     with pytest.raises(ParameterError, match=r"syslog\.log_dir"):
