@@ -90,6 +90,11 @@ class AllowUnitStart(_StartBlock):
         return f"set -e\nrm -f {path}\nrmdir --ignore-fail-on-non-empty {directory}\nsystemctl daemon-reload\n"
 
 
+def package_mark(name: str) -> str:
+    """Return what the step of a package `touches`, so that the daemons of that package foresee their restart."""
+    return f"package {name}"
+
+
 @dataclass(frozen=True)
 class PackagedDaemon(Service):
     """A service that a package installs. It is also restarted if the package was installed after the service started.
@@ -130,8 +135,9 @@ class PackagedDaemon(Service):
     def _stale(self, present: Facts, state: str, pending: frozenset[str]) -> list[str]:
         reasons = super()._stale(present, state, pending)
         started = started_at(present)
-        if "installed" in present and started is not None and int(present["installed"]) > started:
-            reasons.append(f"package {self.package}")
+        is_newer = "installed" in present and started is not None and int(present["installed"]) > started
+        if is_newer or package_mark(self.package) in pending:
+            reasons.append(package_mark(self.package))
         return reasons
 
 

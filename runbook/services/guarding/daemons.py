@@ -24,7 +24,7 @@ from runbook.services.mesos.checks import MasterEnsemble
 from runbook.services.mesos.flags import MASTER, SLAVE
 from runbook.services.mesos.forecast import forecasts
 from runbook.services.versions.order import UpgradeOrder
-from runbook.services.versions.steps import KEEP_DISABLED, MarathonPackage, MesosPackage
+from runbook.services.versions.steps import MarathonPackage, MesosPackage, keep_setup
 from runbook.services.zookeeper import steps as zookeeper
 from runbook.services.zookeeper.running import ensemble_of, running_members
 from runbook.site import HostParameters, Role
@@ -102,7 +102,7 @@ class _MesosRules(_Rules):
     def package(self, host: HostParameters, step: Step, name: str, version: str | None) -> Step:
         steps = mesos.install(self.site, UpgradeOrder(self.site, self.role, self.hosts))
         judge = next(replace(other, software=None) for other in steps if isinstance(other, MesosPackage))
-        return JudgedStep(step, judge, KEEP_DISABLED, self._unless_declared("mesos", name, version))
+        return JudgedStep(step, judge, keep_setup(judge.name), self._unless_declared("mesos", name, version))
 
 
 class _MasterRules(_MesosRules):

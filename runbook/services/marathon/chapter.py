@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
 from typing import Any
@@ -40,7 +41,7 @@ from runbook.services.marathon.tables import apps_table, tasks_of, tasks_table
 from runbook.services.mesos.checks import Registrations
 from runbook.services.mesos.host_names import host_names
 from runbook.services.versions.inventory import Inventory
-from runbook.services.versions.order import UpgradeOrder, review_route, upgrades_daemons
+from runbook.services.versions.order import UpgradeOrder, awaiting_mesos, review_route, upgrades_daemons
 from runbook.site import HostParameters, app_chapters
 from runbook.site.files import UNKNOWN_SHA256
 from runbook.steps import Rpm, saved
@@ -163,13 +164,14 @@ class MarathonChapter(ChapterWithApps):
         source = steps.flag_source(self.site)
         fit = fitting(source, self.members)
         first = [OwnUnit(source)] if upgrade else []
+        awaiting = awaiting_mesos(self.members)
         if self.mode is Mode.APPLY and (stalled := stalls.stalled_hosts(self.members)):
             # Not as a rolling change: while one of them is left, no restarted instance may find a leader.
             self.members.only(*stalled).apply(
                 lambda host: fit(host, self._start_steps(host)), name="restart stalled instances"
             )
         return self.members.rolling(
-            lambda host: fit(host, [*first, *self._start_steps(host, upgrade)]),
+            lambda host: fit(host, [*first, *self._start_steps(host, upgrade, host.name in awaiting)]),
             deadline=UPLOAD_DEADLINE if upgrade else DEADLINE,
             before=self._may_start,
             until=lambda host: self._instances().is_back(host.name),
@@ -371,10 +373,10 @@ class MarathonChapter(ChapterWithApps):
             return CheckOutcome(False, text, hint="apply section 4.1 to all instances", final=bool(instances.leader))
         return CheckOutcome(True, "it is a standby, or the last instance")
 
-    def _start_steps(self, host: HostParameters, upgrade: bool = False) -> Sequence[Step]:
+    def _start_steps(self, host: HostParameters, upgrade: bool = False, awaits_mesos: bool = False) -> Sequence[Step]:
         # a plan must foresee the files and the start of a package that is not installed yet
         planned = (self._package(),) if upgrade or self.mode is Mode.PLAN else ()
-        service = steps.service(self.site, host, self.members)
+        service = replace(steps.service(self.site, host, self.members), awaits_mesos=awaits_mesos)
         return *planned, *steps.settings(self.site, host), *steps.drift(self.site), service
 
     def _deploy(self, app: App) -> ApplyResult:

@@ -161,9 +161,11 @@ class MarathonService(ConfiguredDaemon):
     """Marathon's daemon. It is also restarted if it has stalled, or an upgrade of Mesos has replaced its library.
 
     `only_if_stalled`: for nothing else, and only if the restart activates no other change.
+    `awaits_mesos`: for a plan; an earlier chapter will replace the library.
     """
 
     only_if_stalled: bool = field(default=False, kw_only=True)
+    awaits_mesos: bool = field(default=False, kw_only=True)
     urls: tuple[tuple[str, str], ...] = field(default=(), kw_only=True)
     """The desired value of `master` and `zk`. With another `zk`, Marathon would come back without its apps."""
 
@@ -196,7 +198,8 @@ class MarathonService(ConfiguredDaemon):
         return super()._runs_differently(present, state) | (stall if stalls.is_stalled(state) else {})
 
     def _stale(self, present: Facts, state: str, pending: frozenset[str]) -> list[str]:
-        return [*super()._stale(present, state, pending), *(["libmesos"] if "libmesos" in present else [])]
+        is_replaced = self.awaits_mesos or "libmesos" in present
+        return [*super()._stale(present, state, pending), *(["libmesos"] if is_replaced else [])]
 
 
 _LIBRARY = f"""\

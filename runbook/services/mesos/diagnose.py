@@ -14,11 +14,15 @@ from runbook.site.ports import PortRanges
 
 _RECORDED = "recorded from Mesos 0.28.0"
 
-DESTROYED = re.compile(r"Failed to update resources for container \S+ of executor '(\S+)' .* destroying container")
-"""The log line of a slave that ends a task when it restarts. The group is the id of the executor."""
+DESTROYED = re.compile(
+    r"Failed to update resources for container \S+ of executor '(\S+)' of framework \S+, destroying container"
+)
+"""The log line of a slave that ends a task when it restarts. The group is the id of the executor.
+
+A similar line, "on status update for terminal task", is about a task that had ended before, such as with Docker."""
 
 UNIFIED_CGROUP = (
-    "/proc/self/cgroup has a line `0::`, which Mesos 0.28.0 cannot parse: each restart of its slave then ends the "
+    "/proc/self/cgroup has a line `0::`, which this Mesos cannot parse: each restart of its slave then ends the "
     "Docker tasks"
 )
 """The warning for a kernel with the unified hierarchy of cgroups (src/linux/cgroups.cpp of 0.28.0)."""

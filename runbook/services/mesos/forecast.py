@@ -38,11 +38,15 @@ from runbook.services.mesos.flags import DEFAULT_WORK_DIR, SLAVE, directories, f
 from runbook.services.mesos.reset import PROBE_EXECUTORS, describe_loss, running_executors
 from runbook.services.mesos.slave_info import Incompatibility, Machine, SlaveInfo, incompatibilities
 from runbook.services.mesos.slave_tasks import SlaveTask, live_tasks
+from runbook.services.versions.order import awaiting_mesos
 from runbook.site import HostParameters, Site
 from runbook.views.tables import Table
 
 ID_SURVIVES_BOOT = (1, 4)
 """The first Mesos version in which a slave keeps its id, and compares its settings, after a reboot of its host."""
+
+_READS_CGROUP_V2: dict[tuple[int, ...], tuple[int, ...]] = {(1, 2): (1, 2, 3), (1, 3): (1, 3, 2), (1, 4): (1, 4, 1)}
+"""The first patch releases before 1.5 that skip the cgroup line `0::`. Source: src/linux/cgroups.cpp at their tags."""
 
 _REGISTERED = ("hostname", "port", "resources", "attributes", "default_role")
 """The flags that make up a registration."""
@@ -160,6 +164,7 @@ def table(forecasts: Iterable[Forecast]) -> Table:
 def forecasts(site: Site, hosts: Hosts) -> dict[str, Forecast]:
     """Return the forecast for each of these hosts, by host name.
 
+    A plan also foresees the restart for a package that is still to be replaced.
     Queries the hosts, their slaves and the leader. Raises no error if one of them does not answer.
     """
     leader = Registrations.ask(site).state
@@ -169,7 +174,11 @@ def forecasts(site: Site, hosts: Hosts) -> dict[str, Forecast]:
     running = [host for host in hosts if _runs(facts(outputs[host.name].stdout))]
     states = slave_states(site, running)
     made = (forecast_host(site, host, outputs[host.name], states.get(host.name), tasks) for host in hosts)
-    return {forecast.host: replace(forecast, live=live.get(forecast.slave_id, ())) for forecast in made}
+    upgraded = awaiting_mesos(hosts)
+    return {
+        item.host: replace(item, live=live.get(item.slave_id, ()), restarts=item.restarts or item.host in upgraded)
+        for item in made
+    }
 
 
 def _runs(current: Facts) -> bool:
@@ -350,7 +359,8 @@ def _kills_cgroup(flags: Flags) -> bool:
 
 def _misreads_cgroups(site: Site) -> bool:
     """Return whether the site's slaves fail on the cgroup line `0::`, as 0.28.0 was seen to."""
-    return version_numbers(site.mesos.version) < (1,) and not site.mesos.slave.allow_cgroup_v2
+    version = version_numbers(site.mesos.version)
+    return version < _READS_CGROUP_V2.get(version[:2], (1, 5)) and not site.mesos.slave.allow_cgroup_v2
 
 
 def _registration(

@@ -50,6 +50,9 @@ echo "hertz=$(getconf CLK_TCK)"
 for pair in mesos_master:mesos-master mesos_slave:mesos-slave marathon:marathon; do
   pid=$(systemctl show -p MainPID "${pair#*:}" 2>/dev/null | sed -n 's/^MainPID=//p')
   { read -r stat < "/proc/${pid:-0}/stat"; } 2>/dev/null || continue
+  if [ "${pair%:*}" = mesos_slave ]; then
+    grep -qszE '^(--work_dir|MESOS_WORK_DIR)=' "/proc/$pid/cmdline" "/proc/$pid/environ" || echo work_dir=unset
+  fi
   set -- ${stat##*) }
   echo "daemon=${pair%:*} ${20} $(sed -n 's|.*/libmesos-||p' "/proc/$pid/maps" 2>/dev/null | head -n 1)"
 done
@@ -107,6 +110,7 @@ class HostVersions:
     running: the version of each role's daemon that runs, or EARLIER. Docker's package restarts its daemon.
     outdated: the roles whose daemon still runs a package, or a library of Mesos, that was replaced.
     slave_program: the program that the installed unit of the slave starts; empty if it is unknown.
+    default_work_dir: whether the slave runs without the flag work_dir.
     """
 
     installed: Mapping[Component, str] = field(default_factory=dict)
@@ -114,6 +118,7 @@ class HostVersions:
     outdated: frozenset[Role] = frozenset()
     cgroup_v2: bool = False
     slave_program: str = ""
+    default_work_dir: bool = False
 
     @classmethod
     def read(cls, output: str) -> HostVersions:
@@ -136,7 +141,16 @@ class HostVersions:
             elif "(deleted)" in library:
                 outdated.add(role)
         installed = {component: words[0] for component, words in packages.items()}
-        return cls(installed, running, frozenset(outdated), present.get("cgroup") == "2", present.get("slave", ""))
+        # Without the library, the unit's main process is a wrapper, whose command line does not show the flags.
+        slave_has_library = len(daemons.get("mesos_slave", ())) > 1
+        return cls(
+            installed,
+            running,
+            frozenset(outdated),
+            cgroup_v2=present.get("cgroup") == "2",
+            slave_program=present.get("slave", ""),
+            default_work_dir=slave_has_library and "work_dir" in present,
+        )
 
     def in_effect(self, role: Role) -> str:
         """Return the version that the daemon of a role runs, or would run if it started; empty if there is none."""

@@ -13,6 +13,7 @@ import pandas as pd
 
 from runbook.remote.checks import CheckOutcome, Precondition, check
 from runbook.remote.hosts import Hosts
+from runbook.remote.modes import Mode
 from runbook.remote.step import Change
 from runbook.services.common.versions import version_numbers
 from runbook.services.versions.inventory import EARLIER, PACKAGED, UNREADABLE, HostVersions, Inventory, package_of
@@ -24,6 +25,10 @@ from runbook.steps.services import Guard, starts
 _BEFORE: dict[Role, tuple[Role, ...]] = {"mesos_slave": ("mesos_master",), "marathon": ("mesos_master", "mesos_slave")}
 """The roles that must have finished the upgrade of Mesos before a role takes its turn."""
 _SECTIONS: dict[Role, str] = {"mesos_master": "chapter 2", "mesos_slave": "chapter 3"}
+_NO_WORK_DIR = Refusal(
+    "its slave uses the default work_dir, and from Mesos 1.0 on does not start without that flag",
+    "write /tmp/mesos to /etc/mesos-slave/work_dir there, and apply chapter 3 with the current version first",
+)
 
 
 def pending(inventory: Inventory) -> dict[Component, Hop]:
@@ -58,6 +63,8 @@ def hop_refusals(inventory: Inventory, component: Component, target: str) -> Ite
             cause = f"the upgrade to {component} {installed} is unfinished: the daemon still runs {EARLIER}"
             yield host.name, Refusal(cause, f"apply the chapters with version {installed} first")
         if role == "mesos_slave" and installed not in ("", UNREADABLE, target):
+            if versions.default_work_dir and line(installed) < (1, 0) <= line(target):
+                yield host.name, _NO_WORK_DIR
             # `mesos.packaging` describes the desired package, so the host is asked about the installed one.
             old = versions.slave_program or _slave_program(inventory.site, installed)
             new = _slave_program(inventory.site, target)
@@ -204,3 +211,14 @@ def upgrades_daemons(inventory: Inventory, role: Role) -> bool:
     _, desired = package_of(inventory.site, component)
     differs = any(version != desired for version in inventory.installed(component).values())
     return differs and any(role in versions.running for versions in inventory.hosts.values())
+
+
+def awaiting_mesos(hosts: Hosts) -> set[str]:
+    """Return the names of those hosts whose package of Mesos the apply of this plan will replace.
+
+    In the other modes there are none: their steps go by the package that is installed.
+    """
+    if hosts.mode is not Mode.PLAN:
+        return set()
+    installed = Inventory.ask(hosts).installed(Component.MESOS)
+    return {name for name, version in installed.items() if version != hosts.site.mesos.version}

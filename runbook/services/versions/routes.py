@@ -54,6 +54,7 @@ _MAY_SKIP = {(Component.MARATHON, (1, 6), (1, 7))}
 
 _NOTES = (
     (Component.MESOS, (1, 0), "a master exits on registry_strict, and executors lose the slave's environment"),
+    (Component.MESOS, (1, 0), "a persistent volume that is destroyed loses its files"),
     (Component.MESOS, (1, 3), "the ACLs shutdown_frameworks, set_quotas and remove_quotas are gone"),
     (Component.MESOS, (1, 5), "executors send TASK_STARTING"),
     (Component.MESOS, (1, 9), "a framework cannot change its principal: turn authentication on beforehand"),

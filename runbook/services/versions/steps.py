@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 from runbook.remote.checks import Precondition
 from runbook.remote.shell import facts, quote
 from runbook.remote.step import Change
+from runbook.services.common.daemon import package_mark
 from runbook.services.versions.inventory import CGROUP
 from runbook.services.versions.order import UpgradeOrder
 from runbook.services.versions.routes import UPGRADE, Hop, refuse, require_hop
@@ -20,15 +21,31 @@ _STOPS_IN_PREUN = VersionRange((1, 7))
 """The packages of Marathon whose %preun stops and disables the unit, also in an upgrade, where that would bypass the
 guards of the restart. The script does nothing else. Source: tools/packager/scripts/systemd.disable."""
 
-# Mesosphere's package enables both units, also in an upgrade. After a reboot, a host without the role would run a
-# master with the package's quorum of 1, and the steps that disable it again may never be reached.
-KEEP_DISABLED = """\
+# An upgrade must change the programs alone. A daemon can restart at any time, and later steps may never be reached.
+# - Mesosphere's package enables both units. After a reboot, a host without the role would run a master with the
+#   package's quorum of 1.
+# - rpm adds the package's settings where the host has no such file, and as NAME.rpmnew beside one that differs. The
+#   former override variables: 1.0.4 gives a slave another work_dir. With the latter, an unknown flag, no daemon starts.
+_SETTINGS = "/etc/mesos/* /etc/mesos-master/* /etc/mesos-slave/* /etc/mesos-agent/* /etc/default/mesos*"
+_KEEP_SETUP = f"""\
 off=
 for unit in mesos-master mesos-slave; do
   [ "$(systemctl is-enabled $unit 2>/dev/null)" != disabled ] || off="$off $unit"
 done
-trap 'for unit in $off; do systemctl disable $unit || exit 1; done' EXIT
+settings=$(printf ':%s:' {_SETTINGS})
+keep_setup() {{
+  for unit in $off; do systemctl disable $unit || exit 1; done
+  for file in {_SETTINGS}; do
+    case $settings in (*":$file:"*) continue;; esac
+    if [ -f "$file" ] && rpm -qf "${{file%.rpmnew}}" >/dev/null 2>&1; then rm -f "$file" || exit 1; fi
+  done
+}}
 """
+
+
+def keep_setup(package: str) -> str:
+    """Return the sh text after which an upgrade of this package of Mesos adds no setting and enables no unit."""
+    return f"{_KEEP_SETUP}! rpm -q {quote(package)} >/dev/null 2>&1 || trap keep_setup EXIT\n"
 
 
 def gated(change: Change, hop: Hop, effect: str) -> Change:
@@ -51,6 +68,10 @@ class MesosPackage(Package):
     needs_cgroup_v1: bool = field(default=False, kw_only=True)
     has_guards: bool = field(default=True, kw_only=True, compare=False, repr=False)
 
+    @property
+    def touches(self) -> frozenset[str]:
+        return super().touches | {package_mark(self.name)}
+
     def probe(self) -> str:
         return super().probe() + CGROUP
 
@@ -70,7 +91,7 @@ class MesosPackage(Package):
         return _before_upgrade(self.order if is_master else replace(self.order, role="mesos_slave"), host, change)
 
     def script(self, change: Change) -> str:
-        return (KEEP_DISABLED if UPGRADE in change.gates else "") + super().script(change)
+        return (keep_setup(self.name) if UPGRADE in change.gates else "") + super().script(change)
 
 
 @dataclass(frozen=True)
@@ -79,6 +100,10 @@ class MarathonPackage(Rpm):
 
     order: UpgradeOrder = field(kw_only=True, compare=False, repr=False)
     has_guards: bool = field(default=True, kw_only=True, compare=False, repr=False)
+
+    @property
+    def touches(self) -> frozenset[str]:
+        return super().touches | {package_mark(self.package)}
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         if (change := super().plan(state, pending)) is None:

@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import json
 import os
+import shutil
+import subprocess
 import tarfile
 from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
@@ -24,6 +27,7 @@ from runbook.remote.modes import Mode
 from runbook.remote.step import Change, Step
 from runbook.services.common.known_failures import find_failures
 from runbook.services.docker import steps as docker
+from runbook.services.guarding.step import SEPARATOR, JudgedStep
 from runbook.services.marathon import steps as marathon
 from runbook.services.marathon.chapter import MarathonChapter
 from runbook.services.marathon.checks import Instances
@@ -33,12 +37,14 @@ from runbook.services.mysql import data_version
 from runbook.services.registry import steps as registry
 from runbook.services.versions import inventory, review
 from runbook.services.versions.inventory import EARLIER, HostVersions, Inventory
-from runbook.services.versions.order import UpgradeOrder, pending, review_route, upgrades_daemons
+from runbook.services.versions.order import UpgradeOrder, awaiting_mesos, pending, review_route, upgrades_daemons
 from runbook.services.versions.routes import UPGRADE, Hop, lost_storage, registry_notes, route
+from runbook.services.versions.steps import keep_setup
 from runbook.services.versions.table import SUPPORTED, Component, Proof, unsupported
 from runbook.services.zookeeper.checks import Ensemble
 from runbook.services.zookeeper.install import Installation
 from runbook.site import Role, Site
+from runbook.steps import Package
 
 ZOOKEEPER, MESOS, MARATHON, DOCKER, REGISTRY, MYSQL, MARIADB = Component
 RESTART = Change("restart", actions=("restart",))
@@ -343,6 +349,46 @@ def test_an_upgrade_leaves_a_disabled_unit_disabled(tmp_path: Path, shell: str, 
     assert (output.status, output.stdout) == (status, "yum\ndisable mesos-master\n")
 
 
+@pytest.mark.parametrize("shell", PRESENT)
+@pytest.mark.parametrize("is_own_step", [False, True])
+@pytest.mark.parametrize(("installed", "added"), [("0.28.0-1", set()), ("", {"work_dir", "port.rpmnew"})])
+def test_only_a_first_installation_brings_the_settings_of_the_package(
+    tmp_path: Path, shell: str, is_own_step: bool, installed: str, added: set[str]
+) -> None:
+    flags = tmp_path / "mesos-slave"
+    flags.mkdir()
+    (flags / "port").touch()
+    *_, step = mesos.install(site("1.0.4-1"))
+    state = f"installed={installed}\n"
+    if is_own_step:
+        step, state = JudgedStep(Package("mesos", "1.0.4-1"), step, keep_setup("mesos")), f"{state}{SEPARATOR}\n{state}"
+    script = step.script(planned(step, state)).replace("/etc/", f"{tmp_path}/")
+    yum = f"cd {flags}; touch work_dir port.rpmnew port.rpmsave foreign"
+    rpm = f'case "$*" in (*_dir | *port) ;; (-qf*) exit 1;; ("-q mesos") [ "{installed}" ];; (*) echo 1.0.4-1;; esac'
+    assert answer(tmp_path, shell, script, yum=yum, rpm=rpm, systemctl="echo enabled").status == 0
+    assert {file.name for file in flags.iterdir()} == {"port", "port.rpmsave", "foreign", *added}
+
+
+@pytest.mark.parametrize(
+    ("flags", "variables", "target", "allowed"),
+    [
+        ([], {}, "1.0.4-1", False),
+        ([], {}, "0.28.2-1", True),
+        (["--work_dir=/tmp/mesos"], {}, "1.0.4-1", True),
+        ([], {"MESOS_WORK_DIR": "/data"}, "1.0.4-1", True),
+    ],
+)
+def test_no_master_is_upgraded_while_a_slave_lacks_the_work_dir_that_it_will_need(
+    cluster: Cluster, tmp_path: Path, flags: list[str], variables: dict[str, str], target: str, allowed: bool
+) -> None:
+    program = shutil.copy("/bin/sh", tmp_path / "libmesos-0.28.0.so")  # so that the process maps a file of this name
+    with subprocess.Popen([program, "-c", "read line", *flags], env=variables, stdin=subprocess.PIPE) as slave:
+        programs = {"rpm": "echo 'is 0.28.0-1 1'", "systemctl": f"echo MainPID={slave.pid}"}
+        cluster(OLD, OLD, OLD, answer(tmp_path, PRESENT[0], inventory.question(site()), **programs).stdout)
+    outcome = may_replace(site(target), "node1")
+    assert (outcome.holds, "node4: its slave uses the default work_dir" in outcome.text) == (allowed, not allowed)
+
+
 def test_no_slave_starts_on_cgroup_v2(cluster: Cluster) -> None:
     cluster(OLD, OLD, OLD, "package=Mesos 0.28.0-1 500\ncgroup=2\n")
     assert "cgroup v2" in may_start(site(), "node4").text
@@ -540,3 +586,17 @@ def test_the_registry_is_not_downgraded_over_oci_manifests() -> None:
     state = f"image=sha256:1 {{}}\ncontainer={json.dumps(running | {'Config': {'Image': 'registry:2.8.2'}})}\n"
     with pytest.raises(StepFailed, match="downgrade"):
         registry.container(registry_site()).plan(state)
+
+
+@pytest.mark.parametrize(("mode", "restarted"), [(Mode.PLAN, ["node1"]), (Mode.APPLY, []), (Mode.VERIFY, [])])
+def test_a_plan_foresees_that_marathon_restarts_for_the_new_library(
+    cluster: Cluster, mode: Mode, restarted: list[str]
+) -> None:
+    cluster(OLD, NEW, NEW, NEW)
+    described = site("1.0.4-1")
+    with Hosts.of(described, mode=mode) as hosts:
+        assert sorted(awaiting_mesos(hosts)) == restarted
+    running = "LoadState=loaded\nActiveState=active\nSubState=running\nUnitFileState=enabled\nlaunch=read\n"
+    running += "MainPID=7\nActiveEnterTimestampMonotonic=0\nticks=0\nhertz=100\nnow=2000\nuptime=1000\n"
+    service = replace(marathon.service(described, described.hosts[0]), awaits_mesos=bool(restarted))
+    assert ("configuration" in service.compare(running, frozenset())) == bool(restarted)

@@ -11,6 +11,7 @@ from mesos_site import site
 
 from runbook.errors import HostUnreachable
 from runbook.remote.hosts import Output
+from runbook.services.mesos.diagnose import DESTROYED
 from runbook.services.mesos.flags import slave_flags
 from runbook.services.mesos.forecast import Forecast, forecast_host, probe_of, running_tasks, table
 from runbook.site import Site
@@ -216,3 +217,21 @@ def test_the_executors_of_a_slave_that_the_leader_removed_do_not_continue() -> N
     assert not forecast(SITE, probed).interruption()
     removed = forecast(SITE, probed, leader={"slaves": [], "frameworks": []})
     assert removed.outcome == "⚠ no leader lists this slave, so its start may end: db.1"
+
+
+@pytest.mark.parametrize(
+    ("version", "ends_tasks"),
+    [
+        *((version, True) for version in ("0.28.0", "1.0.4", "1.1.3", "1.2.2", "1.3.1", "1.4.0")),
+        *((version, False) for version in ("1.2.3", "1.3.2", "1.4.1", "1.5.0")),
+    ],
+)
+def test_the_releases_that_misread_the_unified_hierarchy(version: str, ends_tasks: bool) -> None:
+    probed = Output(f"{output().stdout}unified_cgroup=yes\n", "", 0)
+    slave = forecast(site(more=f"mesos: {{version: {version}-2.0.1}}"), probed, running_slave())
+    assert (slave.slave_id, slave.unified_cgroup) == (ID, ends_tasks)
+
+
+def test_a_task_that_ended_with_docker_was_not_ended_by_a_restart_of_the_slave() -> None:
+    assert DESTROYED.search(text("operations/slave-restart-destroys-docker-task.log"))
+    assert not DESTROYED.search(text("operations/slave-cleans-up-after-docker-restart.log"))
