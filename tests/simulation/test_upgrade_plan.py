@@ -40,4 +40,6 @@ def test_the_plan_has_the_gate_of_a_restart_that_ends_tasks(
     monkeypatch.setattr(shell, "_slave_settings", lambda host: [*settings(host), "destroyed=yes\n"])
     simulation.play(Command(mode="plan"))
     assert {entry["name"] for entry in entries(simulation, "gate_expected")} == {"upgrade", "interrupt-tasks"}
+    # Chapter 3 may begin before the slaves have found the new leader. It then stops: their tasks are unknown.
+    simulation.play(Command(approval="--plan"))
     assert simulation.run(Command(approval="--plan")), simulation.runs[-1].error

@@ -16,6 +16,7 @@
 - `shared_data`: the other apps and pods that can write to the data of an app.
 - `images`: the gate before an app with data gets another image under its tag.
 - `rollback`: what the rollback of a deployment does to its apps.
+- `command_health`: the results of COMMAND health checks that a new leader lacks.
 - `completeness`: whether the tasks of an app are what its definition asks for.
 - `client`, `exchange`: the HTTP API, through all instances of a site, and the errors of one request.
 - `tables`: apps and tasks as DataFrames.

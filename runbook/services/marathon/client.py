@@ -18,7 +18,7 @@ Sources: Marathon's REST API documentation of 1.0 and later (`queue.raml`); `For
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field, replace
 from datetime import datetime
@@ -62,6 +62,7 @@ from runbook.services.marathon.apps import (
     update_of,
     without_fields,
 )
+from runbook.services.marathon.command_health import health_in_mesos, lacks_results, with_results
 from runbook.services.marathon.exchange import AWAIT_ELECTION, ask, not_marathon
 from runbook.site import HostParameters, Site
 
@@ -125,6 +126,7 @@ class Marathon(HttpClient):
 
     `announced_port`: the port by which the instances name each other, if it is not that of these URLs.
     `kept`: by the id of an app, the fields that are no difference if its desired definition omits them.
+    `task_health`: returns the health of tasks by id, for the results that Marathon lacks (`command_health`).
     """
 
     def __init__(
@@ -135,6 +137,7 @@ class Marathon(HttpClient):
         protection: Protection = OPEN,
         announced_port: int | None = None,
         kept: Mapping[str, Sequence[str]] | None = None,
+        task_health: Callable[[], Mapping[str, bool]] = dict,
     ) -> None:
         if not instances:
             raise ValueError("a Marathon needs at least one instance")
@@ -144,6 +147,7 @@ class Marathon(HttpClient):
         }
         self._announced_port = announced_port
         self._kept = kept or {}
+        self._task_health = task_health
         self._preferred = next(iter(self.instances))
 
     @classmethod
@@ -156,6 +160,7 @@ class Marathon(HttpClient):
             protection=Protection.of_marathon(site),
             announced_port=site.marathon.announced_port,
             kept={app_id(site.mysql.app): ["acceptedResourceRoles"]},  # MySQL has no parameter for it
+            task_health=lambda: health_in_mesos(site),
         )
 
     def announced(self, instance: str) -> str:
@@ -178,17 +183,26 @@ class Marathon(HttpClient):
     def apps(self) -> list[App]:
         """Return all apps, each with its counts (`tasksRunning`, …), deployments and last failure."""
         embeds = ["apps.counts", "apps.deployments", "apps.lastTaskFailure"]
-        return self._list(self._send("GET", "/v2/apps", embed=embeds), "apps")
+        apps = self._list(self._send("GET", "/v2/apps", embed=embeds), "apps")
+        if any(map(lacks_results, apps)):
+            return [without_fields(app, ["tasks"]) for app in self.apps_with_tasks()]
+        return apps
 
     def apps_with_tasks(self) -> list[App]:
         """Return all apps as `apps` does, and their tasks, without which an outdated app cannot be recognised."""
         embeds = ["apps.tasks", "apps.counts", "apps.deployments", "apps.lastTaskFailure"]
-        return [{"tasks": [], **app} for app in self._list(self._send("GET", "/v2/apps", embed=embeds), "apps")]
+        apps = self._list(self._send("GET", "/v2/apps", embed=embeds), "apps")
+        return self._with_health([{"tasks": [], **app} for app in apps])
 
     def app(self, name: str) -> App:
         """Return one app as `apps` does, and its tasks. Raises NotFound if it does not exist."""
         embeds = ["app.tasks", "app.counts", "app.deployments", "app.lastTaskFailure"]
-        return self.with_task_definitions(self._object(self._send("GET", _path(name), embed=embeds), "app")["app"])
+        (app,) = self._with_health([self._object(self._send("GET", _path(name), embed=embeds), "app")["app"]])
+        return self.with_task_definitions(app)
+
+    def _with_health(self, apps: list[App]) -> list[App]:
+        health = self._task_health() if any(map(lacks_results, apps)) else {}
+        return [with_results(app, health) if lacks_results(app) else app for app in apps]
 
     def with_task_definitions(self, app: App) -> App:
         """Return an app in which each outdated task has its `DEFINITION`.

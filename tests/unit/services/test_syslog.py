@@ -55,9 +55,7 @@ def test_rsyslog_restarts_only_when_its_rules_are_newer() -> None:
     assert service.restart_if_newer == ("/etc/rsyslog.d/mesos.conf",)  # type: ignore[attr-defined]
 
 
-@pytest.mark.parametrize(
-    "directory", ['/var/log/x") action(type="omprog', "/var/log/*", "/var/log/{x}"]
-)
+@pytest.mark.parametrize("directory", ['/var/log/x") action(type="omprog', "/var/log/*", "/var/log/{x}"])
 def test_a_log_directory_with_special_characters_is_refused(directory: str) -> None:
     with pytest.raises(ParameterError, match=r"syslog\.log_dir"):
         steps(site(more=f"syslog: {{log_dir: '{directory}'}}"))

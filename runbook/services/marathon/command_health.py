@@ -1,0 +1,51 @@
+"""The results of COMMAND health checks that a new leader of Marathon lacks.
+
+The executor runs such a check, and reports a success only once. A leader that is elected later lists the task without
+a result, also after a reconciliation. The leading master of Mesos still has that result in the task's last status.
+
+Source: recorded from Marathon 1.1.1 and Mesos 1.0.4 (tests/payloads/upgrade-to-1.0.4).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from runbook.errors import ServiceError
+from runbook.services.marathon.apps import App
+from runbook.services.mesos.checks import masters_of
+from runbook.services.mesos.tables import listed_tasks
+from runbook.site import Site
+
+
+def lacks_results(app: App) -> bool:
+    """Return whether an app without a deployment has only COMMAND checks, and a running task without a result."""
+    protocols = {check.get("protocol") for check in app.get("healthChecks") or ()}
+    known = app.get("tasksHealthy", 0) + app.get("tasksUnhealthy", 0)
+    return protocols == {"COMMAND"} and not app.get("deployments") and known < app.get("tasksRunning", 0)
+
+
+def health_in_mesos(site: Site) -> dict[str, bool]:
+    """Return whether each running task is healthy, by id. Without a leading master, none is known."""
+    try:
+        with masters_of(site) as masters:
+            state = masters.state()
+    except ServiceError:
+        return {}
+    running = (task for _, task in listed_tasks(state) if task["state"] == "TASK_RUNNING")
+    last = {task["id"]: task["statuses"][-1] for task in running if task.get("statuses")}
+    return {name: status["healthy"] for name, status in last.items() if "healthy" in status}
+
+
+def with_results(app: App, health: Mapping[str, bool]) -> App:
+    """Return an app in which the tasks without a result have that of `health`, and are counted by it."""
+    completed = {**app, "tasks": []}
+    for task in app["tasks"]:
+        if any(task.get("healthCheckResults") or ()) or task["id"] not in health:
+            completed["tasks"].append(task)
+            continue
+        alive = health[task["id"]]
+        result = {"alive": alive, "lastFailureCause": None if alive else "its command failed"}
+        completed["tasks"].append({**task, "healthCheckResults": [result]})
+        count = "tasksHealthy" if alive else "tasksUnhealthy"
+        completed[count] = completed.get(count, 0) + 1
+    return completed

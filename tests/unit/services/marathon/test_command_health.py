@@ -1,0 +1,62 @@
+"""An app with a COMMAND health check after an election of Marathon, as recorded from Marathon 1.1.1 and Mesos 1.0.4."""
+
+from __future__ import annotations
+
+import json
+from contextlib import nullcontext
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+from fake_marathon import marathon_site
+
+from runbook.errors import NoLeader
+from runbook.services.marathon import command_health
+from runbook.services.marathon.client import Marathon
+from runbook.services.marathon.completeness import app_state
+
+PAYLOADS = Path(__file__).parents[3] / "payloads" / "upgrade-to-1.0.4"
+
+
+def recorded(name: str) -> dict:
+    return json.loads((PAYLOADS / name).read_text(encoding="utf-8"))
+
+
+@pytest.fixture
+def states(monkeypatch: pytest.MonkeyPatch):
+    """Returns the states of the recorded app in all three listings, given the function for the master's state."""
+
+    def read(state, **fields) -> set[str]:
+        monkeypatch.setattr(command_health, "masters_of", lambda site: nullcontext(SimpleNamespace(state=state)))
+        with marathon_site() as (site, fake), Marathon.of(site) as marathon:
+            fake.apps["/worker"] = recorded("app-after-election.json")["app"] | fields
+            return {app_state(app) for app in (marathon.app("/worker"), *marathon.apps(), *marathon.apps_with_tasks())}
+
+    return read
+
+
+@pytest.mark.parametrize(
+    ("task", "expected"),
+    [
+        ({}, "running"),
+        ({"statuses": [{"healthy": True}, {"healthy": False}]}, "unhealthy"),
+        ({"statuses": [{"state": "TASK_RUNNING"}]}, "health unknown"),
+        ({"state": "TASK_LOST"}, "health unknown"),
+    ],
+)
+def test_the_master_has_the_results_that_the_new_leader_lacks(states, task: dict, expected: str) -> None:
+    state = recorded("master-tasks.json")
+    state["frameworks"][0]["tasks"][0] |= task
+    assert states(lambda: state) == {expected}
+
+
+def test_without_a_master_health_stays_unknown(states) -> None:
+    def silent() -> dict:
+        raise NoLeader("no master leads")
+
+    assert states(silent) == {"health unknown"}
+
+
+def test_a_command_does_not_stand_in_for_another_check(states) -> None:
+    checks = [{"protocol": "COMMAND"}, {"protocol": "HTTP"}]
+    assert states(lambda: recorded("master-tasks.json"), healthChecks=checks) == {"health unknown"}
