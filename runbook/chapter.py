@@ -17,6 +17,7 @@ import traceback
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
+from datetime import UTC, datetime
 from functools import wraps
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, Concatenate, ParamSpec, Self, TypeVar, cast
@@ -49,6 +50,7 @@ from runbook.records.summary import Summary
 from runbook.remote import changing, routes
 from runbook.remote.checks import CheckOutcome, CheckResult, check
 from runbook.remote.modes import Mode
+from runbook.remote.readings import Reads, readings
 from runbook.remote.results import ApplyResult
 from runbook.rollout import outline
 from runbook.rollout.progress import Channel
@@ -56,7 +58,7 @@ from runbook.rollout.recording import Recording
 from runbook.rollout.scope import Scope
 from runbook.rollout.supervision import Supervisor, Terms
 from runbook.secrets import redact
-from runbook.site import Role, Site
+from runbook.site import HostParameters, Role, Site
 from runbook.site.arguments import NOTEBOOK, OperationArguments, validated
 from runbook.site.own import sections_of
 from runbook.site.schema import Parameters
@@ -343,6 +345,9 @@ class Chapter(metaclass=OpensParameterFile):
         routes.use(self._reachable)
         self._recording.renew_lock(RENEWAL)
         call = call or (f"block {self._called.count(number)}" if is_batch() else "block")  # in batch no cell is rerun
+        if any((earlier.number, earlier.call) == (number, call) for earlier in self._sections):
+            readings.forget()
+        readings.used.clear()
         self._called.append(number)
         section = self._running = SectionHistory(number, title, self.mode, call=call)
         self._sections.append(section)
@@ -361,10 +366,13 @@ class Chapter(metaclass=OpensParameterFile):
                 drift=section.drift,
                 seconds=round(section.seconds, 3),
                 **omissions,
+                **_time_of_readings(),
             )
             self._running = None
 
         try:
+            if len(self._sections) == 1 and self._reads_ahead:
+                self.hosts().selected().read_ahead(self.expected_reads)
             yield section
         except DriftFound as drift:
             section.error = section.drift = drift.message
@@ -419,6 +427,14 @@ class Chapter(metaclass=OpensParameterFile):
     def examine_site(self) -> None:
         """Validate the chapter's prerequisites before any host is changed; an error fails the chapter."""
 
+    def expected_reads(self, host: HostParameters) -> Reads:
+        """Yield the read-only scripts and the steps that the sections will probably run on a host.
+
+        In a `plan` or `verify` without a person, they run in one execution when the first section starts. Each section
+        then gets that output. Leave out scripts that may take long, or that measure the host's clock.
+        """
+        return ()
+
     def explain_failure(self, section: str, error: ApplyFailed | CheckFailed) -> Findings | None:
         """Return the causes of an error in the given section, or None if the chapter has no diagnosis."""
         return None
@@ -459,6 +475,13 @@ class Chapter(metaclass=OpensParameterFile):
     def _diagnose(self, section: str, error: ApplyFailed | CheckFailed) -> Findings | None:
         return self.explain_failure(section, error)
 
+    @property
+    def _reads_ahead(self) -> bool:
+        """Whether the chapter has `expected_reads`, and all its sections run without a pause and change nothing."""
+        has_reads = type(self).expected_reads is not Chapter.expected_reads
+        has_range = self._scope.first or self._scope.last
+        return has_reads and is_batch() and not self.may_act and not has_range
+
     # closing and recording
 
     def close(self) -> None:
@@ -466,6 +489,7 @@ class Chapter(metaclass=OpensParameterFile):
         if Chapter.current is not self:
             return
         Chapter.current = Scope.of_open_chapter = None
+        readings.forget()
         atexit.unregister(self.close)
         try:
             self._release()
@@ -524,6 +548,7 @@ class Chapter(metaclass=OpensParameterFile):
             self._channel.send(event)
             return
         if event["event"] == changing.EVENT:
+            readings.forget()
             self._recording.check_lock()
         if section is not None:
             with self._adding:  # hosts emit from several threads
@@ -555,6 +580,14 @@ class Chapter(metaclass=OpensParameterFile):
         if not is_interactive():
             problems += unknown(injected_names(), cls.parameters.union(arguments), NOTEBOOK)
         return problems
+
+
+def _time_of_readings() -> dict[str, str]:
+    """Return the field `read_at` of a section that used readings: the time of the oldest one."""
+    if not readings.used:
+        return {}
+    oldest = datetime.fromtimestamp(min(readings.used), UTC)
+    return {"read_at": oldest.isoformat(timespec="milliseconds").replace("+00:00", "Z")}
 
 
 def _show(section: SectionHistory, error: Exception) -> None:

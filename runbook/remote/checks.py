@@ -22,6 +22,7 @@ from runbook.errors import (
 )
 from runbook.events import emit, emit_progress
 from runbook.remote.modes import DOES_NOT_APPLY, Mode, Verdict
+from runbook.remote.readings import readings
 from runbook.secrets import redact
 from runbook.views.marks import LITERAL, MARKS
 from runbook.views.tables import Table, folded, text_rows
@@ -216,15 +217,24 @@ def wait_for(name: str, probe: Callable[[], CheckOutcome], patience: float, inte
     """Poll like `check` for up to `patience` seconds, and return the last outcome without recording it."""
     started = time.monotonic()
 
-    def show_progress(outcome: CheckOutcome) -> None:
+    def evaluate() -> CheckOutcome:
+        uses = len(readings.used)
+        outcome = _outcome_of(probe)
+        if outcome.holds or not outcome.allowed or len(readings.used) == uses:
+            return outcome
+        readings.forget()  # the claim may compare an earlier reading with what a service answers now
+        return _outcome_of(probe)
+
+    def before_waiting(outcome: CheckOutcome) -> None:
+        readings.forget()
         left = patience - (time.monotonic() - started)
         step = f"waiting up to {left:.0f} s for: {name} ({outcome.text})"
         emit_progress(step)
 
     return poll(
-        partial(_outcome_of, probe),
+        evaluate,
         until=lambda outcome: outcome.holds or outcome.final,
         seconds=patience,
         interval=interval,
-        waiting=show_progress,
+        waiting=before_waiting,
     )

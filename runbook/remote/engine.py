@@ -20,7 +20,8 @@ from runbook.remote.changing import begin_change
 from runbook.remote.checks import Precondition
 from runbook.remote.modes import Mode, Status
 from runbook.remote.prediction import unknown_until
-from runbook.remote.queries import setups
+from runbook.remote.queries import probe_pieces
+from runbook.remote.readings import readings
 from runbook.remote.relay import NOTICE, Delivery
 from runbook.remote.results import BAD, StepResult
 from runbook.remote.session import ConnectionLost, DeadlinePassed, ShellBroken, SshSession
@@ -57,6 +58,10 @@ class _StepRun:
     def pending(self) -> Change | None:
         """The change to make, or None if there is none or it is only reported (`Change.kept`)."""
         return self.change if self.change is not None and not self.change.kept else None
+
+    def probe(self) -> str:
+        """Return the sh text of the step's probe."""
+        return self.step.probe()
 
     def read(self, frame: Frame) -> None:
         """Store the output of the step's probe, or the error if the probe failed."""
@@ -266,10 +271,6 @@ class HostRun:
     def _left(self) -> list[_StepRun]:
         return [run for run in self._runs if run.result is None]
 
-    @staticmethod
-    def _probe_piece(run: _StepRun, setup: str = "") -> Piece:
-        return Piece(f"probe-{run.index}", question(run.step.probe()), short=True, setup=setup)
-
     def _pieces(self) -> list[Piece]:
         """Return the pieces of the wave: its changes with their probes, then the probes of the steps after it."""
         pieces = []
@@ -282,7 +283,7 @@ class HostRun:
                     run.notes += filter(None, [note])
                     pieces.append(Piece(f"place-{run.index}", placing(upload, path), must_succeed=True))
                 pieces.append(Piece(f"change-{run.index}", run.step.script(change), must_succeed=True))
-            pieces.append(self._probe_piece(run))
+            pieces.append(Piece(f"probe-{run.index}", question(run.probe()), short=True))
         self.deliveries.clear()
         return pieces
 
@@ -301,9 +302,17 @@ class HostRun:
         return self.session.execute(pieces, self._deadline, progress, environment=backup, exclusive=exclusive)
 
     def _probe(self, exclusive: bool = False) -> None:
-        """Probe all remaining steps. If the connection breaks, reconnect and probe again."""
-        left = self._left
-        pieces = list(map(self._probe_piece, left, setups([run.step.queries for run in left])))
+        """Probe the remaining steps that were not read ahead. If the connection breaks, reconnect and probe again."""
+        left: dict[_StepRun, str] = {}
+        for run in self._left:
+            script = run.probe()
+            if reading := readings.answer(self.session, script, self.mode):
+                run.read(reading.frame)
+            else:
+                left[run] = script
+        if self._left and not left:  # without any step, the execution still shows that the host answers
+            return
+        pieces = probe_pieces({f"probe-{run.index}": (script, run.step.queries) for run, script in left.items()})
         while True:
             try:
                 frames = self._execute(pieces, exclusive).frames

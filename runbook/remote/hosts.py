@@ -27,6 +27,7 @@ from runbook.remote.gates import Approval
 from runbook.remote.guarding import CallGuards, DaemonRules
 from runbook.remote.login import Login
 from runbook.remote.modes import Mode, Status
+from runbook.remote.readings import Reads, readings
 from runbook.remote.results import BAD, ApplyResult
 from runbook.remote.session import SshSession
 from runbook.remote.shell import Piece, question, quote
@@ -160,6 +161,9 @@ class Hosts:
         """
 
         def run_on(host: HostParameters) -> Output:
+            if reading := readings.answer(self._fleet.sessions[host.name], script, self.mode):
+                frame = reading.frame
+                return Output(frame.out, frame.err, frame.status, sent=reading.sent, received=reading.received)
             sent, began = time.time(), time.monotonic()
             try:
                 transcript = self._fleet.sessions[host.name].execute([Piece("0", question(script))], began + deadline)
@@ -171,6 +175,10 @@ class Hosts:
 
         outputs = run_concurrently(run_on, self.members, workers=OPENING)
         return dict(zip((host.name for host in self.members), outputs, strict=True))
+
+    def read_ahead(self, reads: Callable[[HostParameters], Reads]) -> None:
+        """Run the `reads` of each host in one execution. Later calls use their output, as `readings.py` describes."""
+        run_concurrently(lambda host: readings.take(self.session(host.name), reads(host)), self, workers=OPENING)
 
     def run_checked(self, script: str) -> dict[str, str]:
         """Run a read-only sh script that must succeed on all hosts, and return its standard output by host name.

@@ -6,8 +6,37 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from runbook.remote.hosts import Output
-from runbook.remote.shell import facts
+from runbook.remote.shell import facts, quote, shared, shared_value
 from runbook.secrets import mask
+
+DOCKER_INFO = shared("timeout 30 docker info 2>/dev/null")
+"""Prints `docker info`."""
+
+VALUE_OF = r"""
+value_of() {
+  _line='
+'
+  _value=$_line$2
+  case $_value in
+    (*"$_line$1="*) _value=${_value#*"$_line$1="}; _value=${_value%%"$_line"*};;
+    (*) _value=;;
+  esac
+}
+"""
+"""Defines the sh function `value_of NAME TEXT`, which sets `$_value` from the first line `NAME=VALUE` of a text."""
+
+_PROPERTIES = "MainPID,User,LoadState,FragmentPath,DropInPaths,NeedDaemonReload,ExecMainStartTimestamp"
+
+
+def unit_properties(unit: str, **variables: str) -> str:
+    """Return the sh text that sets variables to properties of a unit, as in `pid="MainPID"`; empty if unknown.
+
+    All probes of an execution share one `systemctl show` for the unit, which reads `_PROPERTIES`.
+    """
+    show = shared_value(f"systemctl show -p {_PROPERTIES} {quote(unit.removesuffix('.service'))} 2>/dev/null")
+    settings = "".join(f'value_of {name} "$_shown"; {variable}=$_value\n' for variable, name in variables.items())
+    return f"{VALUE_OF}_shown={show} || :\n# shellcheck disable=SC2218 # it may be defined again\n{{\n{settings}}}\n"
+
 
 COMMAND_OF = r"""
 command_of() { tr '\0\n' '  ' 2>/dev/null < "/proc/$1/cmdline" | sed 's/ *$//'; }
@@ -19,9 +48,10 @@ It prints nothing for a kernel thread or a process that has ended.
 
 # The brackets keep grep from finding its own command line.
 HOST_PROCESSES = r"""
+# shellcheck disable=SC3013 # bash and dash have -ef
 in_container() {
-  _space=$(readlink "/proc/$1/ns/pid" 2>/dev/null) && _root=$(stat -L -c %d:%i "/proc/$1/root" 2>/dev/null) || return 1
-  [ "$_space $_root" != "$(readlink /proc/self/ns/pid) $(stat -L -c %d:%i /)" ]
+  [ "/proc/$1/ns/pid" -ef /proc/self/ns/pid ] && [ "/proc/$1/root" -ef / ] && return 1
+  [ -e "/proc/$1/ns/pid" ] && [ -e "/proc/$1/root" ]
 }
 host_processes() {
   for _file in $(grep -lzE -e "[${1%"${1#?}"}]${1#?}" /proc/[0-9]*/cmdline 2>/dev/null); do
@@ -49,7 +79,7 @@ _LISTENERS = r"""
   pid == "" && match($0, /",[0-9]+,/) { pid = substr($0, RSTART + 2, RLENGTH - 3) }
   pid == "" && match($0, / [0-9]+\//) { pid = substr($0, RSTART + 1, RLENGTH - 2) }
   { print port, pid }' | sort -u | while read -r port pid; do
-  echo "listen=$port ${pid:-?} $(command_of "$pid")"
+  printf 'listen=%s %s ' "$port" "${pid:-?}"; tr '\0\n' '  ' 2>/dev/null < "/proc/${pid:-0}/cmdline"; echo
   if [ -n "$pid" ] && in_container "$pid"; then echo "contained=$pid"; fi
 done
 """
@@ -129,7 +159,7 @@ def listeners(output: str) -> tuple[Listener, ...] | None:
     """Return the listeners that LISTENERS printed, or None if the host could not determine them."""
     listeners, contained = [], values(output, "contained")
     for line in values(output, "listen"):
-        port, pid, command = (*line.split(" ", 2), "")[:3]
+        port, pid, command = (*line.rstrip(" ").split(" ", 2), "")[:3]
         if port == "unknown":
             return None
         listeners.append(Listener(int(port), int(pid) if pid.isdecimal() else None, command, pid in contained))

@@ -1,4 +1,4 @@
-"""Queries that the probes of one execution share: one `stat` for ten files instead of ten.
+"""Queries that the probes of one execution share: one `stat` for ten files instead of ten, and one `docker info`.
 
 Answers are kept in variables of the script's shell, and only in scripts that change nothing, so no probe after a change
 can read one. A probe that finds no answer runs its own command. It therefore prints the same output whether it runs
@@ -8,12 +8,12 @@ alone or with other probes, and reports its own errors. A query that hangs is re
 from __future__ import annotations
 
 import re
-from collections import defaultdict
-from collections.abc import Sequence
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from runbook.hashing import sha256
-from runbook.remote.shell import question
+from runbook.remote.shell import SHARED, Piece, question
 
 _PLAIN = re.compile(r"[\w./@:+-]+", re.ASCII)
 """Subjects that need no quotes, and that programs print as they are. Others are left to their probes."""
@@ -31,6 +31,12 @@ for _answer in $_answers; do
 {cases}  esac
 done
 IFS=$_ifs; set +f
+"""
+_RUN_SHARED = """\
+_query() {{
+{command}
+}}
+{name}=$(_query </dev/null 2>/dev/null 9>&-) || unset {name}
 """
 
 
@@ -75,3 +81,33 @@ def setups(probes: Sequence[Queries]) -> list[str]:
             indexes, subjects = zip(*pairs, strict=True)
             texts[indexes[0]] += query.ask(list(dict.fromkeys(subjects)))
     return texts
+
+
+def probe_pieces(probes: Mapping[str, tuple[str, Queries]]) -> list[Piece]:
+    """Return the pieces of an execution that changes nothing. `probes`: the script and the queries for each key."""
+    texts = [question(script) for script, _ in probes.values()]
+    of_queries = setups([queries for _, queries in probes.values()])
+    return [
+        Piece(key, text, short=True, setup=commands + queries)
+        for key, text, commands, queries in zip(probes, texts, _shared_setups(texts), of_queries, strict=True)
+    ]
+
+
+def _shared_setups(texts: Sequence[str]) -> list[str]:
+    """Return the sh text to run before each script: the `shared` commands that it is the first of several to need."""
+    uses = Counter(name for text in texts for name in _shared_in(text))
+    waiting = {name for name, count in uses.items() if count > 1}
+
+    def commands_for(text: str) -> Iterator[str]:
+        for name in _shared_in(text):
+            if name in waiting:
+                waiting.remove(name)
+                command = question(SHARED[name])
+                yield from commands_for(command)
+                yield _RUN_SHARED.format(command=command, name=name)
+
+    return ["".join(commands_for(text)) for text in texts]
+
+
+def _shared_in(text: str) -> list[str]:
+    return [name for name in re.findall(r"\$\{(_s[0-9a-f]{16})", text) if name in SHARED]

@@ -23,7 +23,7 @@ from typing import Any, ClassVar
 
 from runbook.errors import StepFailed
 from runbook.remote.diff import ABSENT, before_after, compare_values
-from runbook.remote.probes import INSPECT_EACH, LISTENERS, listeners, values
+from runbook.remote.probes import DOCKER_INFO, INSPECT_EACH, LISTENERS, listeners, values
 from runbook.remote.shell import decoded, facts, quote
 from runbook.remote.step import Change, Step
 from runbook.secrets import Secret, mask, mask_data
@@ -165,6 +165,7 @@ class Container(Step):
                 ports=" ".join(map(str, self.ports)),
                 listened="|".join(map(str, self.ports)) or "none",
                 listeners=LISTENERS,
+                info=DOCKER_INFO,
                 more=self._probe_more(),
             )
         )
@@ -511,7 +512,7 @@ whole() {{
 }}
 image=$(config {image}) || image=''
 printf 'image=%s\\n' "$image"
-timeout 30 docker info 2>/dev/null | sed -n 's/^ *Logging Driver: /log_driver=/p; s/^ *Default Runtime: /runtime=/p'
+{info} | sed -n 's/^ *Logging Driver: /log_driver=/p; s/^ *Default Runtime: /runtime=/p'
 pid=$(cat /var/run/docker.pid 2>/dev/null) || pid=none
 text=$({{ cat /etc/docker/daemon.json; tr '\\0' ' ' < "/proc/$pid/cmdline"; }} 2>/dev/null | base64 | tr -d '\\n')
 printf 'daemon=%s\\n' "$text"

@@ -24,6 +24,7 @@ _NAMES: Mapping[Role, str] = {
 """The names of each daemon's units and programs."""
 
 # A unit that runs `docker run` has a process named docker too. Only a JVM or that name costs another process.
+# The brackets keep `shell.question` from taking this text for a client of Docker.
 PROGRAMS = r"""
 _main=${unit#*MainPID=}; _main=${_main%%[!0-9]*}; _below=
 # shellcheck disable=SC3013 # bash and dash have -ef
@@ -35,8 +36,9 @@ for _process in $_main $_below; do
   case $_program in
     (java) tr '\0' '\n' 2>/dev/null < "/proc/$_process/cmdline" |
       sed -rn 's,^([a-z.]*(QuorumPeer|marathon[.])Main|/[^:]*/(bin/marathon|marathon-assembly[^/:]*))$,program=&,p';;
-    (docker|docker-current|docker-latest) ! grep -qszx daemon "/proc/$_process/cmdline" || echo program=dockerd;;
-    (mesos-*|dockerd*) echo "program=$_program";;
+    ([d]ocker|[d]ocker-current|[d]ocker-latest)
+      ! grep -qszx daemon "/proc/$_process/cmdline" || echo "program=$_program";;
+    (mesos-*|[d]ockerd*) echo "program=$_program";;
   esac
 done
 """

@@ -26,16 +26,16 @@ from runbook.remote.hosts import UPLOAD_DEADLINE, Hosts, Steps
 from runbook.remote.modes import Mode, Status
 from runbook.remote.queries import Queries, Query
 from runbook.remote.results import ApplyResult, StepResult
-from runbook.remote.shell import Facts, facts, quote
+from runbook.remote.shell import Facts, facts, quote, shared_value
 from runbook.remote.step import Change, Step, Upload, artifact_path
 from runbook.site import HostParameters, ImageParameters, Role
 from runbook.site.files import UNKNOWN_SHA256
 
-ASK_DOCKER = """\
-command -v docker >/dev/null 2>&1 || { echo 'silent=it is not installed'; exit 0; }
-message=$(timeout 30 docker version 2>&1 >/dev/null) || {
-  printf 'silent=%s\\n' "$(printf '%s\\n' "${message:-no answer within 30 s}" | tail -n 1)"; exit 0
-}
+ASK_DOCKER = f"""\
+command -v docker >/dev/null 2>&1 || {{ echo 'silent=it is not installed'; exit 0; }}
+message={shared_value("timeout 30 docker version 2>&1 >/dev/null")} || {{
+  printf 'silent=%s\\n' "$(printf '%s\\n' "${{message:-no answer within 30 s}}" | tail -n 1)"; exit 0
+}}
 """
 """The sh text that ends a probe if Docker does not answer, and prints the reason as `silent=`."""
 

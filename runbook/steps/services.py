@@ -11,7 +11,7 @@ from runbook.remote.checks import Precondition
 from runbook.remote.diff import Differences, before_after
 from runbook.remote.probes import HOST_PROCESSES, values
 from runbook.remote.queries import Queries, Query
-from runbook.remote.shell import Facts, facts, quote
+from runbook.remote.shell import Facts, facts, quote, shared, shared_value
 from runbook.remote.step import Change, StateStep, check_name, check_path
 from runbook.site import Role, Site
 from runbook.steps.daemons import PROGRAMS, DaemonStep, roles_of_service
@@ -35,22 +35,29 @@ _UNITS = Query(
 }'"""
 )
 
+HERTZ = f"_hertz={shared_value('getconf CLK_TCK')}"
+"""Sets `$_hertz` to the number of clock ticks in a second."""
+
 # Field 22 of /proc/PID/stat is a process's start in clock ticks since boot; the name in field 2 may contain anything.
-_PROBE_START = """\
+_PROBE_START = f"""\
 if read -r stat < "/proc/$pid/stat"; then
-  set -- ${stat##*) }; echo "ticks=${20}"; echo "hertz=$(getconf CLK_TCK)"
+  set -- ${{stat##*) }}; echo "ticks=${{20}}"; {HERTZ}; echo "hertz=$_hertz"
 fi 2>/dev/null
 """
 
 
 # Both clocks are read at the same moment: on a busy host the shell may be suspended between the two readings, which
 # would make a process seem older.
-_PROBE_WATCHED = """\
+_CLOCKS = shared("""\
 for try in 1 2 3 4 5 6 7 8 9; do
   read -r before _ < /proc/uptime; now=$(date +%s.%N); read -r up _ < /proc/uptime
   [ "$before" != "$up" ] || break
 done
 echo "now=$now"; echo "uptime=$up"
+""")
+_PROBE_WATCHED = """\
+{clocks}
+read -r up _ < /proc/uptime; echo "watched_at=$up"
 set --
 for f in {paths}; do [ ! -e "$f" ] || set -- "$@" "$f"; done
 [ $# -eq 0 ] || stat -L -c 'watched=%.Y %n' "$@"
@@ -59,7 +66,7 @@ for f in {paths}; do [ ! -e "$f" ] || set -- "$@" "$f"; done
 
 def watched(paths: Sequence[str]) -> str:
     """Return the sh text that prints what `newer` needs: the files' modification times, the host's clock and uptime."""
-    return _PROBE_WATCHED.format(paths=" ".join(map(quote, paths))) if paths else ""
+    return _PROBE_WATCHED.format(clocks=_CLOCKS, paths=" ".join(map(quote, paths))) if paths else ""
 
 
 def newer(
@@ -76,6 +83,8 @@ def newer(
     present = facts(state)
     now = float(present["now"])
     began = started + (now - float(present["uptime"]) if since_boot else 0.0)
+    if "watched_at" in present:  # an earlier probe of the execution may have read the clocks
+        now += float(present["watched_at"]) - float(present["uptime"])
     newer = [path for path in paths if path in pending]
     for line in values(state, "watched"):
         modified, path = line.split(" ", 1)
@@ -321,8 +330,8 @@ await() {{
 
 _PID_OF = """\
 ours() {{
-  [ -r "/proc/$1/cmdline" ] && tr '\\0' ' ' 2>/dev/null < "/proc/$1/cmdline" | grep -qF -e {process} &&
-    ! in_container "$1"
+  {{ _words=$(exec tr '\\0' ' ' < "/proc/$1/cmdline"); }} 2>/dev/null || return 1
+  case $_words in (*{process}*) ! in_container "$1";; (*) return 1;; esac
 }}
 pid_of() {{
   pid=$(cat {pid_file} 2>/dev/null)

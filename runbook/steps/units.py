@@ -17,7 +17,7 @@ from dataclasses import dataclass, field
 
 from runbook.errors import StepFailed
 from runbook.remote.diff import Differences, unified_diff
-from runbook.remote.probes import values
+from runbook.remote.probes import unit_properties, values
 from runbook.remote.shell import decoded, facts, quote
 from runbook.remote.step import Change, StateStep, Step, check_name, check_path
 from runbook.secrets import MASK, SECRET_WORDS, mask_arguments
@@ -69,15 +69,14 @@ rpm -q {package} >/dev/null 2>&1 && echo installed=yes
 file() {{
   [ -e "$2" ] || return 0
   path=$(readlink -f "$2"); owned=no; rpm -qf "$path" >/dev/null 2>&1 && owned=yes
-  echo "$1=$owned $(base64 < "$path" 2>/dev/null | tr -d '\\n') $path"
+  echo "$1=$owned $(base64 -w 0 < "$path" 2>/dev/null) $path"
 }}
 rpm -ql {package} 2>/dev/null | grep -F "/systemd/system/$unit" | while IFS= read -r f; do
   case $f in (*.d/*.conf) file packaged_dropin "$f";; (*.d) ;; (*) file packaged "$f";; esac
 done
-shown=$(systemctl show -p LoadState,FragmentPath,DropInPaths,NeedDaemonReload "$unit" 2>/dev/null)
-printf '%s\\n' "$shown" | grep -E '^(LoadState|NeedDaemonReload)='
-file fragment "$(printf '%s\\n' "$shown" | sed -n 's/^FragmentPath=//p')"
-for f in $(printf '%s\\n' "$shown" | sed -n 's/^DropInPaths=//p'); do file dropin "$f"; done
+{properties}echo "LoadState=$load"; echo "NeedDaemonReload=$reload"
+file fragment "$fragment"
+for f in $dropins; do file dropin "$f"; done
 """
 _PROBE_FILES = "rpm -V --nodeps {package} 2>/dev/null | sed 's/^/verify=/'\n"
 
@@ -138,7 +137,10 @@ class PackagedUnit(ReportOnlyStep):
         name = self.unit if "." in self.unit else f"{self.unit}.service"
         package = quote(self.package)
         files = _PROBE_FILES.format(package=package) if self.verify else ""
-        return files + _PROBE_UNIT.format(unit=quote(name), package=package)
+        properties = unit_properties(
+            name, load="LoadState", reload="NeedDaemonReload", fragment="FragmentPath", dropins="DropInPaths"
+        )
+        return files + _PROBE_UNIT.format(unit=quote(name), package=package, properties=properties)
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         if "installed" not in facts(state):  # the step of the package reports that
@@ -259,7 +261,7 @@ class SafePaths(StateStep):
 _PROBE_COMMAND = """\
 systemctl show -p ExecStart,Environment {unit} 2>/dev/null | sed 's/^/unit_/'
 systemctl show -p EnvironmentFiles {unit} 2>/dev/null | sed -n 's/^EnvironmentFiles\\{{0,1\\}}=\\([^ ]*\\) .*/\\1/p' |
-  while IFS= read -r f; do if [ -f "$f" ]; then echo "unit_file=$(base64 < "$f" | tr -d '\\n')"; fi; done
+  while IFS= read -r f; do if [ -f "$f" ]; then echo "unit_file=$(base64 -w 0 < "$f")"; fi; done
 pid=$(systemctl show -p MainPID {unit} 2>/dev/null | sed -n 's/^MainPID=//p')
 [ "${{pid:-0}}" = 0 ] || process "$pid" -
 """

@@ -111,6 +111,8 @@ def run_notebook(
     with recording(directory), pytest.MonkeyPatch.context() as patch, suppress(*tolerated), _closing(variables):
         patch.setattr("runbook.remote.checks.poll", poll_longer)
         patch.setattr(services, "STEADY", BRIEFLY)
+        if isinstance(chapter, int) and mode != "apply":  # read ahead, as in the kernel of a rollout
+            patch.setattr("runbook.chapter.is_batch", lambda: True)
         for cell in nbformat.read(path, as_version=4).cells:
             if cell.cell_type == "code":
                 exec(cell.source, variables)

@@ -83,7 +83,9 @@ def node(lab: Lab, ask: Ask, open_chapter: Open, site: Site) -> Iterator[Node]:
 
 def test_verify_names_manual_changes_and_apply_keeps_them(open_chapter: Open, ask: Ask, node: Node) -> None:
     pids = ask(node, PIDS)
-    results = [step for kind in DAEMONS for step in open_chapter(kind, "verify").start()]
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("runbook.chapter.is_batch", lambda: True)  # read ahead, as in the kernel of a rollout
+        results = [step for kind in DAEMONS for step in open_chapter(kind, "verify").start()]
     masters = open_chapter(MesosMasters, "verify", active_checks=True)
     results += masters.syslog()
     # An earlier rule of rsyslog discards the lines of Marathon.

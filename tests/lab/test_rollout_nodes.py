@@ -41,3 +41,9 @@ def test_versions_of_all_software_are_recorded(rolled_out: Rollouts) -> None:
     assert versions["marathon"].startswith("1.1.1")
     assert versions["docker storage"].startswith("overlay2")
     assert versions["registry"].startswith("2.8.2")
+
+
+@pytest.mark.parametrize("chapter", NOTEBOOKS)
+def test_verify_reads_ahead_and_apply_does_not(rolled_out: Rollouts, chapter: int) -> None:
+    assert any("read_at" in end for end in rolled_out["verify", chapter].having("section_finished"))
+    assert not any("read_at" in end for end in rolled_out["second", chapter].having("section_finished"))

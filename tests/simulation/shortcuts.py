@@ -124,10 +124,10 @@ def install(patch: pytest.MonkeyPatch) -> None:
         patch.setattr(owner, name, faster)
     patch.setattr(events, "redact_data", lambda event: event)  # the model has no secrets
     # No shell reads the text of a step's probe.
-    patch.setattr(engine.HostRun, "_probe_piece", staticmethod(lambda run, setup="": _piece(run.index)))
-    patch.setattr(engine, "setups", lambda queries: [""] * len(queries))
+    patch.setattr(engine._StepRun, "probe", lambda run: "")
+    patch.setattr(engine, "probe_pieces", lambda probes: list(map(_piece, probes)))
 
 
 @functools.cache
-def _piece(index: int) -> Piece:
-    return Piece(f"probe-{index}", "")
+def _piece(key: str) -> Piece:
+    return Piece(key, "")

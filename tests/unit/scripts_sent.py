@@ -58,6 +58,8 @@ from runbook.remote.heartbeat import BEATING
 from runbook.remote.hosts import Hosts
 from runbook.remote.login import Login
 from runbook.remote.modes import Mode
+from runbook.remote.probes import DOCKER_INFO
+from runbook.remote.queries import probe_pieces
 from runbook.remote.session import exclusive_prologue
 from runbook.remote.shell import Piece, compose, heredoc, question
 from runbook.remote.step import Change, Step, Upload, artifact_path
@@ -607,6 +609,7 @@ def collected() -> dict[str, str]:
             for change in changes_of(step):
                 what = " ".join(change.actions) or f"{change.summary} {change.observed[:12]}".strip()
                 made[f"{name}: {what} of {type(step).__name__}: {step.label}"] = step.script(change)
+        made["a shared command"] = probe_pieces({"0": (f"{DOCKER_INFO}\n" * 2, ())})[0].setup
         for where, make in questions(parameters).items():
             made[f"{name}: question of {where}"] = question(make())
         made[f"{name}: ExecStartPre of ZooKeeper"] = zookeeper_boot.before_start(parameters)

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 
 from runbook.remote.diff import unified_diff
-from runbook.remote.probes import values
+from runbook.remote.probes import unit_properties, values
 from runbook.remote.shell import Facts, facts, heredoc, quote
 from runbook.remote.step import ANYTHING, Change, Step
 from runbook.services.common.flags import ACTIVATE, DROP, ZK_FILE, Flags, FlagSource
@@ -111,7 +111,7 @@ class PackagedDaemon(Service):
         installed = f"rpm -q --qf '%{{INSTALLTIME}}' {quote(self.package)} 2>/dev/null"
         return (
             f'{super().probe()}! installed=$({installed}) || echo "installed=$installed"\n'
-            f"{_PROBE_DROP_INS.format(unit=quote(self.name))}"
+            f"{unit_properties(self.name, dropins='DropInPaths')}{_PROBE_DROP_INS}"
         )
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
@@ -142,7 +142,7 @@ class PackagedDaemon(Service):
 
 
 _PROBE_DROP_INS = """\
-for f in $(systemctl show -p DropInPaths {unit} 2>/dev/null | sed -n 's/^DropInPaths=//p'); do
+for f in $dropins; do
   owned=no; rpm -qf "$f" >/dev/null 2>&1 && owned=yes
   if [ -e "$f" ]; then echo "dropin=$(stat -c %.Z "$f") $owned $f"; fi
 done

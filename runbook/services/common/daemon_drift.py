@@ -5,14 +5,13 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 
 from runbook.remote.diff import Differences
-from runbook.remote.probes import values
+from runbook.remote.probes import unit_properties, values
 from runbook.remote.shell import facts, quote
 from runbook.remote.step import Change
 from runbook.services.common.launch import DAEMON_PROCESSES
 from runbook.steps.units import ReportOnlyStep, SafePaths
 
 _STRAYS = """\
-main=$(systemctl show -p MainPID {unit} 2>/dev/null | sed -n 's/^MainPID=//p')
 for pid in $(daemon_processes {names} {word}); do
   p=/proc/$pid
   [ "$pid" != "$main" ] && ! grep -qsE {cgroups} "$p/cgroup" || continue
@@ -41,9 +40,8 @@ class StrayDaemons(ReportOnlyStep):
 
     def probe(self) -> str:
         cgroups = f"/{self.unit}[.]service(/|$)"
-        return DAEMON_PROCESSES + _STRAYS.format(
-            unit=quote(self.unit), names=quote(self.names), word=quote(self.word), cgroups=quote(cgroups)
-        )
+        strays = _STRAYS.format(names=quote(self.names), word=quote(self.word), cgroups=quote(cgroups))
+        return DAEMON_PROCESSES + unit_properties(self.unit, main="MainPID") + strays
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         fields = ([*line.split(), "", ""][:3] for line in values(state, "stray"))
@@ -71,7 +69,7 @@ class DaemonPaths(SafePaths):
             f"[ ! -d {path} ] || find {path}/ -mindepth 1 ! -type l ! -name '.*' -printf 'path=%m %u %p\\n'\n"
             for path in map(quote, self.directories)
         )
-        return f"systemctl show -p User {quote(self.name)} 2>/dev/null\n{contents}{super().probe()}"
+        return unit_properties(self.name, user="User") + f'echo "User=$user"\n{contents}{super().probe()}'
 
     def compare(self, state: str, pending: frozenset[str]) -> Differences:
         user = facts(state).get("User", "")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
+from functools import partial
 
 from runbook.errors import StepFailed
 from runbook.remote.hosts import Hosts, Output
@@ -28,12 +29,16 @@ class DaemonDirectories:
         unset = {**self.expected, **self.source.implied}
         return tuple((flags.value(name) or unset[name]).rstrip("/") for name in self.expected)
 
+    def probe(self, script: Callable[..., str], *paths: str) -> str:
+        """Return the sh text that `run` sends for these directories, by default for the expected ones."""
+        return f"{self.source.probe}echo {_END}{script(*(paths or self.expected.values()))}"
+
     def run(self, hosts: Hosts, script: Callable[..., str], deadline: float = 60.0) -> dict[str, Output]:
         """Run the read-only sh text `script(directory, …)` on each host, as `Hosts.run` does.
 
         The output of a host whose directories are unknown has that as its error.
         """
-        outputs = self.run_probe(hosts, lambda *paths: f"{self.source.probe}echo {_END}{script(*paths)}", deadline)
+        outputs = self.run_probe(hosts, partial(self.probe, script), deadline)
         return {host: replace(output, stdout=output.stdout.partition(_END)[2]) for host, output in outputs.items()}
 
     def run_probe(self, hosts: Hosts, probe: Callable[..., str], deadline: float = 60.0) -> dict[str, Output]:

@@ -24,7 +24,7 @@ from functools import cached_property
 from runbook.errors import StepFailed
 from runbook.remote.hosts import Hosts
 from runbook.remote.probes import values
-from runbook.remote.shell import facts, quote
+from runbook.remote.shell import facts, quote, shared
 from runbook.remote.step import Change
 from runbook.services.common.launch import Launch, LaunchQuery, hidden
 from runbook.services.common.start_script import UNKNOWN, Shell
@@ -127,7 +127,7 @@ class FlagSource:
             depth="" if self.separate else "-maxdepth 1",
             defaults=" ".join(map(quote, self.defaults)),
         )
-        return self.query.probe_with(text)
+        return shared(self.query.probe_with(text)) + "\n"
 
 
 # A subshell sources the files of variables, as the start script does. `eval` receives only names.
@@ -136,9 +136,13 @@ _PROBE = """\
 d={directory}
 if [ -d "$d" ]; then
   find "$d/" {depth} -type f ! -name '.*' | LC_ALL=C sort | while IFS= read -r f; do
-    hide "given=${{f##*/}} " "${{f##*/}}" "$(cat "$f" 2>/dev/null)"
-    read -r line < "$f" || echo "unterminated=$f"
-    case $line in (file://*) file_values "$f";; esac
+    line=; rest=
+    {{
+      IFS= read -r line || echo "unterminated=$f"
+      if IFS= read -r rest || [ -n "$rest" ]; then line=$(cat "$f" 2>/dev/null); fi
+    }} < "$f"
+    hide "given=${{f##*/}} " "${{f##*/}}" "$line"
+    case $line in (file://*|[[:blank:]]*file://*) file_values "$f";; esac
   done
 else echo flag_directory=absent
 fi

@@ -17,7 +17,7 @@ from itertools import dropwhile
 from runbook.errors import StepFailed
 from runbook.hashing import sha256
 from runbook.remote.hosts import Hosts
-from runbook.remote.probes import HOST_PROCESSES, values
+from runbook.remote.probes import HOST_PROCESSES, VALUE_OF, values
 from runbook.remote.shell import decoded, facts, quote
 from runbook.secrets import SECRET_WORDS
 from runbook.services.common.start_script import UNKNOWN, Shell
@@ -111,7 +111,7 @@ follow() {
 }
 properties=MainPID,FragmentPath,ExecStart,Environment
 shown=$(systemctl show -p $properties "$name" 2>/dev/null) || exit 0
-main=$(printf '%s\n' "$shown" | sed -n 's/^MainPID=//p'); main=${main:-0}
+value_of MainPID "$shown"; main=${_value:-0}
 pid=${launch_pid:-$main}; owner=$name; followed=; fragment=; replaced=
 if [ -n "$names" ] && { [ "$pid" = 0 ] || is_wrapper "$pid"; }; then
   for other in $(daemon_processes "$names" "$word"); do
@@ -132,8 +132,9 @@ printf '%s\n' "$shown" | sed -n 's/^ExecStart=/script=&/p; s/^Environment=/unit_
 systemctl show-environment 2>/dev/null | while IFS= read -r line; do
   hide "launch_manager=${line%%=*} " "${line%%=*}" "${line#*=}"
 done
+value_of FragmentPath "$shown"
 for f in "/etc/systemd/system/$name.service" "/run/systemd/system/$name.service" \
-  "$(printf '%s\n' "$shown" | sed -n 's/^FragmentPath=//p')" "/usr/lib/systemd/system/$name.service"; do
+  "$_value" "/usr/lib/systemd/system/$name.service"; do
   if [ -e "$f" ]; then echo "launch_fragment=$f"; fragment=$f; follow "$f"; break; fi
 done
 for d in /usr/lib/systemd/system /run/systemd/system /etc/systemd/system; do
@@ -264,7 +265,7 @@ class LaunchQuery:
         given = {"name": self.unit, "names": self.names, "word": self.word, "programs": self.programs or "-"}
         given["further"] = " ".join(self.files)
         variables = "; ".join(f"{name}={quote(value)}" for name, value in given.items())
-        return f"{PROCESS}{DAEMON_PROCESSES}{FILE_TEXTS}(\nset +e; {variables}{_PROBE}{text})\n"
+        return f"{VALUE_OF}{PROCESS}{DAEMON_PROCESSES}{FILE_TEXTS}(\nset +e; {variables}{_PROBE}{text})\n"
 
     def ask(self, hosts: Hosts) -> dict[str, Launch]:
         """Read the daemon on these hosts, by host name. A host that does not answer has a `problem`."""

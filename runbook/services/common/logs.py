@@ -36,7 +36,7 @@ def _run(hosts: Hosts, directory: LogDirectory, script: Callable[[str], str]) ->
 def links(hosts: Hosts, directory: LogDirectory, program: str) -> Table:
     """Return a table of a program's log links on each host: the file that each points to, its size and last change."""
     rows: list[tuple[str, ...]] = []
-    outputs = _run(hosts, directory, lambda path: _LINKS.format(directory=quote(path), program=quote(program)))
+    outputs = _run(hosts, directory, lambda path: links_probe(path, program))
     for host, output in outputs.items():
         files = [tuple(line.split(" ", 3)) for line in values(output.stdout, "link")]
         rows += [(host, *file) for file in files] or [(host, "", "", _reason(output), "")]
@@ -44,6 +44,11 @@ def links(hosts: Hosts, directory: LogDirectory, program: str) -> Table:
     frame["bytes"] = whole_numbers(frame["bytes"])
     frame["last written (UTC)"] = frame["last written (UTC)"].str.replace("T", " ")
     return Table(frame, f"{program}: logs in {directory if isinstance(directory, str) else 'its log_dir'}")
+
+
+def links_probe(directory: str, program: str) -> str:
+    """Return the sh text whose output `links` shows."""
+    return _LINKS.format(directory=quote(directory), program=quote(program))
 
 
 _LINKS = """\
@@ -80,11 +85,8 @@ def last_lines(hosts: Hosts, directory: str, programs: Iterable[str], lines: int
 
     If journald dropped lines of a program within the last day, a row shows how many.
     """
-    programs = tuple(programs)
-    names = " ".join(quote(f"{program}.log") for program in programs)
-    script = suppressed(programs, "1 day ago") + _LAST.format(directory=quote(directory), names=names, lines=lines)
     rows = []
-    for host, output in hosts.run(script).items():
+    for host, output in hosts.run(last_lines_probe(directory, programs, lines)).items():
         files = re.findall(r"^file=(\S+) (\d+)\n(.*?)(?=^file=|\Z)", output.stdout, re.MULTILINE | re.DOTALL)
         rows += [(host, name, size, _shortened(text, 400)) for name, size, text in files] or [
             (host, "", "", _reason(output))
@@ -94,6 +96,13 @@ def last_lines(hosts: Hosts, directory: str, programs: Iterable[str], lines: int
     frame = pd.DataFrame(rows, columns=["host", "log", "bytes", "last lines"])
     frame["bytes"] = whole_numbers(frame["bytes"])
     return Table(frame, f"the last lines of each log in {directory}", logs=("last lines",))
+
+
+def last_lines_probe(directory: str, programs: Iterable[str], lines: int) -> str:
+    """Return the sh text whose output `last_lines` shows."""
+    programs = tuple(programs)
+    names = " ".join(quote(f"{program}.log") for program in programs)
+    return suppressed(programs, "1 day ago") + _LAST.format(directory=quote(directory), names=names, lines=lines)
 
 
 _LAST = """\

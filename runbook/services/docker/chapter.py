@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import replace
-from functools import cached_property
+from functools import cached_property, partial
 from typing import ClassVar
 
 import pandas as pd
@@ -15,6 +15,7 @@ from runbook.findings import Findings
 from runbook.remote.checks import CheckOutcome, CheckResult
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
+from runbook.remote.readings import Reads
 from runbook.remote.results import ApplyResult
 from runbook.remote.step import Step
 from runbook.services.common.sections import record_unavailable, skipped
@@ -25,7 +26,8 @@ from runbook.services.marathon.apps import app_id, app_of
 from runbook.services.marathon.deployments import DeployedApp
 from runbook.services.marathon.tables import tasks_of, tasks_table
 from runbook.services.mesos import forecast, slaves
-from runbook.services.mesos.flags import SLAVE
+from runbook.services.mesos.flags import SLAVE, directories
+from runbook.services.versions import inventory
 from runbook.services.versions.order import review_route
 from runbook.site import HostParameters
 from runbook.site.app_chapters import CLOCK, demonstrates
@@ -56,6 +58,18 @@ class DockerHosts(ChapterWithApps):
     def members(self) -> Hosts:
         """The hosts with the role docker."""
         return self.hosts("docker")
+
+    def expected_reads(self, host: HostParameters) -> Reads:
+        site = self.site
+        if "docker" not in host.roles:
+            return
+        if site.docker.version:
+            yield inventory.question(site)
+        yield from (steps.install(site, host), *steps.drift(site), steps.service(site), *steps.image_steps(site, host))
+        yield from (client.INFO, client.PS, tables.IMAGES)
+        if "mesos_slave" in host.roles:
+            yield from slaves.expected_reads(site, host)
+        yield directories(site, SLAVE, "work_dir", "log_dir").probe(partial(diagnose.question, site))
 
     # 5.1 and 5.2
 

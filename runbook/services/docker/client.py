@@ -106,7 +106,7 @@ def daemon_states(hosts: Hosts) -> dict[str, DaemonState]:
 PROBE = f"""\
 {INSPECT_EACH}unit=$(systemctl show -p LoadState,ActiveState,MainPID docker 2>/dev/null) || unit=LoadState=not-found
 printf '%s\\n' "$unit"
-content() {{ base64 < "$1" 2>/dev/null | tr -d '\\n'; }}
+content() {{ base64 -w 0 < "$1" 2>/dev/null; }}
 [ ! -f {SETTINGS} ] || echo "settings=$(content {SETTINGS})"
 case $unit in (*ActiveState=active*)
   pid=$(printf '%s\\n' "$unit" | sed -n 's/^MainPID=//p')
@@ -238,7 +238,7 @@ _LOGS = """\
 command -v docker >/dev/null 2>&1 || exit 0
 for id in $(timeout 30 docker ps -q --no-trunc); do
   case {ids} in (*"$id"*) ;; (*) continue;; esac
-  echo "log=$id $(timeout 30 docker logs --tail {lines} "$id" 2>&1 | tail -c 65536 | base64 | tr -d '\\n')"
+  echo "log=$id $(timeout 30 docker logs --tail {lines} "$id" 2>&1 | tail -c 65536 | base64 -w 0)"
 done
 """
 

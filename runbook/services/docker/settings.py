@@ -15,7 +15,7 @@ from typing import Any
 
 from runbook.errors import StepFailed
 from runbook.remote.diff import before_after
-from runbook.remote.probes import values
+from runbook.remote.probes import DOCKER_INFO, unit_properties, values
 from runbook.remote.shell import decoded, facts
 from runbook.remote.step import Change
 from runbook.services.common.flags import ACTIVATE
@@ -37,14 +37,14 @@ _ACCOUNTED = frozenset({*_REPORTED, "graph", "insecure-registries"})
 PROBE = rf"""
 configured_root=
 if [ -f {SETTINGS} ]; then
-  echo "daemon_json=$(base64 < {SETTINGS} | tr -d '\n')"
+  echo "daemon_json=$(base64 -w 0 < {SETTINGS})"
   configured_root=$(sed -nE 's/.*"(data-root|graph)"[[:space:]]*:[[:space:]]*"([^"]+)".*/\2/p' {SETTINGS})
 fi
 echo "daemon_root=$(readlink -m "${{configured_root:-/var/lib/docker}}")"
-daemon=$(systemctl show -p MainPID docker 2>/dev/null | sed -n 's/^MainPID=//p')
+{unit_properties("docker", daemon="MainPID")}
 if [ "${{daemon:-0}}" != 0 ] && [ -r "/proc/$daemon/cmdline" ]; then
-  echo "daemon_command=$(base64 < "/proc/$daemon/cmdline" | tr -d '\n')"
-  timeout 30 docker info 2>/dev/null | sed -nE 's/^ ?({"|".join(_REPORTED.values())}): /daemon_uses=\1=/p'
+  echo "daemon_command=$(base64 -w 0 < "/proc/$daemon/cmdline")"
+  {DOCKER_INFO} | sed -nE 's/^ ?({"|".join(_REPORTED.values())}): /daemon_uses=\1=/p'
 fi
 """
 """The sh text whose output `DaemonSettings.read` reads."""

@@ -82,13 +82,13 @@ def engines_table(engines: Mapping[str, EngineInfo]) -> Table:
 
 def images_table(site: Site, hosts: Hosts) -> Table:
     """Show the images of each host, compared with the parameters and with the archives on this machine."""
-    answers = hosts.run(_IMAGES)
+    answers = hosts.run(IMAGES)
     rows = [row for host in hosts for row in image_rows(site, host, answers[host.name])]
     frame = pd.DataFrame(rows, columns=["host", "image", "state", "id", "size", "made"])
     return Table(frame, "images", states=("state",), headings={"made": "created"})
 
 
-_IMAGES = (
+IMAGES = (
     REQUIRE_DOCKER
     + """\
 shown=$(timeout 60 docker images --no-trunc --digests --format \

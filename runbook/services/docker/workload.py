@@ -13,22 +13,21 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Self
 
-from runbook.remote.probes import INSPECT_EACH, values
+from runbook.remote.probes import DOCKER_INFO, INSPECT_EACH, values
+from runbook.remote.shell import shared
 from runbook.remote.step import state_path
 from runbook.services.common.host_data import host_data
 from runbook.wording import plural
 
 # what a restart ends
 
-RUNNING = (
-    INSPECT_EACH
-    + """\
+_RUNNING = f"""\
 if command -v docker >/dev/null 2>&1; then
-  if shown=$(timeout 30 docker ps --format '{{.Names}} ({{.Image}})' 2>/dev/null); then
+  if shown=$(timeout 30 docker ps --format '{{{{.Names}}}} ({{{{.Image}}}})' 2>/dev/null); then
     echo listed=yes
     printf '%s\\n' "$shown" | sed -n 's/^./container=&/p'
-    inspect_each 'mounts={{.Name}} {{json .Mounts}}' $(printf '%s\\n' "$shown" | sed 's/[ ,].*//')
-    timeout 30 docker info 2>/dev/null | sed -n 's/^ *Live Restore Enabled: /live_restore=/p'
+    inspect_each 'mounts={{{{.Name}}}} {{{{json .Mounts}}}}' $(printf '%s\\n' "$shown" | sed 's/[ ,].*//')
+    {DOCKER_INFO} | sed -n 's/^ *Live Restore Enabled: /live_restore=/p'
   elif activity=$(systemctl is-active docker 2>/dev/null); then
     echo silent=yes
   else
@@ -36,7 +35,7 @@ if command -v docker >/dev/null 2>&1; then
   fi
 fi
 """
-)
+RUNNING = shared(INSPECT_EACH + _RUNNING) + "\n"
 """The sh text whose output `Workload.read` reads."""
 
 

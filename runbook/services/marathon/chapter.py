@@ -19,6 +19,7 @@ from runbook.remote.checks import CheckOutcome, CheckResult, Precondition
 from runbook.remote.gate_request import GateRequest
 from runbook.remote.hosts import DEADLINE, UPLOAD_DEADLINE, Hosts
 from runbook.remote.modes import Mode, Status
+from runbook.remote.readings import Reads
 from runbook.remote.results import ApplyResult
 from runbook.remote.shell import facts, quote
 from runbook.remote.step import Change, Step
@@ -40,6 +41,7 @@ from runbook.services.marathon.recovery import CrashDrill, HostLosses, as_review
 from runbook.services.marathon.tables import apps_table, tasks_of, tasks_table
 from runbook.services.mesos.checks import Registrations
 from runbook.services.mesos.host_names import host_names
+from runbook.services.versions import inventory
 from runbook.services.versions.inventory import Inventory
 from runbook.services.versions.order import UpgradeOrder, awaiting_mesos, review_route, upgrades_daemons
 from runbook.site import HostParameters, app_chapters
@@ -92,6 +94,14 @@ class MarathonChapter(ChapterWithApps):
     def members(self) -> Hosts:
         """The hosts that run Marathon."""
         return self.hosts("marathon")
+
+    def expected_reads(self, host: HostParameters) -> Reads:
+        if "marathon" in host.roles:
+            yield inventory.question(self.site)
+            yield _VERSIONS.format(package=quote(self.site.marathon.package))
+            yield steps.flag_source(self.site).probe
+            yield self._package()
+            yield from self._start_steps(host)
 
     # 4.1
 

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
-from runbook.remote.probes import values
+from runbook.remote.probes import unit_properties, values
 from runbook.remote.shell import quote
 
 _OFFERED = "therefore offering leadership"
@@ -21,7 +21,8 @@ _ELECTED = "Elected (Leader Interface)"
 EVENTS = (_OFFERED, _DEFEATED, _JOINED, _ELECTED)
 
 PROBE = f"""\
-started=$(systemctl show -p ExecMainStartTimestamp marathon 2>/dev/null | cut -s -d ' ' -f 2,3)
+{unit_properties("marathon", started="ExecMainStartTimestamp")}
+started=$(echo "$started" | cut -s -d ' ' -f 2,3)
 if [ -n "$started" ] && systemctl is-active -q marathon; then
   journalctl -q -o cat --no-pager --since "$started" SYSLOG_IDENTIFIER=marathon |
     grep -aoF {" ".join(f"-e {quote(event)}" for event in EVENTS)} | tail -n 2 | sed 's/^/election=/'

@@ -21,6 +21,7 @@ from runbook.errors import StepFailed
 from runbook.remote.checks import Precondition
 from runbook.remote.diff import Differences
 from runbook.remote.hosts import Hosts
+from runbook.remote.probes import unit_properties
 from runbook.remote.results import ApplyResult
 from runbook.remote.shell import Facts, facts
 from runbook.remote.step import Change, Step
@@ -203,7 +204,7 @@ class MarathonService(ConfiguredDaemon):
 
 
 _LIBRARY = f"""\
-pid=$(systemctl show -p MainPID {PROGRAM} 2>/dev/null | sed -n 's/^MainPID=//p')
+{unit_properties(PROGRAM, pid="MainPID")}
 ! grep -q '/libmesos-.*(deleted)$' "/proc/${{pid:-0}}/maps" 2>/dev/null || echo libmesos=replaced
 """
 

@@ -18,11 +18,13 @@ from runbook.interactive import is_batch
 from runbook.remote.checks import CheckOutcome, CheckResult
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
+from runbook.remote.readings import Reads
 from runbook.remote.results import ApplyResult
 from runbook.remote.shell import facts, quote
 from runbook.remote.step import Step
 from runbook.services.common import logs
 from runbook.services.common.daemon import AllowUnitStart
+from runbook.services.common.directories import DaemonDirectories
 from runbook.services.common.fitting import Fit, RefusedSettings, fitting
 from runbook.services.common.flags import Flags, OwnUnit
 from runbook.services.common.sections import check_selected, if_available, record_unavailable, selected_for, unavailable
@@ -36,6 +38,7 @@ from runbook.services.mesos.reset import EndLeftoverTasks
 from runbook.services.mesos.resources import readable
 from runbook.services.mesos.tables import metrics_table, resources_table, slaves_table
 from runbook.services.syslog import steps as syslog
+from runbook.services.versions import inventory
 from runbook.services.versions.order import UpgradeOrder, review_route, upgrades_daemons
 from runbook.site import HostParameters, Role
 from runbook.views.tables import Table
@@ -43,6 +46,8 @@ from runbook.views.usage import Usage
 
 FAILOVER = 30.0
 """Seconds after which masters without a leader count as down. A failover takes 9 to 12 s on Mesos 0.28.0."""
+_LINES = 4
+"""The default number of lines that section `2.2.7 lines` shows."""
 
 
 class MesosChapter(Chapter):
@@ -61,13 +66,22 @@ class MesosChapter(Chapter):
         return self.site.mesos.master.log_dir
 
     @property
-    def _logs(self) -> logs.LogDirectory:
+    def _logs(self) -> DaemonDirectories:
         return directories(self.site, self.program, "log_dir")
 
     @property
     def log_name(self) -> str:
         """The name under which the program logs: Apache's package runs the slave as mesos-agent."""
         return program_of(self.site, self.program)
+
+    def _common_reads(self, milestones: logs.Milestones) -> Reads:
+        """Yield what both chapters read of a member: its package, flags and logs."""
+        yield inventory.question(self.site)
+        yield from steps.install(self.site)
+        yield _VERSIONS.format(package=quote(self.site.mesos.package), program=self.program)
+        yield flag_source(self.program, self.site).probe
+        yield self._logs.probe(partial(logs.links_probe, program=self.log_name))
+        yield self._logs.probe(partial(logs.milestones_probe, program=self.log_name, milestones=milestones))
 
     def _install(self, role: Role, upgrade: Callable[[], ApplyResult]) -> ApplyResult:
         """Install the package, or call `upgrade` if it replaces another version while daemons of `role` run."""
@@ -122,6 +136,17 @@ class MesosMasters(MesosChapter):
     needs = ("mesos_master",)
     parameters = MesosChapter.parameters | {"active_checks"}
     program = MASTER
+
+    def expected_reads(self, host: HostParameters) -> Reads:
+        site = self.site
+        if syslog.ROLES.intersection(host.roles):
+            yield from syslog.steps(site)
+        if "mesos_master" in host.roles:
+            yield from self._common_reads(ELECTION)
+            for step in (steps.quorum(site), *steps.identity(site, host), *steps.master_settings(site)):
+                yield replace(step, in_force=site.mesos.master.work_dir) if isinstance(step, steps.WorkDir) else step
+            yield from self._start_steps(host, leaderless=False)
+            yield logs.last_lines_probe(site.syslog.log_dir, syslog.programs_of(site), _LINES)
 
     @section("2.1", "Install with yum")
     def install(self) -> ApplyResult:
@@ -236,7 +261,7 @@ class MesosMasters(MesosChapter):
         return self.check("lines of each daemon reach its file", delivered, deadline=20.0)
 
     @section("2.2.7 lines", "Last lines of each log")
-    def last_lines(self, lines: int = 4) -> Table:
+    def last_lines(self, lines: int = _LINES) -> Table:
         """Return the last lines of each program's log on each master. `lines`: how many."""
         return logs.last_lines(self.members, self.site.syslog.log_dir, syslog.programs_of(self.site), lines)
 
@@ -314,6 +339,12 @@ class MesosSlaves(MesosChapter):
     needs = ("mesos_slave",)
     program = SLAVE
     _foreseen: Mapping[str, forecast.Forecast] | None = None
+
+    def expected_reads(self, host: HostParameters) -> Reads:
+        if "mesos_slave" in host.roles:
+            yield from self._common_reads(REGISTRATION)
+            yield from slaves.expected_reads(self.site, host)
+            yield EndLeftoverTasks((self.site.mesos.slave.work_dir,))
 
     @section("3.1", "Install")
     def install(self) -> ApplyResult:

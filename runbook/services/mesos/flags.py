@@ -237,7 +237,7 @@ class ListFlag(Step):
         path = quote(self.path)
         return (
             f"if [ -d {path} ]; then\n  echo form=directory\n  for f in {path}/*; do\n"
-            '    if [ -f "$f" ] && [ -s "$f" ]; then echo "entry=${f##*/} $(base64 < "$f" | tr -d \'\\n\')"; fi\n'
+            '    if [ -f "$f" ] && [ -s "$f" ]; then echo "entry=${f##*/} $(base64 -w 0 < "$f")"; fi\n'
             f"  done\nelse\n  echo form=file\n{self._file.probe()}fi\n"
         )
 

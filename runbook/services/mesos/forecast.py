@@ -256,7 +256,7 @@ printf 'machine='; ( {machine} ) | tr '\\n' ' '; echo
 systemctl is-active -q {unit} || {{
   printf 'refusal='
   journalctl -q -o cat --no-pager -n 2000 _SYSTEMD_UNIT={unit}.service + SYSLOG_IDENTIFIER={program} 2>/dev/null |
-    sed -n '/Incompatible [a-z]* info detected/,$p' | tail -n 400 | base64 | tr -d '\\n'; echo
+    sed -n '/Incompatible [a-z]* info detected/,$p' | tail -n 400 | base64 -w 0; echo
 }}
 exit 0
 """

@@ -10,8 +10,8 @@ from typing import ClassVar
 
 from runbook.errors import StepFailed
 from runbook.remote.checks import Precondition
-from runbook.remote.probes import values
-from runbook.remote.shell import facts, quote
+from runbook.remote.probes import VALUE_OF, values
+from runbook.remote.shell import facts, quote, shared
 from runbook.remote.step import Change, Step
 from runbook.secrets import mask
 from runbook.services.common.host_data import host_data
@@ -282,14 +282,17 @@ def _described(executors: Sequence[LeftoverExecutor]) -> list[str]:
 
 # If the daemon of Docker is stopped, so are its containers. Blanks separate the fields of a line, so those in the path
 # of a sandbox are printed as tabs.
-PROBE_EXECUTORS = """\
-of() { printf '%s\\n' "$environ" | sed -n "s/^$1=//p" | head -n 1; }
+_EXECUTORS = """\
 for f in $(grep -lz '^MESOS_SLAVE_ID=' /proc/[0-9]*/environ 2>/dev/null); do
   p=${f%/environ}
-  environ=$(tr '\\0' '\\n' 2>/dev/null < "$f") || continue
-  sandbox=$(of MESOS_DIRECTORY); [ -n "$sandbox" ] || sandbox=$(of MESOS_SANDBOX)
+  environ=$(grep -zE '^MESOS_(SLAVE_ID|EXECUTOR_ID|DIRECTORY|SANDBOX)=' "$f" 2>/dev/null | tr '\\0' '\\n')
+  [ -n "$environ" ] || continue
+  value_of MESOS_SLAVE_ID "$environ"; _slave=$_value
+  value_of MESOS_EXECUTOR_ID "$environ"; _executor=$_value
+  value_of MESOS_DIRECTORY "$environ"; [ -n "$_value" ] || value_of MESOS_SANDBOX "$environ"
+  sandbox=$_value
   case $sandbox in (*' '*) sandbox=$(printf %s "$sandbox" | tr ' ' '\\t');; esac
-  echo "process=${p#/proc/} $(of MESOS_SLAVE_ID) ${sandbox:--} $(of MESOS_EXECUTOR_ID) \
+  echo "process=${p#/proc/} $_slave ${sandbox:--} $_executor \
 $(tr '\\0\\n' '  ' 2>/dev/null < "$p/cmdline")"
 done
 if command -v docker >/dev/null 2>&1; then
@@ -301,6 +304,7 @@ if command -v docker >/dev/null 2>&1; then
   fi
 fi
 """
+PROBE_EXECUTORS = shared(VALUE_OF + _EXECUTORS) + "\n"
 
 # `is_left` checks each process again, because its pid may have been reused.
 _END_EXECUTORS = """\

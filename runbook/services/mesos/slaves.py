@@ -12,6 +12,7 @@ from runbook._released import released_names
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
+from runbook.remote.readings import Reads
 from runbook.remote.results import ApplyResult
 from runbook.remote.step import Step
 from runbook.services.common import logs
@@ -25,7 +26,7 @@ from runbook.services.mesos.checks import Registrations
 from runbook.services.mesos.client import State
 from runbook.services.mesos.diagnose import DESTROYED, REGISTRATION, slave_warnings
 from runbook.services.mesos.flags import SLAVE, directories, flag_differences, running_slave_flags, runs_docker
-from runbook.services.mesos.forecast import ENDED_TASKS, Forecast, forecasts, slave_states
+from runbook.services.mesos.forecast import ENDED_TASKS, Forecast, forecasts, probe_of, slave_states
 from runbook.services.mesos.guards import INTERRUPT
 from runbook.services.mesos.packaging import SlavePackaging
 from runbook.services.mesos.reset import RESET, EndSlaveTasks, ResetSlaveMetadata, describe_loss
@@ -61,6 +62,13 @@ def roll_out(
         ),
         name="service mesos-slave start",
     )
+
+
+def expected_reads(site: Site, host: HostParameters) -> Reads:
+    """Yield what `roll_out` reads of a slave that needs no change."""
+    yield probe_of(site)
+    unchanged = Forecast(host.name, restarts=False, docker="docker" in host.roles)
+    yield from start_steps(site, host, unchanged, Mode.VERIFY)
 
 
 def destroying(expected: Mapping[str, Forecast]) -> bool:

@@ -12,8 +12,10 @@ from runbook.findings import Findings
 from runbook.remote.checks import CheckResult, check
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
+from runbook.remote.readings import Reads
 from runbook.remote.results import ApplyResult
 from runbook.remote.routes import route_note
+from runbook.remote.step import Step
 from runbook.remote.targets import NOT_SELECTED
 from runbook.services.common.sections import if_available, skipped
 from runbook.services.marathon.app_chapter import TITLE, ChapterWithApps
@@ -24,7 +26,9 @@ from runbook.services.mysql.client import Account, MySqlCatalog, exec_script, re
 from runbook.services.mysql.deployment import DeployedMySql
 from runbook.services.mysql.durability import DURABILITY, RECOVERY, STEP, DurabilityTest, rows_at
 from runbook.services.mysql.host import DataHost
+from runbook.services.mysql.host import probe as data_host_probe
 from runbook.services.mysql.prerequisites import PATIENCE, Prerequisites
+from runbook.site import HostParameters
 from runbook.steps.images import apply_images
 from runbook.steps.permissions import ClosedToOthers
 from runbook.views.tables import Table
@@ -49,13 +53,16 @@ class MySql(ChapterWithApps):
     def examine_site(self) -> None:
         self.site.image(self.site.mysql.image)
 
+    def expected_reads(self, host: HostParameters) -> Reads:
+        if host.name == self._host_name:
+            yield from self._preparation()
+            yield data_host_probe(self.site)
+            yield steps.retired_secrets(self.site)
+
     @section("6.1", "Image, data directory, passwords")
     def prepare(self) -> ApplyResult:
         """6.1: prepare the host that holds the data. Raises ApplyFailed, and SecretError before any host is changed."""
-        access = ClosedToOthers("MySQL's data", (self.site.mysql.volume,))
-        return apply_images(
-            self._data_host, (*steps.preparation(self.site), access), name="image, data directory, passwords"
-        )
+        return apply_images(self._data_host, self._preparation(), name="image, data directory, passwords")
 
     @section("6.3", "Prerequisites")
     def nothing_is_in_the_way(self) -> CheckResult:
@@ -168,6 +175,9 @@ class MySql(ChapterWithApps):
     @property
     def _data_host(self) -> Hosts:
         return self.hosts().only(self._host_name)
+
+    def _preparation(self) -> tuple[Step, ...]:
+        return *steps.preparation(self.site), ClosedToOthers("MySQL's data", (self.site.mysql.volume,))
 
     def _clients(self) -> list[ClientAnswer]:
         """Query the server with each client. Raises NotReady if no task runs."""

@@ -15,10 +15,11 @@ from runbook.findings import Severity
 from runbook.remote.checks import CheckOutcome, check
 from runbook.remote.modes import Mode
 from runbook.remote.probes import values
+from runbook.remote.readings import Reads
 from runbook.remote.shell import facts, quote
 from runbook.services.common.machines import MachineReport, is_numeric, machine_probe
 from runbook.services.overview import leftovers, preflight
-from runbook.site import Site
+from runbook.site import HostParameters, Site
 from runbook.views.tables import Table
 from runbook.views.topology import Topology
 
@@ -89,6 +90,11 @@ class Overview(Chapter):
 
     number = "0"
     title = "Overview"
+
+    def expected_reads(self, host: HostParameters) -> Reads:
+        yield machine_probe([host.address])
+        yield question(self.site)
+        yield leftovers.question(self.site)
 
     @section("0.1", "Topology")
     def topology(self) -> Topology:

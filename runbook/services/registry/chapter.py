@@ -13,6 +13,7 @@ from runbook.findings import Finding, Findings
 from runbook.remote.checks import CheckOutcome, CheckResult
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import Mode
+from runbook.remote.readings import Reads
 from runbook.remote.results import ApplyResult
 from runbook.remote.shell import quote
 from runbook.remote.step import Step, state_path
@@ -22,11 +23,12 @@ from runbook.services.docker.client import SETTINGS
 from runbook.services.docker.diagnose import LAST_START, of_daemon
 from runbook.services.docker.steps import one_at_a_time
 from runbook.services.marathon.app_chapter import TITLE, ChapterWithApps
-from runbook.services.registry import checks, diagnose, steps, trust
+from runbook.services.registry import checks, diagnose, proxy, steps, trust
 from runbook.services.registry.certificate import Certificate
 from runbook.services.registry.client import Registry
-from runbook.services.registry.container import inspect
+from runbook.services.registry.container import inspect, inspect_script
 from runbook.services.registry.garbage import CollectGarbage, DryRunFailed, Garbage, dry_run
+from runbook.services.registry.location import RegistrySettings
 from runbook.services.registry.tables import (
     Survey,
     for_people,
@@ -76,6 +78,15 @@ class RegistryChapter(ChapterWithApps):
     def dockers(self) -> Hosts:
         """The hosts that push to the registry and pull from it."""
         return self.hosts("docker")
+
+    def expected_reads(self, host: HostParameters) -> Reads:
+        site = self.site
+        if "docker" in host.roles:
+            yield from (trust.probe(site.registry_address or ""), proxy.PROBE)
+            yield from steps.trust_steps(site, Trust(), self.mode, self._ca)
+        if "registry" in host.roles:
+            yield from (steps.image(site), *self._container_steps())
+            yield from (inspect_script(site.registry.container), self._version_probe, RegistrySettings.probe(site))
 
     # 7.1
 
@@ -129,10 +140,7 @@ class RegistryChapter(ChapterWithApps):
         images and foreign settings are kept. Another `registry.data_dir` is refused until it has a copy of the images.
         Raises ApplyFailed and GateRefused.
         """
-        access = ClosedToOthers("the registry's data", (self.site.registry.data_dir,))
-        return self.members.apply(
-            (*steps.container_steps(self.site, self.certificate), access), name="docker run registry"
-        )
+        return self.members.apply(self._container_steps(), name="docker run registry")
 
     # 7.4
 
@@ -253,11 +261,18 @@ class RegistryChapter(ChapterWithApps):
     def _trusts(self, *names: str) -> dict[str, Trust]:
         return trust.of(self.dockers.only(*names) if names else self.dockers, self.site.registry_address or "")
 
+    def _container_steps(self) -> tuple[Step, ...]:
+        access = ClosedToOthers("the registry's data", (self.site.registry.data_dir,))
+        return *steps.container_steps(self.site, self.certificate), access
+
+    @property
+    def _version_probe(self) -> str:
+        return f"docker exec {quote(self.site.registry.container)} registry --version | head -n 1"
+
     def _up(self) -> CheckOutcome:
         (report,) = inspect(self.members, self.site.registry.container, lines=1)
         if report.running:
-            script = f"docker exec {quote(report.name)} registry --version | head -n 1"
-            (output,) = self.members.run(script).values()
+            (output,) = self.members.run(self._version_probe).values()
             if version := output.stdout.strip().rpartition(" ")[2].removeprefix("v"):
                 self.versions(report.host.name, {"registry": version})
         return checks.container_up(report)

@@ -482,7 +482,7 @@ merged() {{ exec "$@" 2>&1; }}
 try() {{
   name=$1; shift
   output=$(while_printing 120 merged "$@"); status=$?
-  echo "command=$name $status $(printf '%s' "$output" | base64 | tr -d '\\n')"
+  echo "command=$name $status $(printf '%s' "$output" | base64 -w 0)"
   [ $status -eq 0 ] || exit 0
 }}"""
 

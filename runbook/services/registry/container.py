@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from runbook.findings import Finding
@@ -146,6 +146,9 @@ class ContainerReport:
         return None
 
 
+LOG_LINES = 40
+"""The least number of log lines that are read. So one reading serves sections that show different numbers."""
+
 _INSPECT = """\
 inspected=$(docker inspect --type container -f '{{{{json .}}}}' {name} 2>/dev/null)
 printf 'container=%s\\n' "$inspected"
@@ -154,7 +157,7 @@ case $inspected in (*'"Running":true,"Paused":false,"Restarting":false'*) exit 0
 """
 
 
-def inspect_script(name: str, lines: int) -> str:
+def inspect_script(name: str, lines: int = LOG_LINES) -> str:
     """Return the sh text whose output `ContainerReport.read` parses, with the last `lines` lines of the log."""
     return ASK_DOCKER + _INSPECT.format(name=quote(name), lines=lines) + LISTENERS + PUBLISHED + ":\n"
 
@@ -164,5 +167,6 @@ def inspect(hosts: Hosts, name: str, lines: int = 20) -> tuple[ContainerReport, 
 
     Errors are not raised: they are part of the report.
     """
-    outputs = hosts.run(inspect_script(name, lines))
-    return tuple(ContainerReport.read(host, name, outputs[host.name]) for host in hosts)
+    outputs = hosts.run(inspect_script(name, max(lines, LOG_LINES)))
+    reports = (ContainerReport.read(host, name, outputs[host.name]) for host in hosts)
+    return tuple(replace(report, log=report.log[-lines:] if lines else ()) for report in reports)

@@ -22,6 +22,7 @@ from runbook.errors import StepFailed
 from runbook.remote.hosts import Hosts
 from runbook.remote.probes import values
 from runbook.remote.shell import decoded, facts, quote
+from runbook.site import Site
 from runbook.steps.container_drift import variables
 from runbook.steps.container_options import ContainerMount, mounts
 from runbook.steps.containers import PUBLISHED
@@ -53,7 +54,7 @@ registry_config() {{
   _file=$(config_path "$1")
   _text=$(timeout 30 docker exec "$1" cat "$_file" 2>/dev/null) ||
     _text=$(timeout 30 docker cp -L "$1:$_file" - 2>/dev/null | tar -xOf - 2>/dev/null) || _text=
-  echo "registry_config=$1 $(printf %s "$_text" | base64 | tr -d '\n') $_file"
+  echo "registry_config=$1 $(printf %s "$_text" | base64 -w 0) $_file"
 }}
 """
 """Defines the sh functions `config_path CONTAINER`, and `registry_config ID`, whose output may contain secrets."""
@@ -100,13 +101,17 @@ class RegistrySettings:
     mounts: tuple[ContainerMount, ...] = ()
     configured: Mapping[str, Any] = field(default_factory=dict, repr=False)
 
+    @staticmethod
+    def probe(site: Site) -> str:
+        """Return the sh text that `ask` runs."""
+        inspect = """[ -z "$id" ] || docker inspect --type container -f 'container={{json .}}' "$id"\n"""
+        return ASK_DOCKER + PUBLISHED + find_script(site.registry.container, site.registry.port) + inspect
+
     @classmethod
     def ask(cls, hosts: Hosts) -> RegistrySettings:
         """Read the container on the registry's host. Raises nothing."""
         registry = hosts.site.registry
-        inspect = """[ -z "$id" ] || docker inspect --type container -f 'container={{json .}}' "$id"\n"""
-        script = ASK_DOCKER + PUBLISHED + find_script(registry.container, registry.port) + inspect
-        (output,) = hosts.having("registry").run(script).values()
+        (output,) = hosts.having("registry").run(cls.probe(hosts.site)).values()
         present = facts(output.stdout)
         if not output.ok:
             return cls(output.failure())

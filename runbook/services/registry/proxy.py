@@ -10,6 +10,7 @@ from collections.abc import Iterator
 
 from runbook.findings import Finding, Severity
 from runbook.remote.hosts import Hosts
+from runbook.remote.probes import DOCKER_INFO
 from runbook.remote.shell import facts
 from runbook.services.common.versions import version_numbers
 
@@ -21,8 +22,8 @@ NETWORKS = (19, 3)
 """The first version of Docker whose Go (1.11 or later) accepts networks in NO_PROXY."""
 
 # The address of the proxy stays on the host: it may contain a password.
-_PROBE = """\
-timeout 30 docker info 2>/dev/null |
+PROBE = f"""\
+{DOCKER_INFO} |
   sed -nE 's/^ ?H[Tt][Tt][Pp][Ss]? Proxy: .*/proxy=yes/p; s/^ ?No Proxy: /except=/p; s/^ ?Server Version: /version=/p'
 """
 
@@ -30,7 +31,7 @@ timeout 30 docker info 2>/dev/null |
 def findings(hosts: Hosts) -> Iterator[Finding]:
     """Yield a warning for each host whose running Docker uses a proxy for the registry. Raises nothing."""
     address = hosts.site.registry_address or ""
-    for host, output in hosts.run(_PROBE).items():
+    for host, output in hosts.run(PROBE).items():
         present = facts(output.stdout)
         exceptions, version = present.get("except", ""), version_numbers(present.get("version", ""))
         if "proxy" in present and not bypasses(exceptions, address, networks=version >= NETWORKS):

@@ -211,8 +211,12 @@ def of(hosts: Hosts, address: str) -> dict[str, Trust]:
 
     If a host does not answer, its `Trust` has a `problem`.
     """
-    script = docker.PROBE + _PROBE.format(ca=quote(f"{CERTIFICATES}/{address}/ca.crt"))
-    return {host: Trust.read(output) for host, output in hosts.run(script).items()}
+    return {host: Trust.read(output) for host, output in hosts.run(probe(address)).items()}
+
+
+def probe(address: str) -> str:
+    """Return the sh text whose output `Trust.read` reads, for the registry at `address`."""
+    return docker.PROBE + _PROBE.format(ca=quote(f"{CERTIFICATES}/{address}/ca.crt"))
 
 
 # Reads the files themselves, because `systemctl cat` does not show drop-ins that systemd has not loaded yet, but would

@@ -251,7 +251,7 @@ class RuleOrder(ReportOnlyStep):
     programs: tuple[str, ...]
 
     PROBE: ClassVar = """\
-show() {{ if [ -f "$1" ]; then echo "file=$1 $(base64 < "$1" | tr -d '\\n')"; fi; }}
+show() {{ if [ -f "$1" ]; then echo "file=$1 $(base64 -w 0 < "$1")"; fi; }}
 show {main}
 sed -n -e 's/^[[:space:]]*\\$IncludeConfig[[:space:]]\\{{1,\\}}//p' \\
   -e 's/^[[:space:]]*include(.*file="\\([^"]*\\)".*/\\1/p' {main} 2>/dev/null | while read -r pattern; do

@@ -13,7 +13,7 @@ docker_package() {{
   for _name in {names} '-f /usr/bin/dockerd' '-f /usr/lib/systemd/system/docker.service'; do
     case $_name in (-f*) [ -e "${{_name#-f }}" ] || continue;; esac
     if _answer=$(LC_ALL=C rpm -q --qf '%{{VERSION}}-%{{RELEASE}}  %{{NAME}}\\n' $_name 2>&1); then
-      printf '%s\\n' "$_answer" | awk '{{ found = $2 " " $1 }} END {{ print found }}'; return
+      _version=${{_answer%  *}}; echo "${{_answer##* }} ${{_version##*[[:space:]]}}"; return
     fi
     case $_answer in (*error:*) echo "${{_name##*/}} ?"; return;; esac
   done

@@ -10,14 +10,14 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 
 from runbook.remote.hosts import Hosts, Output
-from runbook.remote.probes import values
+from runbook.remote.probes import unit_properties, values
 from runbook.remote.shell import Facts, facts, quote
 from runbook.services.common.daemon import started_at
 from runbook.services.versions.docker_package import docker_probe
 from runbook.services.versions.table import Component
 from runbook.site import HostParameters, Role, Site
 from runbook.site.software import Software
-from runbook.steps.services import watched
+from runbook.steps.services import HERTZ, watched
 
 PACKAGED: Mapping[Role, Component] = {
     "mesos_master": Component.MESOS,
@@ -46,15 +46,15 @@ package() {
 
 # Field 22 of /proc/PID/stat is the start of a process in clock ticks since boot.
 _DAEMONS = r"""
-echo "hertz=$(getconf CLK_TCK)"
-for pair in mesos_master:mesos-master mesos_slave:mesos-slave marathon:marathon; do
-  pid=$(systemctl show -p MainPID "${pair#*:}" 2>/dev/null | sed -n 's/^MainPID=//p')
+echo "hertz=$_hertz"
+for pair in "mesos_master:$master" "mesos_slave:$slave" "marathon:$marathon"; do
+  pid=${pair#*:}
   { read -r stat < "/proc/${pid:-0}/stat"; } 2>/dev/null || continue
   if [ "${pair%:*}" = mesos_slave ]; then
     grep -qszE '^(--work_dir|MESOS_WORK_DIR)=' "/proc/$pid/cmdline" "/proc/$pid/environ" || echo work_dir=unset
   fi
   set -- ${stat##*) }
-  echo "daemon=${pair%:*} ${20} $(sed -n 's|.*/libmesos-||p' "/proc/$pid/maps" 2>/dev/null | head -n 1)"
+  echo "daemon=${pair%:*} ${20} $(sed -n '/\/libmesos-/ { s|.*/libmesos-||p; q; }' "/proc/$pid/maps" 2>/dev/null)"
 done
 systemctl show -p ExecStart mesos-slave 2>/dev/null | sed -n 's/.*mesos-init-wrapper \([a-z]*\).*/slave=mesos-\1/p'
 """
@@ -99,7 +99,10 @@ def question(site: Site) -> str:
     calls = "".join(f"package {component} {quote(package_of(site, component)[0])}\n" for component in components)
     calls += docker_probe(site.docker.package)
     calls += f'docker_name=${{docker_rpm%% *}}; package {Component.DOCKER} "${{docker_name:-docker}}"\n'
-    return f"(\n{_PACKAGES}{calls}{_DAEMONS}{CGROUP}{watched(['/'])})\n"
+    calls += unit_properties("mesos-master", master="MainPID")
+    calls += unit_properties("mesos-slave", slave="MainPID")
+    calls += unit_properties("marathon", marathon="MainPID")
+    return f"(\n{_PACKAGES}{calls}{HERTZ}{_DAEMONS}{CGROUP}{watched(['/'])})\n"
 
 
 @dataclass(frozen=True)

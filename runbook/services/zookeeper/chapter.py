@@ -10,6 +10,7 @@ from runbook.findings import Finding, Findings
 from runbook.remote.checks import CheckOutcome, CheckResult
 from runbook.remote.hosts import DEADLINE, UPLOAD_DEADLINE, Hosts
 from runbook.remote.modes import Mode, Status
+from runbook.remote.readings import Reads
 from runbook.remote.results import ApplyResult
 from runbook.remote.shell import quote
 from runbook.remote.step import Step
@@ -24,6 +25,9 @@ from runbook.services.zookeeper.running import RunningMember, ensemble_of, refus
 from runbook.services.zookeeper.steps import identity, service, settings, with_unit
 from runbook.site import HostParameters
 from runbook.views.tables import Table
+
+_LINES = 5
+"""The default number of lines that section `1.2 logs` shows."""
 
 
 class ZooKeeper(Chapter):
@@ -46,6 +50,15 @@ class ZooKeeper(Chapter):
         # In verify mode a different member list is drift. `change_members` runs this chapter between two of its stages.
         if self.mode is not Mode.VERIFY and not self._is_included:
             refuse_split(self.site, self._running_members())
+
+    def expected_reads(self, host: HostParameters) -> Reads:
+        site = self.site
+        if CONNECTION_ROLES.intersection(host.roles):
+            yield from connection_file(site)
+        if "zookeeper" in host.roles:
+            yield from (*identity(site, host), *settings(site, host), *with_unit(site, service(site)))
+            yield RunningMember.probe(site)
+            yield _LAST_LINES.format(directory=quote(site.zookeeper.log_dir), lines=_LINES)
 
     @section("1.1", "Address of the ensemble")
     def connection_string(self) -> ApplyResult:
@@ -193,7 +206,7 @@ class ZooKeeper(Chapter):
         return canary(self.site, self.mode, self.hosts().approval, active=self.may_act, ran=before.get("ran", False))
 
     @section("1.2 logs", "Last lines of each log")
-    def logs(self, lines: int = 5) -> Table:
+    def logs(self, lines: int = _LINES) -> Table:
         """Return the newest log of each member, and its last lines."""
         directory = self.site.zookeeper.log_dir
         rows = []

@@ -225,6 +225,7 @@ class ZooCfg:
 
 SETTING = r"""
 setting() {  # NAME FILE: its value; of a line that is continued, the part in the first line
+  grep -qF -e "$1" "$2" || return 0
   tr '\r' '\n' < "$2" | sed -n -E "s/^[[:blank:]]*$1([[:blank:]]*[=:][[:blank:]]*|[[:blank:]]+)//p" | tail -n 1 |
     sed -E 's/[[:space:]]+$//; s/\\(.)/\1/g'
 }

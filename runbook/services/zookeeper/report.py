@@ -76,7 +76,8 @@ data_files() {
   (cd "$1/version-2" 2>/dev/null && ls -t | head -n 40) | while read -r f; do
     p=$1/version-2/$f
     case $f in (log.*|snapshot.*|*Epoch) ;; (*) continue;; esac
-    begin=$(head -c 4 "$p" | od -An -v -tx1 | tr -d ' \n'); end=$(tail -c 5 "$p" | od -An -v -tx1 | tr -d ' \n')
+    begin=; for byte in $(od -An -v -tx1 -N 4 "$p"); do begin=$begin$byte; done
+    end=; for byte in $(tail -c 5 "$p" | od -An -v -tx1); do end=$end$byte; done
     stat -c "$2=$f %s %U ${begin:--} ${end:--}" "$p"
   done
 }
@@ -119,13 +120,13 @@ if [ -e "$pids" ]; then
 fi
 data=; txns=
 if [ -r "$conf/zoo.cfg" ]; then
-  echo "cfg=$(head -c 262144 "$conf/zoo.cfg" | base64 | tr -d '\n')"
+  echo "cfg=$(head -c 262144 "$conf/zoo.cfg" | base64 -w 0)"
   data=$(setting dataDir "$conf/zoo.cfg"); [ -z "$data" ] || data=$(absolute "$data")
   txns=$(setting dataLogDir "$conf/zoo.cfg"); [ -z "$txns" ] || txns=$(absolute "$txns")
   f=$(setting dynamicConfigFile "$conf/zoo.cfg")
   if [ -n "$f" ]; then
     f=$(absolute "$f"); echo "dynamicfile=$f"
-    [ -r "$f" ] && echo "dynamic=$(head -c 262144 "$f" | base64 | tr -d '\n')"
+    [ -r "$f" ] && echo "dynamic=$(head -c 262144 "$f" | base64 -w 0)"
   fi
 else echo "nocfg=$conf/zoo.cfg"
 fi

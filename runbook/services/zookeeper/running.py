@@ -43,12 +43,12 @@ fi
 """
 
 
-PRINT_DYNAMIC = 'echo "dynamic=$(base64 < "$f" | tr -d \'\\n\')"'
+PRINT_DYNAMIC = 'echo "dynamic=$(base64 -w 0 < "$f")"'
 
 # A backup keeps the modification time of its original (`cp -p`); its own ctime is when the original was replaced.
 _PRINT_BACKUPS = """\
 for f in {backups}/*{path}; do
-  if [ -n "$pid" ] && [ -r "$f" ]; then echo "backup=$(stat -c '%.Y %.Z' "$f") $(base64 < "$f" | tr -d '\\n')"; fi
+  if [ -n "$pid" ] && [ -r "$f" ]; then echo "backup=$(stat -c '%.Y %.Z' "$f") $(base64 -w 0 < "$f")"; fi
 done
 """
 
@@ -92,7 +92,7 @@ class RunningMember:
             f'echo "myid=$(head -n 1 {quote(myid_path(site))} 2>/dev/null | tr -cd 0-9)"\n'
             f"{_PRINT_BACKUPS.format(backups=state_path('backup'), path=path)}"
             '[ -n "$pid" ] || [ -z "$(member_processes)" ] || echo unnamed=yes\n'
-            f"if [ -r {path} ]; then\necho \"cfg=$(base64 < {path} | tr -d '\\n')\"\n"
+            f'if [ -r {path} ]; then\necho "cfg=$(base64 -w 0 < {path})"\n'
             f"{of_dynamic_file(path, PRINT_DYNAMIC)}{names_probe(zoo_cfg_path(site), server_lines(site).values())}fi\n"
         )
 

@@ -164,13 +164,13 @@ service-with-watched-files:
   step: {Service: {name: no-such-unit, restart_if_newer: ["{tree}/a b", "{tree}/absent"]}}
   tree: {"a b": x}
   programs: {systemctl: "echo MainPID=1"}
-  state: "MainPID=1\nticks=#\nhertz=100\nnow=#\nuptime=#\nwatched=# {tree}/a b\n"
+  state: "MainPID=1\nticks=#\nhertz=100\nnow=#\nuptime=#\nwatched_at=#\nwatched=# {tree}/a b\n"
 
 service-without-a-main-process:
   step: {Service: {name: no-such-unit, restart_if_newer: ["{tree}/absent"]}}
   tree: {}
   programs: {systemctl: "echo MainPID=0"}
-  state: "MainPID=0\nnow=#\nuptime=#\n"
+  state: "MainPID=0\nnow=#\nuptime=#\nwatched_at=#\n"
 
 command-service-without-a-pid-file:
   step: &service {CommandService: {name: zk, start: [x], stop: [x], pid_file: "{tree}/pid", process: QuorumPeerMain}}

@@ -60,8 +60,8 @@ def test_only_the_core_creates_pieces() -> None:
     """So a script belongs to a step, to `Hosts.run`, or to those that `collected` lists."""
     assert calls("Piece") == {
         "remote.engine.HostRun._pieces",
-        "remote.engine.HostRun._probe_piece",
         "remote.hosts.Hosts.run.run_on",
+        "remote.queries.probe_pieces",
         "remote.relay._run",
         "remote.session.SshSession._sha256_of",
         "remote.streams._Stream.start",

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import subprocess
+import sys
 import uuid
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from local_host import PRESENT, SHELLS, write_program
+from local_host import PRESENT, SHELLS
 
 from runbook.remote.probes import HOST_PROCESSES, listeners
 from runbook.steps import CommandService
@@ -35,14 +36,27 @@ def test_a_process_of_the_host_is_found_and_the_search_is_not(daemon: tuple[int,
     assert output(f"{HOST_PROCESSES}host_processes {word}", shell) == f"{pid}\n"
 
 
-@pytest.mark.parametrize("program", ["readlink", "stat"], ids=["another PID namespace", "another root"])
-def test_a_process_in_a_container_is_not_the_daemon(daemon: tuple[int, str], tmp_path: Path, program: str) -> None:
-    pid, word = daemon
-    (tmp_path / "pid").write_text(str(pid))
+CHROOTED = "import os, sys; pid = os.readlink('/proc/self'); os.chroot(sys.argv[1]); print(pid, flush=True); input()"
+
+
+@pytest.mark.parametrize(
+    ("options", "root", "is_daemon"),
+    [((), "/", True), (("--pid", "--fork"), "/", False), ((), "/usr", False)],
+    ids=["the host", "another PID namespace", "another root"],
+)
+def test_a_process_in_a_container_is_not_the_daemon(
+    tmp_path: Path, options: tuple[str, ...], root: str, is_daemon: bool
+) -> None:
+    word = f"daemon-{uuid.uuid4().hex}"
     pid_of = CommandService("x", (), (), f"{tmp_path}/pid", word).functions + "pid_of\n"
-    assert output(pid_of) == f"{pid}\n"
-    write_program(tmp_path, program, f'case "$*" in (*/proc/{pid}/*) echo container;; (*) echo host;; esac')
-    assert output(f"PATH={tmp_path}:$PATH\n{pid_of}host_processes {word}") == ""
+    command = ["unshare", "--map-root-user", *options, sys.executable, "-c", CHROOTED, root, word]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
+        assert process.stdout is not None
+        pid = str(int(process.stdout.readline()))
+        (tmp_path / "pid").write_text(pid)
+        for shell in PRESENT:
+            assert output(f"{pid_of}host_processes {word}", shell).split().count(pid) == (2 if is_daemon else 0)
+        process.communicate("\n")
 
 
 def test_a_listener_in_a_container_is_not_the_daemon() -> None:

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 from local_host import LocalHost, one_line
 
-from runbook.remote.queries import setups
-from runbook.remote.shell import Piece
+from runbook.remote.queries import probe_pieces, setups
+from runbook.remote.shell import Piece, shared, shared_value
 from runbook.remote.step import Step
 from runbook.steps import File, Package, Service
 from runbook.steps.images import Image
@@ -105,3 +105,31 @@ def test_units_cost_one_systemctl_if_it_names_all(calls: Calls, name: str, count
 @pytest.mark.parametrize(("tag", "count"), [("a:1", 1), ("missing:1", 5)])
 def test_images_cost_one_docker_if_all_exist(calls: Calls, tag: str, count: int) -> None:
     assert len(calls([Image(name, Path("a.tar"), "0" * 64) for name in (tag, "b:1")], docker=DOCKER)) == count
+
+
+def together(host: LocalHost, *scripts: str) -> list[tuple[str, str, int | None]]:
+    frames = host.run(*probe_pieces({str(n): (script, ()) for n, script in enumerate(scripts)}))
+    return [(frame.out, frame.err, frame.status) for frame in frames.values()]
+
+
+def test_a_shared_command_runs_once_also_within_another(host: LocalHost, tmp_path: Path) -> None:
+    command = f"echo run >> {tmp_path}/runs; echo 'a  *'"
+    outer = shared(f"{shared(command)} | tr a b")
+    outputs = together(host, outer, outer, f'v={shared_value(command)}; echo "$v"')
+    assert outputs == [("b  *\n", "", 0), ("b  *\n", "", 0), ("a  *\n", "", 0)]
+    assert (tmp_path / "runs").read_text() == "run\n"
+
+
+def test_a_shared_command_that_fails_does_so_in_each_probe(host: LocalHost) -> None:
+    script = shared("echo half; echo broken >&2; exit 3")
+    assert together(host, script, script) == [("half\n", "broken\n", 3)] * 2
+
+
+@pytest.mark.parametrize(("state", "address"), [("active", "usual"), ("inactive", "unix:///run/docker-is-stopped")])
+def test_a_shared_command_does_not_start_a_stopped_docker(
+    host: LocalHost, program: Callable[[str, str], None], state: str, address: str
+) -> None:
+    host.environment["DOCKER_HOST"] = "usual"
+    program("systemctl", f"echo active; echo {state}; [ {state} = active ]")
+    program("docker", 'echo "$DOCKER_HOST"')
+    assert together(host, shared("docker info"), shared("docker info")) == [(f"{address}\n", "", 0)] * 2

@@ -1,7 +1,8 @@
 
+# shellcheck disable=SC3013 # bash and dash have -ef
 in_container() {
-  _space=$(readlink "/proc/$1/ns/pid" 2>/dev/null) && _root=$(stat -L -c %d:%i "/proc/$1/root" 2>/dev/null) || return 1
-  [ "$_space $_root" != "$(readlink /proc/self/ns/pid) $(stat -L -c %d:%i /)" ]
+  [ "/proc/$1/ns/pid" -ef /proc/self/ns/pid ] && [ "/proc/$1/root" -ef / ] && return 1
+  [ -e "/proc/$1/ns/pid" ] && [ -e "/proc/$1/root" ]
 }
 host_processes() {
   for _file in $(grep -lzE -e "[${1%"${1#?}"}]${1#?}" /proc/[0-9]*/cmdline 2>/dev/null); do
@@ -10,8 +11,8 @@ host_processes() {
   done
 }
 ours() {
-  [ -r "/proc/$1/cmdline" ] && tr '\0' ' ' 2>/dev/null < "/proc/$1/cmdline" | grep -qF -e QuorumPeerMain &&
-    ! in_container "$1"
+  { _words=$(exec tr '\0' ' ' < "/proc/$1/cmdline"); } 2>/dev/null || return 1
+  case $_words in (*QuorumPeerMain*) ! in_container "$1";; (*) return 1;; esac
 }
 pid_of() {
   pid=$(cat /var/run/zookeeper_server.pid 2>/dev/null)

@@ -110,7 +110,7 @@ def test_tag_matches_with_and_without_the_name_of_docker_hub(tmp_path: Path) -> 
 @pytest.mark.parametrize("shell", PRESENT)
 def test_images_are_unknown_if_docker_does_not_answer(tmp_path: Path, shell: str) -> None:
     message = "Cannot connect to the Docker daemon at unix:///var/run/docker.sock."
-    output = answer(tmp_path, shell, tables._IMAGES, docker=f"echo '{message}' >&2; exit 1")
+    output = answer(tmp_path, shell, tables.IMAGES, docker=f"echo '{message}' >&2; exit 1")
     site = images_site(tmp_path)
     assert [row[2] for row in image_rows(site, site.hosts[0], output)] == [f"✗ {message}"]
     assert [row[2] for row in image_rows(site, site.hosts[0], UNREACHABLE)] == ["✗ node1 is down"]
