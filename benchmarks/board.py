@@ -14,14 +14,14 @@ from __future__ import annotations
 
 import json
 import statistics
-import sys
 import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from rich.console import Console
+import click
 
+from benchmarks import report
 from benchmarks.fleet import BenchmarkError
 from benchmarks.mesos_tables import big_state
 from benchmarks.report import Sheet
@@ -110,8 +110,12 @@ def measure(site: Site, before: bytes, after: bytes, tasks: int) -> tuple[float,
     return painted, updated, size
 
 
-def main() -> None:
-    slaves, tasks = map(int, sys.argv[1:3]) if len(sys.argv) == 3 else (1_000, 20_000)
+@click.command()
+@click.argument("slaves", type=click.IntRange(min=1), default=1_000)
+@click.argument("tasks", type=click.IntRange(min=PER_APP), default=20_000)
+@report.SAVE
+def main(slaves: int, tasks: int, save: bool) -> None:
+    """Measure the first paint and an update of the board."""
     before = big_state(slaves, tasks)
     after = before.replace(b"TASK_RUNNING", b"TASK_STAGING")
     site = site_of(slaves)
@@ -121,7 +125,8 @@ def main() -> None:
         for name, times in (("first paint", painted), ("update", updated))
     ]
     title = f"{slaves:,} slaves, {tasks:,} tasks, {len(before) / 1e6:.1f} MB of JSON; {max(sizes) // 1000} kB of rows"
-    Console().print(Sheet(title, ("", "seconds", "range"), rows))
+    sheet = Sheet(title, ("", "seconds", "range"), rows)
+    report.publish("board", "The board on a large cluster", {}, [sheet], save=save)
 
 
 if __name__ == "__main__":

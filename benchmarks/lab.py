@@ -13,6 +13,7 @@ import yaml
 from benchmarks import measure
 from benchmarks.fleet import BenchmarkError
 from benchmarks.tools import ansible_settings, close_ansible_connections
+from rehearsal import Lab, attach
 from rehearsal.directory import site_file
 from runbook.site import Site
 
@@ -24,6 +25,13 @@ def site() -> Site:
     if not site_file().exists():
         raise BenchmarkError("there is no lab: run `make rollout`")
     return Site.load(site_file())
+
+
+def running() -> Lab:
+    """Return the lab. Raises BenchmarkError if it does not run."""
+    if (cluster := attach()) is None:
+        raise BenchmarkError("the lab does not run: run `make rollout`")
+    return cluster
 
 
 def play(

@@ -112,7 +112,8 @@ def growth(runs: Sequence[Run]) -> Sheet:
                 (f"{tool}, {unit}", *(f"{value:.2f}" for value in medians.values())),
                 (f"… {thousandth} per additional host", "", *(f"{1000 * cost:.1f}" for cost in costs)),
             ]
-    return Sheet("Cost per host, nothing to change", ("hosts", *map(str, sorted({run.hosts for run in runs}))), rows)
+    title = "Cost per host, nothing to change (separate rounds)"
+    return Sheet(title, ("hosts", *map(str, sorted({run.hosts for run in runs}))), rows)
 
 
 def _medians(runs: Sequence[Run], tool: str, field: str) -> dict[int, float]:

@@ -9,7 +9,6 @@ from __future__ import annotations
 import contextlib
 import io
 import re
-import statistics
 import sys
 import tempfile
 import time
@@ -26,10 +25,12 @@ import nbformat
 import psutil
 
 from benchmarks import lab, measure, report
+from benchmarks.distance import from_afar
 from benchmarks.fleet import BenchmarkError
 from benchmarks.lab import Task
 from benchmarks.report import Sheet
 from benchmarks.tools import all_tools
+from benchmarks.tracing import HostWork, traced
 from rehearsal.directory import site_file
 from runbook.records import journal
 from runbook.remote.hosts import Hosts
@@ -240,37 +241,98 @@ def overhead_sheet(rollouts: Mapping[str, Span]) -> Sheet:
         closing = rollout.end - max(chapter.end for chapter in rollout.parts)
         seconds = (rollout.seconds, rollout.overhead, rollout.parts[0].start, closing, rollout.cpu)
         rows.append((name, *(f"{value:.1f}" for value in seconds)))
-    columns = ("chapters", "seconds", "overhead", "before the first", "after the last", "CPU, with the nodes")
+    columns = ("round trip", "seconds", "overhead", "before the first", "after the last", "CPU, with the nodes")
     return Sheet("Overhead and CPU", columns, rows)
+
+
+def work_sheet(node: str, work: HostWork) -> Sheet:
+    """Return what one verify starts on a node."""
+    counts = [("SSH executions", work.executions), ("processes", work.processes), ("programs", work.programs.total())]
+    counts += [(f"… {name}", count) for name, count in work.programs.most_common(8)]
+    return Sheet(f"Work of {node}", ("what is started", "count"), [(name, str(count)) for name, count in counts])
+
+
+@dataclass
+class Rounds:
+    """The rounds of each tool on one network."""
+
+    rollouts: list[Span] = field(default_factory=list)
+    sequential: list[Span] = field(default_factory=list)
+    plays: list[float] = field(default_factory=list)
+
+    @property
+    def median(self) -> Span:
+        """The rollout of the median duration; of two, the slower one."""
+        return sorted(self.rollouts, key=lambda rollout: rollout.seconds)[len(self.rollouts) // 2]
+
+    def sheet(self, title: str) -> Sheet:
+        """Return the seconds of the tools that ran."""
+        seconds = {
+            "runbook: steps, checks, tables, record": [rollout.seconds for rollout in self.rollouts],
+            "runbook --sequential": [rollout.seconds for rollout in self.sequential],
+            "Ansible: the steps only": self.plays,
+        }
+        return report.times(title, {tool: values for tool, values in seconds.items() if values})
 
 
 @click.command()
 @click.option("--rounds", type=click.IntRange(min=1), default=3, show_default=True)
 @click.option("--ansible-rounds", type=click.IntRange(min=1), help="Run Ansible only in the first of the rounds.")
-@click.option("--sequential", is_flag=True, help="Also measure one rollout with one chapter at a time.")
+@click.option("--sequential", is_flag=True, help="Also measure rollouts with one chapter at a time.")
+@click.option(
+    "--rtt",
+    "rtts",
+    type=click.IntRange(min=0),
+    multiple=True,
+    default=(0, 40),
+    show_default=True,
+    help="Milliseconds that are added to each round trip. May be repeated.",
+)
+@click.option("--counts/--no-counts", default=True, help="Count executions and processes in one more rollout.")
 @report.ANSIBLE
 @report.RIVALS
 @report.SAVE
-def main(rounds: int, ansible_rounds: int | None, sequential: bool, ansible: bool, rivals: Path, save: bool) -> None:
+def main(
+    *,
+    rounds: int,
+    ansible_rounds: int | None,
+    sequential: bool,
+    rtts: tuple[int, ...],
+    counts: bool,
+    ansible: bool,
+    rivals: Path,
+    save: bool,
+) -> None:
     """Measure a rollout that changes nothing, from the command to the closed record."""
-    rollouts, plays = [], []
+
+    def compare() -> Rounds:
+        measured = Rounds()
+        for turn in range(rounds):
+            measured.rollouts.append(by_runbook())
+            if sequential:
+                measured.sequential.append(by_runbook("--sequential"))
+            if ansible and turn < (ansible_rounds or rounds):
+                measured.plays.append(by_ansible(rivals, steps))
+        return measured
+
     try:
         versions = all_tools(rivals)["ansible"].versions() if ansible else {}
-        nodes = len(lab.site().hosts)
-        steps = steps_of_notebooks()
-        for turn in range(rounds):
-            rollouts.append(by_runbook())
-            if ansible and turn < (ansible_rounds or rounds):
-                plays.append(by_ansible(rivals, steps))
-        others = {"--sequential, one round": by_runbook("--sequential")} if sequential else {}
+        with lab.running() as cluster:
+            steps, node = steps_of_notebooks(), cluster.nodes[0]
+            work = [work_sheet(node.name, HostWork.read(traced(cluster, node, by_runbook)))] if counts else []
+            networks = {rtt: from_afar(cluster, rtt / 1000, compare) if rtt else compare() for rtt in rtts}
     except BenchmarkError as error:
         raise click.ClickException(str(error)) from error
-    own = [rollout.seconds for rollout in rollouts]
-    median = rollouts[own.index(statistics.median_high(own))]
-    title = f"{len(median.parts)} chapters, {sum(map(len, steps))} SSH steps on {nodes} nodes, nothing to change"
-    seconds = {"runbook: steps, checks, tables, record": own} | ({"Ansible: the steps only": plays} if ansible else {})
-    sheets = [report.times(title, seconds), overhead_sheet({"side by side": median, **others}), chapters_sheet(median)]
-    report.publish("rollout", "A whole rollout on the lab", versions, sheets, save=save, chart=flame_chart(median))
+    median = networks[rtts[0]].median
+    title = f"{len(median.parts)} chapters, {sum(map(len, steps))} SSH steps on {len(lab.site().hosts)} nodes"
+    sheets = [
+        *(measured.sheet(f"{title}, round trip {rtt} ms") for rtt, measured in networks.items()),
+        *work,
+        overhead_sheet({f"{rtt} ms": measured.median for rtt, measured in networks.items()}),
+        chapters_sheet(median),
+    ]
+    heading = "A whole rollout on the lab, nothing to change"
+    report.publish("rollout", heading, versions, sheets, save=save, chart=flame_chart(median))
 
 
 if __name__ == "__main__":

@@ -7,7 +7,7 @@ import json
 from benchmarks.fleet import VERSION, BenchmarkError, Fleet
 from benchmarks.workload import steps_of
 from runbook.hashing import sha256
-from runbook.remote.queries import setups
+from runbook.remote.queries import probe_pieces
 from runbook.remote.shell import Piece, compose, quote
 from runbook.remote.step import Step
 from runbook.steps import File, Package, Service
@@ -27,10 +27,7 @@ def write(fleet: Fleet) -> None:
     scripts = {}
     for address in fleet.hosts.values():
         steps = steps_of(fleet)(address)
-        shared = setups([step.queries for step in steps])
-        probes = [
-            Piece(f"probe-{index}", step.probe(), short=True, setup=shared[index]) for index, step in enumerate(steps)
-        ]
+        probes = probe_pieces({f"probe-{index}": (step.probe(), step.queries) for index, step in enumerate(steps)})
         changes = [Piece(f"change-{index}", _change(step), must_succeed=True) for index, step in enumerate(steps)]
         scripts[address] = {
             "probe": compose(probes, MARKER),

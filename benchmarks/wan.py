@@ -34,7 +34,8 @@ async def _forward(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, d
         writer.close()
 
 
-async def _serve(port: int, rtt: float, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+async def serve(port: int, rtt: float, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    """Connect a client to `port` of the address that it called, with round trips of `rtt` seconds."""
     await asyncio.sleep(rtt)  # the handshake of TCP
     answers, requests = await asyncio.open_connection(writer.get_extra_info("sockname")[0], port)
     # Clients may end with a reset. Any other failure fails the run of the tool.
@@ -43,11 +44,16 @@ async def _serve(port: int, rtt: float, reader: asyncio.StreamReader, writer: as
     )
 
 
+async def last_connections() -> None:
+    """Wait until the proxy has closed its connections."""
+    await asyncio.gather(*asyncio.all_tasks() - {asyncio.current_task()})
+
+
 async def _measure(hosts: Fleet, tools: list[Tool], rtt: float, rounds: int) -> list[Run]:
     distant = replace(hosts, port=fleet.free_port()).sized(hosts.count)
-    async with await asyncio.start_server(partial(_serve, hosts.port, rtt), [*hosts.hosts.values()], distant.port):
+    async with await asyncio.start_server(partial(serve, hosts.port, rtt), [*hosts.hosts.values()], distant.port):
         runs = [await asyncio.to_thread(measure.again, tool, distant) for _ in range(rounds) for tool in tools]
-        await asyncio.gather(*asyncio.all_tasks() - {asyncio.current_task()})  # the last connections
+        await last_connections()
     return runs
 
 

@@ -34,7 +34,7 @@ def test_rollout(
     operate: Operate, site_file: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setenv("RUNBOOK_LAB_SITE", str(site_file))
-    rollout.main(ALONE, standalone_mode=False)
+    rollout.main([*ALONE, "--rtt", "2", "--no-counts"], standalone_mode=False)
     assert "9 chapters, " in capsys.readouterr().out
 
 

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from benchmarks import fleet as fleets
-from benchmarks import measure, report, rollout, scripts
+from benchmarks import measure, report, rollout, scripts, tracing
 from benchmarks.fleet import MAX_HOSTS, PACKAGE, SERVICE, VERSION, BenchmarkError, Fleet
 from benchmarks.measure import Run
 from benchmarks.tools import Ansible, Core, all_tools
@@ -243,7 +243,7 @@ def test_a_run_rewrites_the_page_of_its_subject(tmp_path: Path, monkeypatch: pyt
             marks=pytest.mark.skipif(not shutil.which("jq"), reason="needs jq"),
         ),
         ("site_load 5 2 --no-save", "2 apps"),
-        ("board 3 40", "3 slaves, 40 tasks"),
+        ("board 3 40 --no-save", "3 slaves, 40 tasks"),
     ],
 )
 def test_a_benchmark_runs(command: str, title: str) -> None:
@@ -269,3 +269,14 @@ def test_rollout_with_chapters_side_by_side_has_lanes_and_counts_overhead_once()
     chapters = rollout.chapters_of(sorted(entries, key=lambda entry: entry["time"]), 0.0)
     assert [[chapter.start for chapter in lane] for lane in rollout.lanes_of(chapters)] == [[1, 7], [3]]
     assert rollout.Span("all", 0, 10, chapters).overhead == 4
+
+
+def test_the_work_of_a_host_counts_processes_but_no_threads() -> None:
+    events = [
+        *("FORK(2:2):(1:1)", "COMM exec: sshd:2/2"),
+        *("FORK(3:3):(2:2)", "COMM exec: bash:3/3", "COMM exec: sh:3/3"),
+        *("FORK(4:4):(3:3)", "COMM exec: docker:4/4", "COMM exec: docker:4/4", "FORK(4:5):(4:4)"),
+        "FORK(4:4):(3:3)",
+    ]
+    work = tracing.HostWork.read("".join(f"sh 3 [-01] 1.5: PERF_RECORD_{event}\n" for event in events))
+    assert (work.executions, work.processes, work.programs) == (1, 4, {"sshd": 1, "sh": 1, "docker": 1})
