@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from runbook.errors import ServiceError
+from runbook.errors import SecretError, ServiceError
 from runbook.services.marathon.apps import App
 from runbook.services.mesos.checks import masters_of
 from runbook.services.mesos.tables import listed_tasks
@@ -29,7 +29,7 @@ def health_in_mesos(site: Site) -> dict[str, bool]:
     try:
         with masters_of(site) as masters:
             state = masters.state()
-    except ServiceError:
+    except (SecretError, ServiceError):
         return {}
     running = (task for _, task in listed_tasks(state) if task["state"] == "TASK_RUNNING")
     last = {task["id"]: task["statuses"][-1] for task in running if task.get("statuses")}

@@ -199,8 +199,12 @@ class MarathonService(ConfiguredDaemon):
         return super()._runs_differently(present, state) | (stall if stalls.is_stalled(state) else {})
 
     def _stale(self, present: Facts, state: str, pending: frozenset[str]) -> list[str]:
-        is_replaced = self.awaits_mesos or "libmesos" in present
-        return [*super()._stale(present, state, pending), *(["libmesos"] if is_replaced else [])]
+        reasons = super()._stale(present, state, pending)
+        if "libmesos" in present:
+            reasons.append("libmesos")
+        elif self.awaits_mesos:
+            reasons.append("libmesos, once chapter 2 or 3 has replaced it")
+        return reasons
 
 
 _LIBRARY = f"""\

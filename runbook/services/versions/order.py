@@ -27,7 +27,7 @@ _BEFORE: dict[Role, tuple[Role, ...]] = {"mesos_slave": ("mesos_master",), "mara
 _SECTIONS: dict[Role, str] = {"mesos_master": "chapter 2", "mesos_slave": "chapter 3"}
 _NO_WORK_DIR = Refusal(
     "its slave uses the default work_dir, and from Mesos 1.0 on does not start without that flag",
-    "write /tmp/mesos to /etc/mesos-slave/work_dir there, and apply chapter 3 with the current version first",
+    f"first apply chapter 3 with the current version: it sets the flag, which ends the slave's tasks ({GUIDE})",
 )
 
 
@@ -214,11 +214,11 @@ def upgrades_daemons(inventory: Inventory, role: Role) -> bool:
 
 
 def awaiting_mesos(hosts: Hosts) -> set[str]:
-    """Return the names of those hosts whose package of Mesos the apply of this plan will replace.
+    """Return the names of those hosts whose package of Mesos chapter 2 or 3 is still to replace, in a plan.
 
     In the other modes there are none: their steps go by the package that is installed.
     """
     if hosts.mode is not Mode.PLAN:
         return set()
     installed = Inventory.ask(hosts).installed(Component.MESOS)
-    return {name for name, version in installed.items() if version != hosts.site.mesos.version}
+    return {name for name, version in installed.items() if version not in (hosts.site.mesos.version, UNREADABLE)}

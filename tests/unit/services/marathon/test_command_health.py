@@ -10,7 +10,7 @@ from types import SimpleNamespace
 import pytest
 from fake_marathon import marathon_site
 
-from runbook.errors import NoLeader
+from runbook.errors import NoLeader, SecretError
 from runbook.services.marathon import command_health
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.completeness import app_state
@@ -50,9 +50,10 @@ def test_the_master_has_the_results_that_the_new_leader_lacks(states, task: dict
     assert states(lambda: state) == {expected}
 
 
-def test_without_a_master_health_stays_unknown(states) -> None:
+@pytest.mark.parametrize("error", [NoLeader("no master leads"), SecretError("the password of Mesos is not set")])
+def test_without_an_answer_of_mesos_health_stays_unknown(states, error: Exception) -> None:
     def silent() -> dict:
-        raise NoLeader("no master leads")
+        raise error
 
     assert states(silent) == {"health unknown"}
 
