@@ -50,7 +50,8 @@ from runbook.records.summary import Summary
 from runbook.remote import changing, routes
 from runbook.remote.checks import CheckOutcome, CheckResult, check
 from runbook.remote.modes import Mode
-from runbook.remote.readings import Reads, readings
+from runbook.remote.read_ahead import Reads
+from runbook.remote.readings import readings
 from runbook.remote.results import ApplyResult
 from runbook.rollout import outline
 from runbook.rollout.progress import Channel
@@ -132,6 +133,7 @@ def section(
             if chapter._skip(key, name, identity):
                 return cast(Result, None)
             with chapter.section(key, name, identity), LiveView(chapter.mode) as view:
+                chapter._read_ahead()
                 return view.returns(call() if chapter.number.isdecimal() else _with_result(chapter.site, name, call))
 
         setattr(run, outline.ATTRIBUTE, number)
@@ -371,8 +373,6 @@ class Chapter(metaclass=OpensParameterFile):
             self._running = None
 
         try:
-            if len(self._sections) == 1 and self._reads_ahead:
-                self.hosts().selected().read_ahead(self.expected_reads)
             yield section
         except DriftFound as drift:
             section.error = section.drift = drift.message
@@ -475,12 +475,13 @@ class Chapter(metaclass=OpensParameterFile):
     def _diagnose(self, section: str, error: ApplyFailed | CheckFailed) -> Findings | None:
         return self.explain_failure(section, error)
 
-    @property
-    def _reads_ahead(self) -> bool:
-        """Whether the chapter has `expected_reads`, and all its sections run without a pause and change nothing."""
-        has_reads = type(self).expected_reads is not Chapter.expected_reads
+    def _read_ahead(self) -> None:
+        """In the first section, run the `expected_reads` if all sections run without a pause and change nothing."""
+        if len(self._sections) > 1 or type(self).expected_reads is Chapter.expected_reads:
+            return
         has_range = self._scope.first or self._scope.last
-        return has_reads and is_batch() and not self.may_act and not has_range
+        if is_batch() and not self.may_act and not has_range:
+            self.hosts().selected().read_ahead(self.expected_reads)
 
     # closing and recording
 

@@ -27,7 +27,8 @@ from runbook.remote.gates import Approval
 from runbook.remote.guarding import CallGuards, DaemonRules
 from runbook.remote.login import Login
 from runbook.remote.modes import Mode, Status
-from runbook.remote.readings import Reads, readings
+from runbook.remote.read_ahead import Reads, take_readings
+from runbook.remote.readings import readings
 from runbook.remote.results import BAD, ApplyResult
 from runbook.remote.session import SshSession
 from runbook.remote.shell import Piece, question, quote
@@ -178,7 +179,9 @@ class Hosts:
 
     def read_ahead(self, reads: Callable[[HostParameters], Reads]) -> None:
         """Run the `reads` of each host in one execution. Later calls use their output, as `readings.py` describes."""
-        run_concurrently(lambda host: readings.take(self.session(host.name), reads(host)), self, workers=OPENING)
+        run_concurrently(
+            lambda host: take_readings(self.session(host.name), partial(reads, host)), self, workers=OPENING
+        )
 
     def run_checked(self, script: str) -> dict[str, str]:
         """Run a read-only sh script that must succeed on all hosts, and return its standard output by host name.

@@ -6,26 +6,12 @@ script runs on the host, so a wrong expectation costs time and changes no result
 
 from __future__ import annotations
 
-import time
-from collections.abc import Iterable
+from collections.abc import Hashable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
-from runbook.errors import RunbookError
 from runbook.hashing import sha256
 from runbook.remote.modes import Mode
-from runbook.remote.queries import Queries, probe_pieces
 from runbook.remote.shell import Frame
-from runbook.remote.step import Step
-
-if TYPE_CHECKING:
-    from runbook.remote.session import SshSession
-
-DEADLINE = 60.0
-"""Seconds for all scripts of a host. After that, each section reads the host itself, with its own deadline."""
-
-Reads = Iterable[str | Step]
-"""Read-only scripts, and steps that stand for their probes."""
 
 
 @dataclass(frozen=True)
@@ -41,30 +27,14 @@ class Readings:
     """The readings of all hosts. `used` gets the time of a reading whenever it answers a script."""
 
     def __init__(self) -> None:
-        self._kept: dict[tuple[SshSession, str], ScriptReading] = {}
+        self._kept: dict[tuple[Hashable, str], ScriptReading] = {}
         self.used: list[float] = []
 
-    def take(self, session: SshSession, reads: Reads) -> None:
-        """Run the scripts in one execution, and keep their output.
+    def keep(self, session: Hashable, script: str, reading: ScriptReading) -> None:
+        """Keep the reading of a script on the connection `session`."""
+        self._kept[session, _key(script)] = reading
 
-        After a RunbookError nothing is kept: the section that needs the script meets the error again, and reports it.
-        """
-        try:
-            probes = dict(map(_probe_of, reads))
-            if not probes:
-                return
-            probes[":\n"] = ()  # the probe of steps that were given their state
-            pieces = probe_pieces({_key(script): (script, queries) for script, queries in probes.items()})
-            sent, began = time.time(), time.monotonic()
-            frames = session.execute(pieces, began + DEADLINE).frames
-        except RunbookError:
-            return
-        received = sent + time.monotonic() - began
-        for key, frame in frames.items():
-            if frame.status == 0:
-                self._kept[session, key] = ScriptReading(frame, sent, received)
-
-    def answer(self, session: SshSession, script: str, mode: Mode) -> ScriptReading | None:
+    def answer(self, session: Hashable, script: str, mode: Mode) -> ScriptReading | None:
         """Return the reading of a script, or None if the script must run."""
         if mode is Mode.APPLY or not self._kept:
             return None
@@ -75,10 +45,6 @@ class Readings:
     def forget(self) -> None:
         """Drop all readings: from now on every script runs on its host."""
         self._kept.clear()
-
-
-def _probe_of(read: str | Step) -> tuple[str, Queries]:
-    return (read, ()) if isinstance(read, str) else (read.probe(), read.queries)
 
 
 def _key(script: str) -> str:

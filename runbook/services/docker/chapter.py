@@ -15,7 +15,7 @@ from runbook.findings import Findings
 from runbook.remote.checks import CheckOutcome, CheckResult
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
-from runbook.remote.readings import Reads
+from runbook.remote.read_ahead import Reads
 from runbook.remote.results import ApplyResult
 from runbook.remote.step import Step
 from runbook.services.common.sections import record_unavailable, skipped

@@ -19,7 +19,7 @@ from runbook.remote.checks import CheckOutcome, CheckResult, Precondition
 from runbook.remote.gate_request import GateRequest
 from runbook.remote.hosts import DEADLINE, UPLOAD_DEADLINE, Hosts
 from runbook.remote.modes import Mode, Status
-from runbook.remote.readings import Reads
+from runbook.remote.read_ahead import Reads
 from runbook.remote.results import ApplyResult
 from runbook.remote.shell import facts, quote
 from runbook.remote.step import Change, Step

@@ -18,7 +18,7 @@ from runbook.interactive import is_batch
 from runbook.remote.checks import CheckOutcome, CheckResult
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
-from runbook.remote.readings import Reads
+from runbook.remote.read_ahead import Reads
 from runbook.remote.results import ApplyResult
 from runbook.remote.shell import facts, quote
 from runbook.remote.step import Step

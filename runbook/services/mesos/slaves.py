@@ -12,7 +12,7 @@ from runbook._released import released_names
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
-from runbook.remote.readings import Reads
+from runbook.remote.read_ahead import Reads
 from runbook.remote.results import ApplyResult
 from runbook.remote.step import Step
 from runbook.services.common import logs

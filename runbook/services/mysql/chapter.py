@@ -12,7 +12,7 @@ from runbook.findings import Findings
 from runbook.remote.checks import CheckResult, check
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
-from runbook.remote.readings import Reads
+from runbook.remote.read_ahead import Reads
 from runbook.remote.results import ApplyResult
 from runbook.remote.routes import route_note
 from runbook.remote.step import Step

@@ -15,7 +15,7 @@ from runbook.findings import Severity
 from runbook.remote.checks import CheckOutcome, check
 from runbook.remote.modes import Mode
 from runbook.remote.probes import values
-from runbook.remote.readings import Reads
+from runbook.remote.read_ahead import Reads
 from runbook.remote.shell import facts, quote
 from runbook.services.common.machines import MachineReport, is_numeric, machine_probe
 from runbook.services.overview import leftovers, preflight

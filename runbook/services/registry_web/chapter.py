@@ -10,7 +10,7 @@ from runbook.findings import Findings
 from runbook.remote.checks import CheckOutcome, CheckResult
 from runbook.remote.hosts import Hosts
 from runbook.remote.port_forward import forward_command, local_port
-from runbook.remote.readings import Reads
+from runbook.remote.read_ahead import Reads
 from runbook.remote.results import ApplyResult
 from runbook.remote.routes import route_note, through_ssh
 from runbook.services.registry import Registry

@@ -10,7 +10,7 @@ from runbook.findings import Finding, Findings
 from runbook.remote.checks import CheckOutcome, CheckResult
 from runbook.remote.hosts import DEADLINE, UPLOAD_DEADLINE, Hosts
 from runbook.remote.modes import Mode, Status
-from runbook.remote.readings import Reads
+from runbook.remote.read_ahead import Reads
 from runbook.remote.results import ApplyResult
 from runbook.remote.shell import quote
 from runbook.remote.step import Step

@@ -17,7 +17,7 @@ from runbook.records import journal
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.modes import Mode, Status
-from runbook.remote.readings import Reads
+from runbook.remote.read_ahead import Reads
 from runbook.rollout.interval import Span
 from runbook.rollout.scope import Scope
 from runbook.site import HostParameters, Site
@@ -131,14 +131,23 @@ def test_a_script_that_failed_runs_again(begin: Begin, fleet: Fleet) -> None:
 
 def test_an_error_while_reading_ahead_fails_no_section(begin: Begin, monkeypatch: pytest.MonkeyPatch) -> None:
     def failing(reader: Reader, host: HostParameters) -> Reads:
-        yield FACT
         raise SecretError("the secret of a later section is missing")
 
     monkeypatch.setattr(Reader, "expected_reads", failing)
     assert begin().read("2") == "new"
 
 
-def test_a_check_never_fails_on_a_reading(begin: Begin) -> None:
+def test_a_defect_in_the_expected_reads_fails_the_first_section(
+    begin: Begin, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    begin().close()
+    monkeypatch.setattr(Reader, "expected_reads", lambda reader, host: [host.typo])
+    reader = Reader.open("site.yml", "verify")
+    assert (reader.read("1"), reader.read("2")) == (None, "new")
+    assert "has no attribute 'typo'" in capsys.readouterr().err
+
+
+def test_a_check_that_fails_on_a_reading_asks_again(begin: Begin) -> None:
     reader = begin("plan")
     assert reader.check("it is new", lambda: CheckOutcome(reader.hosts().run(FACT)["node1"].stdout == "new", "")).holds
 
