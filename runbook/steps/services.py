@@ -91,7 +91,7 @@ def newer(
         if float(modified) > now + 1:
             raise StepFailed(
                 f"{path} is dated {float(modified) - now:.0f} s in the future: cannot tell if {name} has loaded it",
-                f"set the host's clock, then `touch {path}`",
+                f"set the host's clock, then `touch {quote(path)}`",
             )
         if float(modified) > began and path not in newer:
             newer.append(path)

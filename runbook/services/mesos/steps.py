@@ -227,7 +227,8 @@ class MasterService(ConfiguredDaemon):
 def _replica_left_behind(cause: str, before: str, after: str) -> StepFailed:
     return StepFailed(
         f"{cause}; its replica of the registry's log is in {before}",
-        f"on one master at a time: systemctl stop {MASTER}; mv {before}/replicated_log {after}/; then run this again",
+        f"on one master at a time: systemctl stop {MASTER}; "
+        f"mv {quote(before)}/replicated_log {quote(after)}/; then run this again",
     )
 
 

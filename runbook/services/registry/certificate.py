@@ -26,6 +26,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from runbook.errors import ParameterError, Problem
 from runbook.paths import read_regular
+from runbook.remote.shell import quote
 from runbook.site import Site
 
 CHAIN_LENGTH = 8
@@ -127,7 +128,8 @@ def _problems(contents: dict[str, bytes], key_file: Path, host: str, now: dateti
 def _key_problems(content: bytes, file: Path, certificate: x509.Certificate) -> Iterator[tuple[str, str, str]]:
     mode = file.stat().st_mode
     if mode & (stat.S_IRWXG | stat.S_IRWXO):
-        yield "key", f"is accessible to users other than its owner (mode {stat.S_IMODE(mode):o})", f"chmod 600 {file}"
+        hint = f"chmod 600 {quote(file)}"
+        yield "key", f"is accessible to users other than its owner (mode {stat.S_IMODE(mode):o})", hint
     try:
         key = serialization.load_pem_private_key(content, password=None)
     except TypeError:

@@ -348,6 +348,8 @@ def pullable(hosts: Hosts) -> CheckOutcome:
     """
     with Registry.of(hosts.site) as registry:
         smallest = smallest_image(registry)
+        if smallest is None and any(registry.tags(name, missing_ok=True) for name in registry.repositories()):
+            return CheckOutcome.not_evaluated("the first tag of each repository is an index, or no Linux image")
     if smallest is None:
         return CheckOutcome.not_applicable("the registry has no image to pull")
     manifest, tag = smallest

@@ -116,7 +116,8 @@ class ManagedMember(MemberService):
             raise StepFailed(
                 f"process {current['member']} is the member, but {self.pid_file} does not name it: zkServer.sh cannot "
                 "stop it, and would start a second one",
-                f"correct zookeeper.pid_dir; or, if the file was lost: echo {current['member']} > {self.pid_file}",
+                "correct zookeeper.pid_dir; or, if the file was lost: "
+                f"echo {current['member']} > {quote(self.pid_file)}",
             )
         differences = dict(super().compare(state, pending))
         if self.running and current["pid"] and self._needs_own_unit(state, pending):

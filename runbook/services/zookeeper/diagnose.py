@@ -91,7 +91,7 @@ def _pid_file(report: MemberReport) -> Iterator[Finding]:
             "stale pid file: another process now has that pid",
             f"{path} contains {pid}, which is `{shortened(process) or '(a process of the kernel)'}`{place}; "
             "`zkServer.sh start` reports 'already running', exits with 0 and starts nothing",
-            f"rm {path}   (do not run zkServer.sh stop or restart first: it would kill -9 that process)",
+            f"rm {quote(path)}   (do not run zkServer.sh stop or restart first: it would kill -9 that process)",
         )
     elif process is None and report.running and not report.facts.get("unit"):
         state = "does not exist" if pid is None else f"contains {pid or 'nothing'}, which is gone"
@@ -99,7 +99,7 @@ def _pid_file(report: MemberReport) -> Iterator[Finding]:
             "the pid file does not name the running ZooKeeper",
             f"process {report.running[0]} is ZooKeeper, and {path} {state}: zkServer.sh cannot stop it, and would "
             "start a second one",
-            f"echo {report.running[0]} > {path}",
+            f"echo {report.running[0]} > {quote(path)}",
         )
 
 
@@ -168,7 +168,7 @@ def _myid(report: MemberReport) -> Iterator[Finding]:
         return
     conf, path, expected = report.site.zookeeper.conf_dir, f"{report.data}/myid", str(report.host.myid)
     current, misplaced = report.myids.get(report.data), report.myids.get(conf)
-    hint = f"apply section 2.2.1 (echo {expected} > {path}), then start (section 1.2)"
+    hint = f"apply section 2.2.1 (echo {expected} > {quote(path)}), then start (section 1.2)"
     if current is None and misplaced is not None:
         evidence = f"{conf}/myid contains {misplaced}, but ZooKeeper reads {path}, which does not exist"
         yield report.finding("myid is in the wrong directory", evidence, hint)
@@ -226,7 +226,7 @@ def _data(report: MemberReport, quorum: bool) -> Iterator[Finding]:
 
 def _restore(stores: Sequence[str], quorum: bool) -> str:
     """Return how to replace the damaged data in these directories."""
-    move = f"{' && '.join(f'mv {store} {store}.damaged' for store in stores)}, then start (section 1.2)"
+    move = f"{' && '.join(f'mv {store} {store}.damaged' for store in map(quote, stores))}, then start (section 1.2)"
     if quorum:
         return f"the others have a quorum, so the member can copy all data from them: {move}"
     return (
@@ -275,6 +275,7 @@ def _not_starting(report: MemberReport) -> Iterator[Finding]:
         "conf": report.site.zookeeper.conf_dir,
         "logs": report.site.zookeeper.log_dir,
     }
+    directories = {name: quote(path) for name, path in directories.items()}  # the hints are commands
     for failure in NOT_STARTING:
         if line := next((line for line in report.complaints if failure.pattern.search(line)), None):
             yield report.finding(failure.cause, f"log: {mask(line)}", failure.hint.format_map(directories))

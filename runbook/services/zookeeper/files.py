@@ -19,7 +19,7 @@ from fnmatch import fnmatchcase
 
 from runbook.findings import Finding
 from runbook.remote.probes import values
-from runbook.remote.shell import facts
+from runbook.remote.shell import facts, quote
 from runbook.remote.step import state_path
 from runbook.services.common.daemon import started_at
 from runbook.services.zookeeper.process import UNIT_FILE
@@ -167,7 +167,7 @@ class MemberFiles:
         for line in dict.fromkeys(values(self.output, "access")):
             mode, owner, path = line.split(" ", 2)
             if int(mode, 8) & (stat.S_IWOTH | stat.S_ISVTX) == stat.S_IWOTH:
-                yield Finding(host, "any user may write a file", f"{path} has mode {mode}", f"chmod o-w {path}")
+                yield Finding(host, "any user may write a file", f"{path} has mode {mode}", f"chmod o-w {quote(path)}")
             if owner not in owners:
                 evidence = f"{path} belongs to {owner}, and ZooKeeper runs as {self.user}"
                 yield Finding(host, "a file has a foreign owner", evidence, shlex.join(["chown", self.user, path]))

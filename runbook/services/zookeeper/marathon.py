@@ -141,7 +141,7 @@ class MarathonProbe:
                 if self.ran or isinstance(error, TunnelFailed):
                     raise
                 if all(view.problem and not view.silent for view in marathon.views()):
-                    return CheckOutcome.not_applicable("Marathon does not run yet: chapter 4 starts it")
+                    return CheckOutcome.not_applicable("no Marathon runs; chapter 4 starts and checks it")
                 return CheckOutcome.not_evaluated(error.message)
             registered = MarathonFramework.ask(self.site).registered()
             text = f"{address} leads; {registered.text}"

@@ -201,3 +201,11 @@ def test_a_host_keeps_exactly_the_tags_that_it_had(tmp_path: Path, shell: str, f
     commands = checks._commands(Output(frame.out, frame.err, frame.status))
     assert [command.name for command in commands if command.status] == [fails] * bool(fails)
     assert {file.name: file.read_text() for file in images.iterdir()} == before
+
+
+def test_a_registry_with_only_indexes_is_not_empty(registry: FakeRegistry) -> None:
+    assert not checks.pullable(FakeHosts()).applies
+    registry.push("a", "1", "layer")
+    registry.push_index("a", "0", "1")
+    outcome = checks.pullable(FakeHosts())
+    assert (outcome.applies, outcome.evaluated) == (True, False)

@@ -540,3 +540,9 @@ def started(fresh: Member) -> Iterator[Callable[[str], str]]:
 def test_the_probe_reads_with_which_zoo_cfg_a_process_runs(started: Callable[[str], str]) -> None:
     assert "runswith=" not in started("conf/zoo.cfg")
     assert " other.cfg\n" in started("other.cfg").partition("runswith=")[2]
+
+
+def test_a_command_in_a_hint_keeps_a_path_with_a_blank_whole(member: Member, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("runbook.services.zookeeper.diagnose.pid_file", lambda site: "/srv/zk data/pid")
+    finding = member.finding(member.changed(pidfile="4711", pidprocess="sleep 600"), *QUORUM)
+    assert finding.hint.startswith("rm '/srv/zk data/pid' ")

@@ -116,7 +116,9 @@ def test_check_does_not_apply_without_marathon(mesos: Mesos) -> None:
     assert str(without_restart(zookeeper_site())) == f"does not apply: {REGISTERED}: no host has the role marathon"
     with marathon_site() as (site, _):
         pass  # it is stopped afterwards
-    assert MarathonProbe(site).check() == CheckOutcome.not_applicable("Marathon does not run yet: chapter 4 starts it")
+    assert MarathonProbe(site).check() == CheckOutcome.not_applicable(
+        "no Marathon runs; chapter 4 starts and checks it"
+    )
     with pytest.raises(EndpointUnreachable):
         MarathonProbe(site, ran=True).check()
 
