@@ -150,11 +150,13 @@ soak-lab: lab ## random commands and faults on the lab for MINUTES, judged by an
 
 # The seed is fixed, so that a second run cannot pass by drawing other scenarios. Each stage gets new nodes,
 # because an interrupted or failed test can leave them in any state.
+STAGES = test test-operations sweep soak-simulation soak-lab
+soak-simulation-options = SEED=$(SEED) SCENARIOS=$(SCENARIOS)
+soak-lab-options = SEED=$(SEED) MINUTES=$(MINUTES)
 .PHONY: test-all
 test-all: SEED = 1
 test-all: environment ## test, test-operations, sweep and soak on one commit (hours); continues where it stopped
-	@$(CLEAN) $(BIN)/python -m tests.stages --before down test test-operations sweep \
-		"soak-simulation SEED=$(SEED) SCENARIOS=$(SCENARIOS)" "soak-lab SEED=$(SEED) MINUTES=$(MINUTES)"
+	@$(CLEAN) $(BIN)/python -m tests.stages --before down $(foreach stage,$(STAGES),"$(strip $(stage) $($(stage)-options))")
 
 # One lock for every supported Python and system: markers choose where a release wants a newer Python.
 .PHONY: lock

@@ -71,6 +71,8 @@ class _Recorder:
         if report.failed:
             self._failed.add(file)
             self._stage.add(Result(file, passed=False))
+        elif report.outcome == "rerun":  # of a test with the mark `flaky`, which may still pass
+            self._stage.add(Result(file, passed=False))
         elif report.passed and report.when == "call":
             self._passed[file].add(report.nodeid)
         elif report.passed and report.when == "teardown" and len(self._passed[file]) == self._selected[file]:

@@ -134,3 +134,10 @@ def test_skipped_module_fails(project: Project) -> None:
     project.run()
     assert project.status == 1
     assert "this run allows no skip" in project.output
+
+
+def test_a_flaky_test_that_passes_its_rerun_is_named(project: Project) -> None:
+    (project.directory / "pytest.ini").write_text("[pytest]\naddopts = -p pytest_rerunfailures --reruns 1\n")
+    project.commit()
+    project.run("first", test_b="assert request.node.execution_count > 1")
+    assert (project.status, "test_b.py passed only when repeated" in project.output) == (0, True)
