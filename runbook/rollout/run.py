@@ -190,10 +190,9 @@ class _Rollout:
                 if notebook in self.beside:
                     pulse = listener.pulse_of(notebook.number)
                     self.lanes.start(notebook.number, partial(self._run_chapter, notebook, nb, kernel, pulse))
-                elif (
-                    self._run_chapter(notebook, nb, kernel, listener.pulse).is_failure
-                    and self.request.mode is Mode.APPLY
-                ):
+                    continue
+                outcome = self._run_chapter(notebook, nb, kernel, listener.pulse)
+                if outcome.is_failure and self.request.mode is Mode.APPLY:
                     break
             self.lanes.wait(for_all=True)
 
