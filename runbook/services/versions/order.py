@@ -11,6 +11,7 @@ from functools import partial
 
 import pandas as pd
 
+from runbook.errors import CheckFailed
 from runbook.remote.checks import CheckOutcome, Precondition, check
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
@@ -184,8 +185,8 @@ class UpgradeOrder:
 def review_route(hosts: Hosts, role: Role) -> Inventory:
     """Check the route to the versions of the parameters, if the package of a selected host with `role` differs.
 
-    `hosts`: all hosts of the site. Returns the versions of the selected hosts with the role. Raises CheckFailed in
-    apply mode if the hop is refused.
+    `hosts`: all hosts of the site. Returns the versions of the selected hosts with the role. Raises CheckFailed if the
+    hop is refused, except in verify mode.
     """
     component, site = PACKAGED[role], hosts.site
     _, desired = package_of(site, component)
@@ -201,7 +202,10 @@ def review_route(hosts: Hosts, role: Role) -> Inventory:
         if refusal := unsupported(component, desired):
             outcome = CheckOutcome(False, refusal.cause, hint=refusal.hint, final=True)
         outcome = replace(outcome, table=pd.DataFrame({"route": legs}))
-        check(f"{component} can go to {desired} in one hop", lambda: outcome, mode=hosts.mode, deadline=0)
+        claim = f"{component} can go to {desired} in one hop"
+        check(claim, lambda: outcome, mode=hosts.mode, deadline=0)
+        if hosts.mode is Mode.PLAN and not outcome.holds:  # unlike most checks, no apply makes this one hold
+            raise CheckFailed(f"{claim}: does not hold: {outcome.text}", outcome.hint)
     return selected
 
 

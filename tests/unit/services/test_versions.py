@@ -410,10 +410,11 @@ def test_marathon_loads_the_new_library_last(cluster: Cluster, slave: str, allow
     assert precondition.probe().holds is allowed
 
 
-def test_a_new_host_does_not_join_with_a_version_that_the_others_cannot_reach(cluster: Cluster) -> None:
+@pytest.mark.parametrize("mode", [Mode.PLAN, Mode.APPLY])
+def test_a_new_host_does_not_join_with_a_version_that_the_others_cannot_reach(cluster: Cluster, mode: Mode) -> None:
     cluster(OLD, OLD, OLD, "")
     with pytest.raises(CheckFailed, match=r"node1: .* skips 1\.0"):
-        review_route(Hosts.of(site("1.4.3-1"), mode=Mode.APPLY), "mesos_slave")
+        review_route(Hosts.of(site("1.4.3-1"), mode=mode), "mesos_slave")
     hosts = Hosts.of(site("1.0.4-1"), mode=Mode.APPLY)
     assert upgrades_daemons(review_route(hosts, "mesos_master"), "mesos_master")
     assert not upgrades_daemons(review_route(hosts, "mesos_slave"), "mesos_slave")
