@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import socket
 import subprocess
 import sys
 from pathlib import Path
@@ -11,7 +12,7 @@ import pytest
 from asking import Ask
 from chapters import CHECKOUT, Operate
 
-from benchmarks import backup_database, images, rollout
+from benchmarks import backup_database, distance, images, rollout
 from rehearsal import Lab
 
 pytestmark = pytest.mark.operations
@@ -34,8 +35,18 @@ def test_rollout(
     operate: Operate, site_file: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setenv("RUNBOOK_LAB_SITE", str(site_file))
-    rollout.main([*ALONE, "--rtt", "2", "--no-counts"], standalone_mode=False)
+    rollout.main([*ALONE, "--rtt", "0", "--no-counts"], standalone_mode=False)
     assert "9 chapters, " in capsys.readouterr().out
+
+
+def test_a_node_is_reached_through_the_delaying_proxy(lab: Lab) -> None:
+    address = lab.nodes[0].address
+
+    def greeting() -> tuple[str, bytes]:
+        with socket.create_connection((address, 22), timeout=60) as connection:
+            return connection.getsockname()[0], connection.recv(256)[:4]
+
+    assert distance.from_afar(lab, 0.04, greeting) == (address, b"SSH-")  # there, the node's address is a local one
 
 
 def test_backup_database(operate: Operate, site_file: Path) -> None:
