@@ -31,7 +31,8 @@ def _mistakes(draft: Draft) -> Iterator[tuple[str, str, str, str]]:
             yield host, "5: the slave runs no Docker tasks", f"its containerizers are {containerizers}", hint
         if (slave.flag("work_dir") or DEFAULT_WORK_DIR) == DEFAULT_WORK_DIR:
             evidence = f"it uses {DEFAULT_WORK_DIR}, where systemd-tmpfiles removes files while tasks run"
-            yield host, "3.2: the slave has no work_dir", evidence, "run chapter 3, which sets it"
+            hint = "run chapter 3, which sets it; that ends the slave's tasks"
+            yield host, "3.2: the slave has no work_dir", evidence, hint
     for host, survey in draft.having("marathon").items():
         if not survey.daemon("marathon").variable("LIBPROCESS_IP"):
             evidence = "LIBPROCESS_IP is not set: the masters may get a loopback address"
