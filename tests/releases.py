@@ -48,6 +48,8 @@ def parameters(thing: object) -> list[str] | None:
     """Return the parameters of a function or class as `name`, with `=` if optional and `:` if only by keyword."""
     if not (inspect.isclass(thing) or inspect.isroutine(thing)):
         return None
+    if inspect.isclass(thing) and issubclass(thing, BaseModel):
+        thing.model_rebuild()  # a deferred model has its signature only after its first use
     try:
         listed = inspect.signature(thing).parameters.values()
     except (TypeError, ValueError):  # a descriptor, or built in

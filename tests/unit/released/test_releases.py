@@ -52,8 +52,8 @@ def refusal(line: str) -> str | None:
         return None if callable(thing) or not call else "not callable"
     old = list(filter(None, listed.split(",")))
     ordered = [name.strip("=") for name in old if not name.startswith(":")]
-    signature = inspect.signature(thing)
     now = [name.strip("=") for name in releases.parameters(thing) or () if not name.startswith(":")]
+    signature = inspect.signature(thing)
     try:
         signature.bind(**{name.strip(":="): None for name in old})
         signature.bind(**{name.strip(":"): None for name in old if not name.endswith("=")})
