@@ -74,7 +74,7 @@ unit_of() {{
 }}
 running_unit() {{ _pid=$(pid_of) && unit_of "$_pid"; }}
 pid_of() {{
-  pid=; {{ read -r pid < "$pids"; }} 2>/dev/null || :
+  pid=$(cat "$pids" 2>/dev/null)
   case $pid in (''|*[!0-9]*) ;; (*) ours "$pid" && echo "$pid" && return 0;; esac
   for pid in $(member_processes); do unit_of "$pid" >/dev/null && echo "$pid" && return 0; done
   return 1
