@@ -13,6 +13,7 @@ from runbook.remote.hosts import Hosts, Output
 from runbook.remote.probes import unit_properties, values
 from runbook.remote.shell import Facts, facts, quote
 from runbook.services.common.daemon import started_at
+from runbook.services.common.launch import DAEMON_PROCESSES
 from runbook.services.versions.docker_package import docker_probe
 from runbook.services.versions.table import Component
 from runbook.site import HostParameters, Role, Site
@@ -50,13 +51,18 @@ echo "hertz=$_hertz"
 for pair in "mesos_master:$master" "mesos_slave:$slave" "marathon:$marathon"; do
   pid=${pair#*:}
   { read -r stat < "/proc/${pid:-0}/stat"; } 2>/dev/null || continue
-  if [ "${pair%:*}" = mesos_slave ]; then
-    grep -qszE '^(--work_dir|MESOS_WORK_DIR)=' "/proc/$pid/cmdline" "/proc/$pid/environ" || echo work_dir=unset
-  fi
   set -- ${stat##*) }
   echo "daemon=${pair%:*} ${20} $(sed -n '/\/libmesos-/ { s|.*/libmesos-||p; q; }' "/proc/$pid/maps" 2>/dev/null)"
 done
 systemctl show -p ExecStart mesos-slave 2>/dev/null | sed -n 's/.*mesos-init-wrapper \([a-z]*\).*/slave=mesos-\1/p'
+"""
+
+# The unit's main process may be a wrapper, whose command line does not show the flags. Only a slave has the library.
+_WORK_DIR = r"""
+for pid in $slave $(daemon_processes 'mesos-(slave|agent)' '.*'); do
+  grep -qsF /libmesos- "/proc/$pid/maps" || continue
+  grep -qszE '^(--work_dir|MESOS_WORK_DIR)=' "/proc/$pid/cmdline" "/proc/$pid/environ" || echo work_dir=unset
+done
 """
 
 CGROUP = '[ ! -e /sys/fs/cgroup/cgroup.controllers ] || echo "cgroup=2"\n'
@@ -102,7 +108,7 @@ def question(site: Site) -> str:
     calls += unit_properties("mesos-master", master="MainPID")
     calls += unit_properties("mesos-slave", slave="MainPID")
     calls += unit_properties("marathon", marathon="MainPID")
-    return f"(\n{_PACKAGES}{calls}{HERTZ}{_DAEMONS}{CGROUP}{watched(['/'])})\n"
+    return f"(\n{_PACKAGES}{calls}{HERTZ}{_DAEMONS}{DAEMON_PROCESSES}{_WORK_DIR}{CGROUP}{watched(['/'])})\n"
 
 
 @dataclass(frozen=True)
@@ -144,15 +150,13 @@ class HostVersions:
             elif "(deleted)" in library:
                 outdated.add(role)
         installed = {component: words[0] for component, words in packages.items()}
-        # Without the library, the unit's main process is a wrapper, whose command line does not show the flags.
-        slave_has_library = len(daemons.get("mesos_slave", ())) > 1
         return cls(
             installed,
             running,
             frozenset(outdated),
             cgroup_v2=present.get("cgroup") == "2",
             slave_program=present.get("slave", ""),
-            default_work_dir=slave_has_library and "work_dir" in present,
+            default_work_dir="work_dir" in present,
         )
 
     def in_effect(self, role: Role) -> str:

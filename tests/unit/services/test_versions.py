@@ -378,13 +378,18 @@ def test_only_a_first_installation_brings_the_settings_of_the_package(
         ([], {"MESOS_WORK_DIR": "/data"}, "1.0.4-1", True),
     ],
 )
+@pytest.mark.parametrize("has_wrapper", [False, True])
 def test_no_master_is_upgraded_while_a_slave_lacks_the_work_dir_that_it_will_need(
-    cluster: Cluster, tmp_path: Path, flags: list[str], variables: dict[str, str], target: str, allowed: bool
+    cluster, tmp_path, flags, variables, target, allowed, has_wrapper
 ) -> None:
-    program = shutil.copy("/bin/sh", tmp_path / "libmesos-0.28.0.so")  # so that the process maps a file of this name
+    library = shutil.copy("/bin/sh", tmp_path / "libmesos-0.28.0.so")  # so that the process maps a file of this name
+    program = tmp_path / "trial-slave"  # tests that run meanwhile must not find a mesos-slave on this machine
+    question = inventory.question(site()).replace("'mesos-(slave", "'trial-(slave")
+    program.symlink_to(library)
     with subprocess.Popen([program, "-c", "read line", *flags], env=variables, stdin=subprocess.PIPE) as slave:
-        programs = {"rpm": "echo 'is 0.28.0-1 1'", "systemctl": f"echo MainPID={slave.pid}"}
-        cluster(OLD, OLD, OLD, answer(tmp_path, PRESENT[0], inventory.question(site()), **programs).stdout)
+        main = os.getpid() if has_wrapper else slave.pid
+        programs = {"rpm": "echo 'is 0.28.0-1 1'", "systemctl": f"echo MainPID={main}"}
+        cluster(OLD, OLD, OLD, answer(tmp_path, PRESENT[0], question, **programs).stdout)
     outcome = may_replace(site(target), "node1")
     assert (outcome.holds, "node4: its slave uses the default work_dir" in outcome.text) == (allowed, not allowed)
 
