@@ -13,6 +13,7 @@ from collections.abc import Mapping
 from runbook.errors import SecretError, ServiceError
 from runbook.services.marathon.apps import App
 from runbook.services.mesos.checks import masters_of
+from runbook.services.mesos.maintenance import is_connected
 from runbook.services.mesos.tables import listed_tasks
 from runbook.site import Site
 
@@ -25,13 +26,18 @@ def lacks_results(app: App) -> bool:
 
 
 def health_in_mesos(site: Site) -> dict[str, bool]:
-    """Return whether each running task is healthy, by id. Without a leading master, none is known."""
+    """Return whether each running task is healthy, by id. Without a leading master, none is known.
+
+    The master keeps the last status of a task on a disconnected slave. That says nothing about its health now.
+    """
     try:
         with masters_of(site) as masters:
             state = masters.state()
     except (SecretError, ServiceError):
         return {}
-    running = (task for _, task in listed_tasks(state) if task["state"] == "TASK_RUNNING")
+    disconnected = {slave["id"] for slave in state.get("slaves", ()) if not is_connected(slave)}
+    tasks = (task for _, task in listed_tasks(state) if task["slave_id"] not in disconnected)
+    running = (task for task in tasks if task["state"] == "TASK_RUNNING")
     last = {task["id"]: task["statuses"][-1] for task in running if task.get("statuses")}
     return {name: status["healthy"] for name, status in last.items() if "healthy" in status}
 

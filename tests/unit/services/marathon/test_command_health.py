@@ -50,6 +50,13 @@ def test_the_master_has_the_results_that_the_new_leader_lacks(states, task: dict
     assert states(lambda: state) == {expected}
 
 
+@pytest.mark.parametrize(("active", "expected"), [(True, "running"), (False, "health unknown")])
+def test_only_a_connected_slave_vouches_for_its_task(states, active: bool, expected: str) -> None:
+    state = recorded("master-tasks.json")
+    state["slaves"] = [{"id": state["frameworks"][0]["tasks"][0]["slave_id"], "active": active}]
+    assert states(lambda: state) == {expected}
+
+
 @pytest.mark.parametrize("error", [NoLeader("no master leads"), SecretError("the password of Mesos is not set")])
 def test_without_an_answer_of_mesos_health_stays_unknown(states, error: Exception) -> None:
     def silent() -> dict:
