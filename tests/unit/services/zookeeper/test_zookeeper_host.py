@@ -184,6 +184,19 @@ def test_a_member_that_its_pid_file_does_not_name_is_not_stopped(host: LocalHost
         service(parameters).plan(state)
 
 
+@pytest.mark.parametrize(("further", "unnamed"), [("", False), ("1\n", True)])
+def test_a_pid_file_must_name_the_member_alone(host: LocalHost, tmp_path: Path, further: str, unnamed: bool) -> None:
+    """zkServer.sh would kill every process in the file."""
+    parameters = site_in(tmp_path)
+    (tmp_path / "conf/zoo.cfg").touch()
+    command = ["sh", "-c", "echo; read line", PROCESS, "conf/zoo.cfg"]
+    with subprocess.Popen(command, cwd=tmp_path, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as java:
+        java.stdout.readline()
+        (tmp_path / "data/zookeeper_server.pid").write_text(f"{java.pid}\n{further}")
+        member = RunningMember.parse(host.run(Piece("0", RunningMember.probe(parameters)))["0"].out)
+    assert member.unnamed is unnamed
+
+
 # the unit
 
 
