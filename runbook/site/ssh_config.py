@@ -13,6 +13,7 @@ import glob
 import hashlib
 import os
 import re
+import shlex
 import socket
 import stat
 import subprocess
@@ -374,7 +375,7 @@ def _read(path: Path, base: Path, depth: int) -> tuple[Directive, ...]:
     status = path.stat()
     if status.st_uid not in (0, os.getuid()) or status.st_mode & stat.S_IWOTH:
         message = "another user can write this file, which can run commands"
-        raise ParameterError.of(path, "", message, f"own it, and run: chmod 600 {path}")
+        raise ParameterError.of(path, "", message, f"own it, and run: chmod 600 {shlex.quote(str(path))}")
     directives = []
     for number, line in enumerate(text.split("\n"), 1):
         parts = re.fullmatch(r"([^ \t=]*)[ \t]*=?[ \t]*(.*)", line.strip(" \t\r\f"), re.DOTALL)

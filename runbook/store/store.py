@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import shlex
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -103,7 +104,7 @@ class Store(StoreDirectory):
 
         Raises BackupError if there is none or several. `last` does not pass over a newer backup that is damaged.
         """
-        hint = f"choose one from `runbook backup list {self.root}`"
+        hint = f"choose one from `runbook backup list {shlex.quote(str(self.root))}`"
         if reference != "last":
             matching = [name for name in self.ids() if name.startswith(reference)]
             if len(matching) != 1:
