@@ -213,7 +213,8 @@ def _of_backup(path: Path, identities: Sequence[Path]) -> SourceContent:
     _add_cluster(content, Path(backup.id), definitions, saved["groups"], hosts)
     for name, host in backup.json("hosts.json").items() if "hosts.json" in backup.manifest.entries else ():
         content.old_hosts.update(filter(None, (name, host["address"], host.get("ip"))))
-    content.notes += [f"not in the backup: {text}" for text in backup.manifest.uncovered if "pod" in text]
+    pods = (text for text in backup.manifest.uncovered if text.startswith("the pod "))
+    content.notes += [f"not in the backup: {pod}" for pod in pods]
     if is_store:
         content.notes += store.passed_over(backup, ["apps"])
     return content

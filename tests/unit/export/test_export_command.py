@@ -167,9 +167,13 @@ def test_a_backup_is_a_source() -> None:
     with Store.create(Path("store")).writer("site", Recipients.of([])) as writer:
         writer.add_json(ENTRY, {"apps": apps, "groups": {"/a": ["/b"]}})
         writer.parts["apps"] = {}
+        writer.uncovered += ["the pod /c", "the data of /podcast"]
         backup = writer.finish()
     for source in ("store", str(backup.directory)):
-        assert command("compose", source, "--to", "out").exit_code == 0
+        result = command("compose", source, "--to", "out")
+        assert result.exit_code == 0
+        assert "not in the backup: the pod /c" in result.output
+        assert "podcast" not in result.output
         assert report()["/a/db"]["data"][0]["hosts"] == ["192.0.2.7"]
         assert "depends_on:\n      b:" in Path("out/apps/a-db.yaml").read_text()
 
