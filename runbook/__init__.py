@@ -47,7 +47,7 @@ if TYPE_CHECKING:
     from runbook.steps.containers import Container as Container
     from runbook.views.tables import Table as Table
 
-__version__ = "0.2.0"
+__version__ = "0.3.0"
 
 _PUBLIC = {
     "chapter": ("Chapter", "section"),
