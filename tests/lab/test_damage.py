@@ -268,6 +268,7 @@ def test_a_backup_of_format_1_comes_back(cluster: Cluster, site: Site, tmp_path:
     database, apps, registry = Database(cluster), Apps(cluster), Images(cluster)
     try:
         selection = "--only", "mesos,registry,database,data", "--apps", "/fixture", "--hosts", "node2"
+        selection += "--of-site", "lab"  # a second lab has another name
         assert operator.restore(*selection, "--yes").status == 0
         rows = database.sql("SELECT id, name, weight + 0e0, raw FROM fixture.orders ORDER BY id")
         assert rows == [(1, "plain", 1.5, b"\0\xff"), (2, "订单", 1234570, None)]  # format 1 has rounded 1234567
