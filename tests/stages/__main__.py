@@ -10,6 +10,7 @@ import time
 from pathlib import Path
 
 import click
+from filelock import FileLock, Timeout
 
 from .results import WHOLE, Result, Stage, git
 
@@ -35,11 +36,20 @@ def main(names: tuple[str, ...], before: tuple[str, ...]) -> None:
     stages = [Stage(checkout, commit, name) for name in names]
     try:
         for stage in stages:
-            if WHOLE not in stage.passed():
-                _run(stage, before)
+            _take(stage, before)
     finally:
         click.echo("\n".join(["", f"commit {commit}", *_table(stages), f"results: {stages[0].file.parent}"]))
     sys.exit(0 if all(WHOLE in stage.passed() for stage in stages) else 1)
+
+
+def _take(stage: Stage, before: tuple[str, ...]) -> None:
+    """Run a stage, unless it has passed or another run in this checkout has taken it."""
+    try:
+        with FileLock(stage.file.with_suffix(".lock"), blocking=False):
+            if WHOLE not in stage.passed():
+                _run(stage, before)
+    except Timeout:
+        click.echo(f"make {stage.name}: left to the run that has begun it")
 
 
 def _run(stage: Stage, before: tuple[str, ...]) -> None:

@@ -10,8 +10,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
+from filelock import FileLock
 
-from tests.stages.results import git
+from tests.stages.results import Stage, git
 
 ROOT = Path(__file__).parents[3]
 MAKEFILE = f"""\
@@ -113,6 +114,13 @@ def test_results_of_another_commit_or_other_variables_do_not_count(project: Proj
     assert "commit or remove these changes\n?? new.py" in project.output
     project.commit()
     assert project.run() == ["test_a", "test_b", "test_c", "second"]
+
+
+def test_a_stage_that_another_run_has_taken_is_left_to_it(project: Project) -> None:
+    stage = Stage(project.directory, git(project.directory, "rev-parse", "HEAD"), "first")
+    with FileLock(stage.file.with_suffix(".lock")):
+        assert (project.run(), project.status) == (["second"], 1)
+    assert "first unfinished" in project.output
 
 
 def test_results_after_an_edit_do_not_count(project: Project) -> None:
