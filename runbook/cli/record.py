@@ -51,8 +51,8 @@ def record_verify(
 ) -> None:
     """Check that records are unmodified, and who signed them.
 
-    Reports files and journal lines that differ. PATH is the directory of one record, or of several, which are all
-    verified.  [default: outputs]
+    Reports files and journal lines that differ. PATH is a record as in `runbook record show`, or a directory whose
+    records are all verified.  [default: outputs]
     """
     from runbook.paths import upwards
     from runbook.records import record as records
@@ -63,7 +63,7 @@ def record_verify(
     if require_signature and signers is None:
         raise click.UsageError("--require-signature needs --signers")
     allowed = AllowedSigners.load(signers) if signers else None
-    path = path or upwards("outputs")
+    path = record_path(str(path)) if path else upwards("outputs")
     close_dead(path)
     several = records.all_of(path)
     if any((directory / "fleet.json").exists() for directory in (path, *several)):

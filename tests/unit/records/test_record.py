@@ -272,7 +272,7 @@ def test_records_are_verified_one_or_all(tmp_path: Path, monkeypatch: pytest.Mon
     monkeypatch.chdir(tmp_path)
     directory = begin(Path("outputs"))
     closing.close(directory)
-    for arguments in ([], ["outputs"], [directory]):
+    for arguments in ([], ["outputs"], [directory], [directory.name], ["last"]):
         done = invoke("verify", *arguments)
         assert (done.exit_code, done.stdout) == (0, f"{directory}: intact, unsigned\n")
     path = directory / journal.NAME
