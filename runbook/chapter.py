@@ -81,6 +81,10 @@ REMOVE_DRIFT = "review the differences, then run in mode apply: it removes all b
 class ChapterMisused(RuntimeError):
     """The methods of a chapter were called in an order that it does not allow. Ends the chapter in every mode."""
 
+    def _render_traceback_(self) -> list[str]:
+        """Return what IPython shows instead of a traceback: running a cell again after the last one is no bug."""
+        return [f"{type(self).__name__}: {self}"]
+
 
 ChapterT = TypeVar("ChapterT", bound="Chapter")
 Arguments = ParamSpec("Arguments")
@@ -565,7 +569,8 @@ class Chapter(metaclass=OpensParameterFile):
 
     def _refuse_closed(self) -> None:
         if Chapter.current is not self:
-            raise ChapterMisused(f"chapter {self.number} is closed: rerun the cell that opens it")
+            hint = "rerun the cell that opens it, and in the end its last cell"
+            raise ChapterMisused(f"chapter {self.number} is closed: {hint}")
 
     @classmethod
     def _problems(cls, mode: object, yes: object, active_checks: object, arguments: Iterable[str]) -> list[Problem]:

@@ -240,8 +240,10 @@ def test_summary_is_a_table_of_the_sections(shared: Path) -> None:
 def test_wrong_order_of_calls_is_an_error(shared: Path) -> None:
     first = Chapter.open(SITE)
     second = Chapter.open(SITE)
-    with pytest.raises(chapter.ChapterMisused, match="rerun the cell that opens it"), first.section("1.2", "Start"):
+    with pytest.raises(chapter.ChapterMisused) as caught, first.section("1.2", "Start"):
         pass
+    (shown,) = caught.value._render_traceback_()
+    assert shown.endswith("is closed: rerun the cell that opens it, and in the end its last cell")
     with (
         pytest.raises(chapter.ChapterMisused, match=r"section 1\.2 inside section 1\.1"),
         second.section("1.1", "Connection string"),
