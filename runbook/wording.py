@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+FURTHER_GATES = "the apply's own changes can lead to further gates, which need their own approval"
+"""Follows the gates of a plan. On new hosts, for instance, 7.2 stops the containers that chapters 5 and 6 start."""
+
 
 def plural(count: int, noun: str, nouns: str | None = None) -> str:
     """Return `1 task`, `2 tasks`, `10,000 repositories`; without `nouns` the plural ends with an s."""

@@ -19,6 +19,7 @@ from runbook.remote.modes import Mode
 from runbook.rollout import loaded
 from runbook.secrets import MASK
 from runbook.site import Site
+from runbook.wording import FURTHER_GATES
 
 FIXED = ("chapters", "from", "to", "hosts", "operation", "parameters")
 """The options that determine what a plan showed. Its apply has the same."""
@@ -126,6 +127,7 @@ def gate_lines(directory: Path, history: History, printed: Sequence[Mapping[str,
             yield f"    {' | '.join(filter(None, row.values()))}"
         if (more := len(gate["table"]) - RECORDED) > 0:
             yield f"    and {more:,} more: see {directory / 'report.html'}"
+    yield FURTHER_GATES
 
 
 def _is_among(row: Mapping[str, str], others: Sequence[Mapping[str, Any]]) -> bool:

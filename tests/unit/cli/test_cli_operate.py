@@ -270,7 +270,7 @@ def test_plan_repeats_only_the_tables_of_gates_that_have_further_rows() -> None:
         self.ask("more", "empty two shelves", pd.DataFrame({"shelf": ["top", "low"], "books": [12, 3]}))
 """
     Path("own/survey.py").write_text(SURVEY.replace("def dust(self):\n", f"def dust(self):{gates}"))
-    assert run(f"operate survey {SITE}", 3).stdout.splitlines()[-6:-2] == [
+    assert run(f"operate survey {SITE}", 3).stdout.splitlines()[-7:-3] == [
         "  same in 2, OUTAGE: empty one shelf",
         "  more in 2, OUTAGE: empty two shelves",
         "    top | 12",

@@ -99,12 +99,13 @@ def test_approve_covers_the_named_gate_alone(cluster: Cluster) -> None:
 
 def test_a_reviewed_plan_approves_exactly_what_it_showed(cluster: Cluster) -> None:
     plan = cluster.run("--mode", "plan")
-    assert plan.result.stdout.splitlines()[-7:-2] == [
+    assert plan.result.stdout.splitlines()[-8:-2] == [
         f"gates that the apply will meet (--mode apply --plan {plan.directory} approves exactly these):",
         "  kill-task in 0.1, OUTAGE: end task-*",
         "    task-1",
         "  delete-tag in 0.1: end tag-*",
         "    tag-1",
+        "the apply's own changes can lead to further gates, which need their own approval",
     ]
     cluster.add("task-2")
     refused = cluster.run("--mode", "apply", "--plan", plan.directory)
