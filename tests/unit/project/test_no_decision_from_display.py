@@ -24,7 +24,7 @@ DISPLAY = re.compile(
 """Expressions whose value is display text, or a list of such texts."""
 EARLIER_FORMATS = ("store/format1.py", "_released/store.py")
 """Modules that read manifests of format 1, which have only sentences. Those can no longer be reworded."""
-CHOOSE_NOTES = ("text.startswith(f'the data of {name} in ')", "'pod' in text")
+CHOOSE_NOTES = ("text.startswith(f'the data of {name} in ')", "text.startswith('the pod ')")
 """These select the sentences of a manifest that a restore and an export display, and decide nothing else."""
 EXAMINING = {
     *("startswith", "endswith", "contains", "find", "index", "count"),
