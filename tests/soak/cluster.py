@@ -130,9 +130,14 @@ class Cluster:
                 return None
 
     def get(self, host: str, daemon: str, path: str) -> Any:
-        """Return the JSON that a daemon answers with status 200, or None."""
+        """Return the JSON that a daemon answers with status 200, or None.
+
+        A standby of Marathon 1.1.1 answers 200 without a body if its leader does not answer (LeaderProxyFilter.scala).
+        """
         response = self.request("GET", self.url(host, daemon, path))
-        return response.json() if response is not None and response.status_code == 200 else None
+        if response is None or response.status_code != 200 or not response.content:
+            return None
+        return response.json()
 
     def marathon(self, path: str) -> Any:
         """Return the answer of the first Marathon that has one, or None."""

@@ -13,7 +13,9 @@ from pathlib import Path
 
 import pyrage
 import pytest
+from loopback import Loopback, answer
 from soak import backups, journal
+from soak.cluster import Cluster
 from soak.commands import words
 from soak.schedule import Command, Fault, Heal, Round, rounds
 from soak.stores import runs_of
@@ -170,3 +172,11 @@ def test_missing_files_break(record: Path) -> None:
     assert f"{name} does not have the hash in record.json" in journal.breaks(record)
     (record / "record.json").unlink()
     assert "record.json is missing" in journal.breaks(record)
+
+
+@pytest.mark.parametrize(("body", "expected"), [({"leader": "a:8080"}, {"leader": "a:8080"}), (b"", None)])
+def test_the_empty_answer_of_a_standby_is_no_answer(body, expected) -> None:
+    cluster = Cluster.__new__(Cluster)  # without a lab
+    with Loopback(lambda request: [answer(200, body)]) as standby:
+        cluster.url = lambda host, daemon, path: standby.url + path
+        assert cluster.get("node1", "marathon", "/v2/leader") == expected
