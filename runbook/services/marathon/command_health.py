@@ -28,7 +28,7 @@ def lacks_results(app: App) -> bool:
 def health_in_mesos(site: Site) -> dict[str, bool]:
     """Return whether each running task is healthy, by id. Without a leading master, none is known.
 
-    The master keeps the last status of a task on a disconnected slave. That says nothing about its health now.
+    Tasks on a disconnected slave are omitted: the master keeps their last status, which may be stale.
     """
     try:
         with masters_of(site) as masters:

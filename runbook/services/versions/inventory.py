@@ -57,7 +57,7 @@ done
 systemctl show -p ExecStart mesos-slave 2>/dev/null | sed -n 's/.*mesos-init-wrapper \([a-z]*\).*/slave=mesos-\1/p'
 """
 
-# The unit's main process may be a wrapper, whose command line does not show the flags. Only a slave has the library.
+# The unit's main process may be a wrapper, whose command line does not show the flags. A wrapper loads no libmesos.
 _WORK_DIR = r"""
 for pid in $slave $(daemon_processes 'mesos-(slave|agent)' '.*'); do
   grep -qsF /libmesos- "/proc/$pid/maps" || continue
