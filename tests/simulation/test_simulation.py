@@ -109,6 +109,13 @@ FOUND = {
         Incident("quota", number=2),
         Command("restore", parts="mesos", meanwhile=Incident("quota", number=3), when=3),
     ),
+    "a restore that cannot confirm its change records a result": (
+        Setup("backup", Parameters(marathons="1")),
+        Incident("quota", number=2),
+        Command("backup"),
+        Incident("quota", number=1),
+        Command("restore", meanwhile=Incident("failover"), when=15),
+    ),
     "a restore of znodes names a slave that the leader does not list": (
         Setup("backup", Parameters(marathons="1"), web=2),
         Command("backup", parts="znodes"),

@@ -190,9 +190,18 @@ class RestoreRun:
             try:
                 self._record_changes(part, plan, {})
             except RunbookError as further:
-                note(f"{part.name} may be partly restored, and cannot be compared: {further.message}")
+                note(_uncompared(part, further))
             raise
-        left = self._record_changes(part, plan, reasons)
+        try:
+            left = self._record_changes(part, plan, reasons)
+        except FATAL:
+            raise
+        except RunbookError as error:
+            for subject, reason in reasons.items():
+                note(f"{subject} was not restored: {reason}")
+            error.message = _uncompared(part, error)
+            record_failure("restore", part.name, error)
+            raise
         if left:
             _record(part, left, Status.FAILED)
             StepResult("restore", part.name, Status.FAILED, f"{plural(len(left), 'item')} not restored").record()
@@ -209,6 +218,10 @@ class RestoreRun:
             _record(part, done, Status.CHANGED)
         unseen = sorted(reasons.keys() - {item.subject for item in left})
         return left + [Difference(part.name, subject, "failed", obstacle=reasons[subject]) for subject in unseen]
+
+
+def _uncompared(part: RestorablePart, error: RunbookError) -> str:
+    return f"{part.name} may be partly restored, and cannot be compared: {error.message}"
 
 
 def _record(part: RestorablePart, differences: Sequence[Difference], status: Status) -> None:

@@ -609,6 +609,21 @@ def test_a_restore_without_effect_is_not_recorded_as_a_change(
     assert of_kind(emitted, "step", "status") == ["ok", "failed", "failed"]
 
 
+def test_a_restore_that_cannot_be_confirmed_has_a_result(cluster, emitted, monkeypatch) -> None:
+    back_up()
+    cluster |= LATER
+    InMemory.hooks["database.restore"] = lambda: {"table shop.orders": "the disk is full"}
+    monkeypatch.setattr(Database, "compare", lambda *_: fail())
+    message = "database may be partly restored, and cannot be compared: node1: connection lost"
+    with pytest.raises(HostUnreachable, match=message):
+        restore()
+    assert of_kind(emitted, "step", "summary")[-1] == message
+    assert of_kind(emitted, "step", "status")[-1] == "unreachable"
+    assert "table shop.orders was not restored: the disk is full" in notes(emitted)
+    assert len(unfinished_restores(store())) == 1
+    assert cluster["apps"] == "later apps"
+
+
 def test_what_a_failed_restore_has_changed_is_recorded(cluster: dict[str, str], emitted: list[events.Event]) -> None:
     back_up()
     cluster["database"] = ""
