@@ -198,7 +198,7 @@ class RestoreRun:
             raise
         except RunbookError as error:
             for subject, reason in reasons.items():
-                note(f"{subject} was not restored: {reason}")
+                note(f"{subject}: {reason}")
             error.message = _uncompared(part, error)
             record_failure("restore", part.name, error)
             raise

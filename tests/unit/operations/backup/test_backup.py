@@ -619,7 +619,7 @@ def test_a_restore_that_cannot_be_confirmed_has_a_result(cluster, emitted, monke
         restore()
     assert of_kind(emitted, "step", "summary")[-1] == message
     assert of_kind(emitted, "step", "status")[-1] == "unreachable"
-    assert "table shop.orders was not restored: the disk is full" in notes(emitted)
+    assert "table shop.orders: the disk is full" in notes(emitted)
     assert len(unfinished_restores(store())) == 1
     assert cluster["apps"] == "later apps"
 
