@@ -42,6 +42,7 @@ class _StepRun:
 
     state: the output of the last probe. error: why the probe failed, if it did.
     change: what remains to be done. attempted: the change that was sent to the host and may have been made.
+    cut_off: whether the output of a script ended before it showed what became of `attempted`.
     notes: what the result adds to its summary.
     """
 
@@ -51,6 +52,7 @@ class _StepRun:
     error: StepFailed | None = None
     change: Change | None = None
     attempted: Change | None = None
+    cut_off: bool = False
     result: StepResult | None = None
     notes: list[str] = field(default_factory=list)
 
@@ -377,8 +379,13 @@ class HostRun:
         self._finish(run, status, summary, diff)
 
     def _judge(self, transcript: Transcript) -> None:
-        """Set the results of the wave, and the states of the steps after it, as far as the transcript goes."""
+        """Set the results of the wave, and the states of the steps after it, as far as the transcript goes.
+
+        A script ends at a change that fails, but not at one that its probe does not confirm: only `plan` can tell that.
+        So the changes after an unconfirmed one get their own results, and the other steps are skipped.
+        """
         frames = transcript.frames
+        confirmed = True
         for run in self._left:
             scripts = [frames[key] for key in (f"place-{run.index}", f"change-{run.index}") if key in frames]
             if failed := next((frame for frame in scripts if frame.status), None):
@@ -388,25 +395,31 @@ class HostRun:
                 return
             probe = frames.get(f"probe-{run.index}")
             if probe is None or probe.status is None:
-                return
+                for unseen in self._left:
+                    unseen.cut_off = unseen.attempted is not None
+                break
             run.read(probe)
-            if run in self._wave:
-                self._settle(run)
-            if self.finished:
-                return
+            if run in self._wave and (confirmed or run.attempted):
+                confirmed &= self._settle(run)
+            elif not confirmed:
+                self._skip_after_failure([run])
+        if not confirmed:
+            self._skip_after_failure(self._left)
 
-    def _settle(self, run: _StepRun) -> None:
-        """Set the result of a step from its last probe. If the step failed, skip those after it."""
+    def _settle(self, run: _StepRun) -> bool:
+        """Set the result of a step from its last probe. Return False if the step failed."""
         try:
             run.change = run.plan()
         except StepFailed as error:
-            self._end(Status.FAILED, error, run)
-            return
+            made = "the change was made, but is not confirmed: " if run.attempted else ""
+            self._finish(run, Status.FAILED, f"{made}{error}")
+            return False
         if run.pending is not None:
             message = f"the change was made, but the host still does not show the desired state:\n{run.pending.diff}"
-            self._end(Status.FAILED, StepFailed(message), run)
-        else:
-            self._accept(run)
+            self._finish(run, Status.FAILED, message)
+            return False
+        self._accept(run)
+        return True
 
     def _accept(self, run: _StepRun) -> None:
         """Set the result of a step that is in the desired state, or whose difference is kept."""
@@ -428,12 +441,25 @@ class HostRun:
         The steps after it are skipped, or also `unreachable` if that is the status.
         """
         first, *others = (run for run in self._left if at is None or run.index >= at.index)
-        self._finish(first, status, str(error))
-        for run in others:
-            if status is Status.UNREACHABLE:
-                self._finish(run, status, error.message)
-            else:
-                self._finish(run, Status.SKIPPED, "an earlier step failed")
+        self._give_up(first, status, error.message, error.hint)
+        if status is Status.UNREACHABLE:
+            for run in others:
+                self._give_up(run, status, error.message)
+        else:
+            self._skip_after_failure(others)
+
+    def _skip_after_failure(self, runs: Sequence[_StepRun]) -> None:
+        """Skip steps because an earlier one failed. One that may have run fails too."""
+        for run in runs:
+            self._give_up(run, Status.FAILED if run.cut_off else Status.SKIPPED, "an earlier step failed")
+
+    def _give_up(self, run: _StepRun, status: Status, reason: str, hint: str | None = None) -> None:
+        """Set the result of a step that did not succeed, with the change that it may have made."""
+        diff = ""
+        if run.cut_off and run.attempted:
+            reason += f"; the change was sent, and may have been made: {run.attempted.summary}"
+            diff = run.attempted.diff
+        self._finish(run, status, str(RunbookError(reason, hint)), diff)
 
 
 def _altered_by(step: Step, pending: dict[str, Step]) -> Step | None:

@@ -162,6 +162,48 @@ def test_the_results_of_all_hosts_are_kept(fleet: Fleet, emitted: list[events.Ev
     assert len(of_kind(emitted, "step")) == 6
 
 
+class Undone(File):
+    """Its script succeeds, and leaves no file."""
+
+    def script(self, change):
+        return ":"
+
+
+class Refused(File):
+    """Its script fails."""
+
+    def script(self, change):
+        return "exit 4"
+
+
+class Unreadable(File):
+    """Its probe fails once the file exists."""
+
+    def probe(self):
+        return f"[ ! -e {self.path} ] || exit 3\n{super().probe()}"
+
+
+@pytest.mark.parametrize("kind", [Undone, Unreadable])
+def test_a_change_in_the_script_of_an_unconfirmed_one_is_reported(fleet: Fleet, kind: type[File]) -> None:
+    home = fleet["node1"].home
+    steps = [kind(f"{home}/a", "x"), File(f"{home}/b", "x"), once("last"), once("next")]
+    with fleet.hosts() as hosts:
+        error, result = failure(lambda: hosts.only("node1").apply(steps))
+    assert (home / "b").read_text() == "x"
+    assert [runs(fleet, "node1", name) for name in ("last", "next")] == [1, 0]
+    assert result == {"node1": [FAILED, CHANGED, CHANGED, SKIPPED]}
+    assert "the change was made, but" in error.message
+
+
+def test_a_change_after_a_failing_one_in_its_script_is_skipped(fleet: Fleet) -> None:
+    home = fleet["node1"].home
+    steps = [Undone(f"{home}/a", "x"), Refused(f"{home}/b", "x"), File(f"{home}/c", "x")]
+    with fleet.hosts() as hosts:
+        _, result = failure(lambda: hosts.only("node1").apply(steps))
+    assert not (home / "c").exists()
+    assert result == {"node1": [FAILED, FAILED, SKIPPED]}
+
+
 def test_a_failed_step_ends_its_host(fleet: Fleet) -> None:
     bad = once("bad", "echo out; echo 'no space' >&2; [ $(basename $PWD) != node2 ] || exit 4")
     with fleet.hosts() as hosts:
@@ -253,6 +295,17 @@ def test_the_changes_before_a_hanging_one_are_reported(fleet: Fleet) -> None:
     with fleet.hosts() as hosts, deadline_at("begin change-2"):
         _, result = failure(lambda: hosts.only("node1").apply(steps))
     assert result == {"node1": [CHANGED, CHANGED, UNREACHABLE, UNREACHABLE]}
+
+
+@pytest.mark.parametrize(
+    ("kind", "expected"), [(File, [CHANGED, UNREACHABLE, UNREACHABLE]), (Undone, [FAILED, FAILED, SKIPPED])]
+)
+def test_a_hanging_change_is_told_from_one_that_was_not_sent(fleet: Fleet, kind, expected) -> None:
+    steps = [kind(f"{fleet['node1'].home}/a", "x"), once("stuck", "sleep 60"), once("next")]
+    with fleet.hosts() as hosts, deadline_at("begin change-1"):
+        error, result = failure(lambda: hosts.only("node1").apply(steps))
+    assert result == {"node1": expected}
+    assert ["may have been made" in step.summary for step in error.result] == [False, True, False]
 
 
 def test_a_hanging_probe_is_named(fleet: Fleet) -> None:
