@@ -73,6 +73,14 @@ def replace_lost(operate: Operate, before: Path, after: Path, lost: str) -> None
     assert {operate(chapter, after, "verify").outcome for chapter in (1, 2, 3)} == {"ok"}
 
 
+def stopped_members(site: Site) -> tuple[str, ...]:
+    """Return the members of ZooKeeper whose port refuses.
+
+    A missing answer does not count: all followers close their connections when they lose the leader.
+    """
+    return tuple(member.host for member in Ensemble.ask(site).members if not (member.runs or member.silent))
+
+
 def task_ids(site: Site) -> set[str]:
     with Marathon.of(site) as marathon:
         return {task["id"] for task in marathon.tasks()}
@@ -127,11 +135,12 @@ def test_three_hosts_become_five_and_three_again(
     wait_for(lambda: is_settled(site))
     ask(node5, "rm -r /var/lib/zookeeper/version-2")
 
-    with sampled(lambda: sum(member.runs for member in Ensemble.ask(site).members)) as running:
+    with sampled(lambda: stopped_members(site)) as stopped:
         change(operate, site.file, five, chapters=(1, 2, 3, 4, 5, 7))
         assert {view.quorum for view in MasterEnsemble.ask(grown).answering.values()} == {3}
         change(operate, five, site.file)
-    assert min(running) == 2
+    assert set(stopped) <= {(), ("node1",), ("node2",), ("node3",)}
+    assert any(stopped)
     assert task_ids(site) == tasks
     for node in larger.nodes[3:]:
         assert ask(node, "ss -Hltn | grep -E ':(2181|8150|5051|8080) '; :") == ""
