@@ -232,15 +232,18 @@ class HostRun:
                 raise
             return
         except (ConnectionLost, DeadlinePassed) as broken:
-            self._judge(broken.transcript)
+            succeeded = self._judge(broken.transcript)
             if self.finished:
                 return
+            if not succeeded:  # nothing is tried again after a failure
+                raise
             self._reconnect_after(broken)
             # It is unknown which of the remaining changes were made. Wait for the script if it is still running, probe,
             # and plan again: nothing is repeated blindly.
             self._probe(exclusive=True)
         else:
-            self._judge(transcript)
+            if not self._judge(transcript):
+                self._skip_after_failure(self._left)
         if not self.finished:
             self._plan()
 
@@ -378,11 +381,12 @@ class HostRun:
         status = Status.KEPT if kept else Status.WOULD_CHANGE if summary else Status.OK
         self._finish(run, status, summary, diff)
 
-    def _judge(self, transcript: Transcript) -> None:
+    def _judge(self, transcript: Transcript) -> bool:
         """Set the results of the wave, and the states of the steps after it, as far as the transcript goes.
 
         A script ends at a change that fails, but not at one that its probe does not confirm: only `plan` can tell that.
         So the changes after an unconfirmed one get their own results, and the other steps are skipped.
+        Returns False if a step failed.
         """
         frames = transcript.frames
         confirmed = True
@@ -392,7 +396,7 @@ class HostRun:
                 assert run.change is not None
                 output = mask(failed.err.strip() or failed.out.strip()) or f"exited with status {failed.status}"
                 self._end(Status.FAILED, StepFailed(f"{run.change.summary}: {output}"), run)
-                return
+                return False
             probe = frames.get(f"probe-{run.index}")
             if probe is None or probe.status is None:
                 for unseen in self._left:
@@ -403,8 +407,7 @@ class HostRun:
                 confirmed &= self._settle(run)
             elif not confirmed:
                 self._skip_after_failure([run])
-        if not confirmed:
-            self._skip_after_failure(self._left)
+        return confirmed
 
     def _settle(self, run: _StepRun) -> bool:
         """Set the result of a step from its last probe. Return False if the step failed."""
@@ -457,7 +460,7 @@ class HostRun:
         """Set the result of a step that did not succeed, with the change that it may have made."""
         diff = ""
         if run.cut_off and run.attempted:
-            reason += f"; the change was sent, and may have been made: {run.attempted.summary}"
+            reason += "; the change may have been made"
             diff = run.attempted.diff
         self._finish(run, status, str(RunbookError(reason, hint)), diff)
 

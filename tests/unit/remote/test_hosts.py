@@ -297,14 +297,13 @@ def test_the_changes_before_a_hanging_one_are_reported(fleet: Fleet) -> None:
     assert result == {"node1": [CHANGED, CHANGED, UNREACHABLE, UNREACHABLE]}
 
 
-@pytest.mark.parametrize(
-    ("kind", "expected"), [(File, [CHANGED, UNREACHABLE, UNREACHABLE]), (Undone, [FAILED, FAILED, SKIPPED])]
-)
+@pytest.mark.parametrize(("kind", "expected"), [(File, CHANGED), (Undone, FAILED)])
 def test_a_hanging_change_is_told_from_one_that_was_not_sent(fleet: Fleet, kind, expected) -> None:
     steps = [kind(f"{fleet['node1'].home}/a", "x"), once("stuck", "sleep 60"), once("next")]
     with fleet.hosts() as hosts, deadline_at("begin change-1"):
         error, result = failure(lambda: hosts.only("node1").apply(steps))
-    assert result == {"node1": expected}
+    assert result == {"node1": [expected, UNREACHABLE, UNREACHABLE]}
+    assert "may still be running there" in error.message
     assert ["may have been made" in step.summary for step in error.result] == [False, True, False]
 
 
