@@ -10,7 +10,9 @@ import re
 import subprocess
 import sys
 import tomllib
+from enum import EnumType
 from pathlib import Path
+from types import MethodType
 from typing import Any
 
 import click
@@ -50,6 +52,8 @@ def refusal(line: str) -> str | None:
         return None if ":" in owner and is_field(pkgutil.resolve_name(owner), member) else str(error)
     if not call or inspect.ismodule(thing):
         return None if callable(thing) or not call else "not callable"
+    if isinstance(thing, EnumType):  # from Python 3.12 on, its signature is `(*values)`, whatever it accepts
+        thing = MethodType(EnumType.__call__, thing)
     old = list(filter(None, listed.split(",")))
     ordered = [name.strip("=") for name in old if not name.startswith(":")]
     now = [name.strip("=") for name in releases.parameters(thing) or () if not name.startswith(":")]
