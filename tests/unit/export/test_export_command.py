@@ -63,7 +63,7 @@ def test_an_export_is_decided_and_repeated() -> None:
     decide(text)
     Path("out/notes.txt").write_text("mine")
     assert "2 of 3 apps written; ready: 2, skipped: 1" in export(apps).output
-    assert sorted(map(str, Path("out").rglob("apps/**/*.yaml"))) == ["out/apps/apps/job.yaml", "out/apps/apps/web.yaml"]
+    assert sorted(map(str, Path("out/apps").rglob("*.yaml"))) == ["out/apps/apps/job.yaml", "out/apps/apps/web.yaml"]
     assert (Path("out/decisions.yml").read_text(), Path("out/notes.txt").read_text()) == (text, "mine")
 
 
@@ -85,7 +85,7 @@ def test_strict_needs_everything_mapped(fields: dict[str, Any], status: int) -> 
 @pytest.mark.parametrize(
     ("data", "message"),
     [
-        ('{"id": "a",\n}', "apps.json:2: is not JSON: a comma stands before a closing bracket"),
+        ('{\n"id": "a",}', "apps.json:2: is not JSON: a comma stands before a closing bracket"),
         ("", "the file is empty"),
         ({"apps": []}, "the source has no app"),
         ({"id": "${env.NAME}"}, "the id has a placeholder"),
