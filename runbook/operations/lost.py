@@ -17,6 +17,7 @@ import paramiko
 from runbook.concurrency import run_concurrently
 from runbook.errors import HostUnreachable, NoLeader, ServiceError
 from runbook.operations.arguments import Validation
+from runbook.remote import channels
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.connection import Gateway, connect
 from runbook.remote.gate_request import GateRequest
@@ -171,8 +172,8 @@ def _accepts_behind(login: Login, address: str, port: int) -> bool:
     with closing(Gateway(login)) as gateway:
         transport = gateway.connection(3 * TIMEOUT).transport
         try:
-            transport.open_channel("direct-tcpip", (address, port), ("", 0), timeout=TIMEOUT).close()
-        except (paramiko.SSHException, EOFError, OSError) as error:
+            channels.close(transport.open_channel("direct-tcpip", (address, port), ("", 0), timeout=TIMEOUT))
+        except channels.BROKEN as error:
             prohibited = isinstance(error, paramiko.ChannelException) and error.code != _CONNECT_FAILED
             if prohibited or not transport.is_active():
                 hint = "check AllowTcpForwarding and PermitOpen in its sshd_config"

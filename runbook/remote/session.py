@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import codecs
 import re
-import select
 import threading
 import time
 from collections.abc import Callable, Iterable, Iterator
@@ -24,6 +23,7 @@ from runbook.errors import (
     StepFailed,
 )
 from runbook.events import emit_progress
+from runbook.remote import channels
 from runbook.remote.connection import Gateway, connect, reason_of
 from runbook.remote.heartbeat import BEAT, Watchdog
 from runbook.remote.login import Login
@@ -212,7 +212,7 @@ class SshSession:
             try:
                 self._send_script(channel, script)
             except BaseException:
-                channel.close()
+                channels.close(channel)
                 raise
             return channel
 
@@ -232,7 +232,7 @@ class SshSession:
         with Watchdog(deadline, end) as watchdog:
             try:
                 yield watchdog
-            except (EOFError, OSError, paramiko.SSHException) as error:
+            except channels.BROKEN as error:
                 late = watchdog.expired
                 self.close()
                 transcript = reader.close()
@@ -243,7 +243,7 @@ class SshSession:
         if self._is_connected:
             try:
                 return self._transport.open_session(timeout=min(CONNECT_TIMEOUT, _left(deadline)))
-            except (EOFError, OSError, paramiko.SSHException):
+            except channels.BROKEN:
                 self.close()
         self.connect(deadline)
         try:
@@ -258,7 +258,7 @@ class SshSession:
 
         Raises EOFError if the channel closed before the exit status and all of the output had arrived.
         """
-        with channel:
+        try:
             if self._send_script(channel, script):
                 channel.shutdown_write()
             _drain(channel, reader, on_beat)
@@ -268,6 +268,8 @@ class SshSession:
             if channel.closed and not channel.eof_received and not reader.done:
                 raise EOFError("it ended before all of the output had arrived")
             return status & 0xFF
+        finally:
+            channels.close(channel)
 
     def _send_script(self, channel: paramiko.Channel, script: str) -> bool:
         """Start the shell, and return whether it took all of the script."""
@@ -408,8 +410,7 @@ class SshSession:
 
 def _drain(channel: paramiko.Channel, reader: TranscriptReader, on_beat: Callable[[], None]) -> None:
     """Read both output streams until the program has ended and its output is complete."""
-    poll = select.poll()
-    poll.register(channel.fileno(), select.POLLIN)
+    arrival = channels.Arrival(channel)
     decoders = {name: codecs.getincrementaldecoder("utf-8")("backslashreplace") for name in ("out", "err")}
     exited: float | None = None
     while True:
@@ -433,11 +434,11 @@ def _drain(channel: paramiko.Channel, reader: TranscriptReader, on_beat: Callabl
                 return
         elif channel.closed:
             return
-        # After the end of the output the descriptor stays readable, so wait for the exit status alone.
+        # After the end of the output only the exit status can follow, and that is no arrival.
         if ended:
             channel.status_event.wait(1.0)
         else:
-            poll.poll(1000)
+            arrival.take(1.0)
 
 
 def _shell_hint(user: str, output: str) -> str:

@@ -9,7 +9,6 @@ POSIX sh has no `pipefail`: a script with a pipe must itself fail if the first c
 
 from __future__ import annotations
 
-import select
 import time
 from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import contextmanager
@@ -19,6 +18,7 @@ import paramiko
 
 from runbook.errors import HostTimeout, HostUnreachable, StepFailed
 from runbook.events import emit_progress
+from runbook.remote import channels
 from runbook.remote.connection import reason_of
 from runbook.remote.heartbeat import BEAT, BEATING
 from runbook.remote.session import EOF_GRACE, SshSession, exclusive_prologue
@@ -72,7 +72,7 @@ def read_stream(
     BecomeFailed. The output is whole only if the iteration ends without an error.
     """
     with _Stream(session, label, total, silence) as stream:
-        stream.start(question(script)).shutdown_write()
+        channels.end_input(stream.start(question(script)))
         for chunk in stream.output():
             stream.count(len(chunk))
             yield chunk
@@ -105,7 +105,7 @@ def write_stream(
         while not (stream.has_begun or stream.has_ended):
             printed.add(stream.receive(wait=True))
         is_sent = all(stream.send(frame, printed) for frame in _frames(chunks))
-        channel.shutdown_write()
+        channels.end_input(channel)
         for chunk in stream.output():
             printed.add(chunk)
         stream.conclude()
@@ -130,7 +130,7 @@ def serving(session: SshSession, script: str, label: str, *, silence: float = SI
             if is_ready:
                 yield
         finally:
-            channel.shutdown_write()
+            channels.end_input(channel)
             for _ in stream.output():
                 continue
         stream.conclude()
@@ -181,7 +181,7 @@ class Dialogue:
 
     def close(self) -> None:
         """End the script's input and output."""
-        self._channel.close()
+        channels.close(self._channel)
 
 
 def with_input(script: str) -> str:
@@ -238,7 +238,7 @@ class _Stream:
 
     def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
         if self._is_started:
-            self._channel.close()
+            channels.close(self._channel)
 
     @property
     def is_over(self) -> bool:
@@ -251,8 +251,7 @@ class _Stream:
         self._channel = self._session.start(f"{{\n{text}}}\n", time.monotonic() + max(self._silence, _START))
         self._is_started = True
         self._channel.settimeout(0.2)
-        self._poll = select.poll()
-        self._poll.register(self._channel.fileno(), select.POLLIN)
+        self._arrival = channels.Arrival(self._channel)
         return self._channel
 
     def output(self) -> Iterator[bytes]:
@@ -264,11 +263,14 @@ class _Stream:
                 self._active = time.monotonic()  # the reader's time is not the script's silence
 
     def receive(self, *, wait: bool) -> bytes:
-        """Return the output of the piece that has arrived, which may be none. Raises HostTimeout."""
+        """Return the output of the piece that has arrived, which may be none. Raises HostTimeout, HostUnreachable."""
         channel = self._channel
         is_last = channel.eof_received or channel.closed
-        errors = channel.recv_stderr(CHUNK) if channel.recv_stderr_ready() else b""
-        data = channel.recv(CHUNK) if channel.recv_ready() else b""
+        try:
+            errors = channel.recv_stderr(CHUNK) if channel.recv_stderr_ready() else b""
+            data = channel.recv(CHUNK) if channel.recv_ready() else b""
+        except channels.BROKEN as error:  # reading also sends: it adjusts the window
+            raise self._cut(reason_of(error)) from error
         if data or BEAT.encode() in errors:
             self._active = time.monotonic()
             self.count(0)
@@ -279,7 +281,7 @@ class _Stream:
             is_left_open = self._is_past_output and channel.exit_status_ready() and idle > EOF_GRACE
             self.has_ended = bool(is_last or is_left_open)
             if wait and not self.has_ended:
-                self._poll.poll(1000)
+                self._arrival.take(1.0)
         if idle > self._silence and not self.has_ended:
             message = f"{self.place}: no progress for {duration(self._silence)} after {size(self._done)}"
             raise HostTimeout(message, "check the host (load, disk, a hanging mount), then run again")
@@ -328,7 +330,7 @@ class _Stream:
                 count = self._channel.send(data[sent : sent + _KEPT])
             except TimeoutError:
                 continue
-            except (EOFError, OSError, paramiko.SSHException) as error:
+            except channels.BROKEN as error:
                 if self._channel.closed:
                     return False
                 raise self._cut(reason_of(error)) from error

@@ -20,6 +20,7 @@ from paramiko.auth_handler import AuthHandler
 
 from runbook.errors import AuthenticationRefused
 from runbook.paths import cached_until_modified, read_regular
+from runbook.remote import channels
 from runbook.secrets import Secret
 
 logging.getLogger("paramiko").addHandler(logging.NullHandler())  # the named errors contain what it would log
@@ -127,8 +128,7 @@ class _Tunnel:
         return getattr(self._channel, name)
 
     def close(self) -> None:
-        with suppress(EOFError, OSError, paramiko.SSHException):
-            self._channel.close()
+        channels.close(self._channel)
 
 
 class _OldCertificates(AuthHandler):

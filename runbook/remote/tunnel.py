@@ -19,6 +19,7 @@ import fabric
 import paramiko
 
 from runbook.errors import ForwardingForbidden, HostUnreachable, TunnelFailed
+from runbook.remote import channels
 from runbook.remote.connection import reason_of
 from runbook.remote.transport import Transport
 
@@ -33,7 +34,6 @@ ALIVE_TIMEOUT = 5.0
 """Seconds without an answer of the SSH server after which its connection counts as broken."""
 
 _CHUNK = 1 << 18
-_BROKEN = (EOFError, OSError, paramiko.SSHException)
 _NUMBERS = {os.strerror(number): number for number in (errno.ECONNREFUSED, errno.ETIMEDOUT)}
 """OpenSSH reports why it could not connect as the text of strerror(3) (channels.c, channel_post_connecting)."""
 
@@ -110,7 +110,7 @@ class Tunnel:
                 "no-port-forwarding in authorized_keys), and check the address there; if the same addresses lead "
                 "from this machine to this cluster, set `ssh.tunnel: never`",
             ) from None
-        except _BROKEN as error:
+        except channels.BROKEN as error:
             if _answers(transport):
                 raise TimeoutError(errno.ETIMEDOUT, f"timed out (tried from {self.name}, over SSH)") from None
             transport.close()
@@ -126,7 +126,7 @@ def _answers(transport: Transport) -> bool:
         transport.open_session(timeout=ALIVE_TIMEOUT).close()
     except paramiko.ChannelException:  # a gateway may allow no sessions
         return True
-    except _BROKEN:
+    except channels.BROKEN:
         return False
     return True
 
@@ -158,7 +158,7 @@ def _bridge(channel: paramiko.Channel, name: str, timeout: float) -> socket.sock
     near.settimeout(timeout)
 
     def receive() -> None:
-        with suppress(*_BROKEN):  # the caller has closed its end
+        with suppress(*channels.BROKEN):  # the caller has closed its end
             while data := channel.recv(_CHUNK):
                 far.sendall(data)
             if not channel.eof_received:
@@ -167,11 +167,10 @@ def _bridge(channel: paramiko.Channel, name: str, timeout: float) -> socket.sock
 
     def send() -> None:
         with far:
-            with suppress(*_BROKEN):  # `receive` passes the end of the channel on
+            with suppress(*channels.BROKEN):  # `receive` passes the end of the channel on
                 while data := far.recv(_CHUNK):
                     channel.sendall(data)
-            with suppress(*_BROKEN):
-                channel.close()
+            channels.close(channel)
             receiving.join()
 
     receiving = threading.Thread(target=receive, name=f"tunnel from {name}", daemon=True)

@@ -181,6 +181,15 @@ def test_ssh_port_behind_a_gateway_is_tried_from_there(forwarding: list[Exceptio
         hosts.do_not_run()
 
 
+def test_port_that_accepted_counts_even_if_the_gateway_then_breaks(cluster, monkeypatch):
+    def close():
+        raise EOFError
+
+    transport = SimpleNamespace(open_channel=lambda *_, timeout: SimpleNamespace(close=close), is_active=lambda: True)
+    monkeypatch.setattr(Gateway, "connection", lambda *_: SimpleNamespace(transport=transport))
+    assert not losses("ssh: {gateway: {address: 198.51.100.9}}").do_not_run().holds
+
+
 def test_gate_names_the_apps_that_lose_their_image(cluster: Cluster) -> None:
     request = losses().abandonment()
     assert (request.name, [row["subject"] for row in request.rows]) == ("abandon-registry", ["the registry", "/shop"])
