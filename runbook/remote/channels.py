@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import threading
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager
 
 import paramiko
 
@@ -39,11 +40,23 @@ class Arrival(threading.Event):
 
 def end_input(channel: paramiko.Channel) -> None:
     """End the input of a channel's program. If the connection is lost, reading the output will report that."""
-    with suppress(*BROKEN):
+    with _or_disconnect(channel):
         channel.shutdown_write()
 
 
 def close(channel: paramiko.Channel) -> None:
     """Close a channel. A lost connection has ended it too, and must not replace the caller's result or error."""
-    with suppress(*BROKEN):
+    with _or_disconnect(channel):
         channel.close()
+
+
+@contextmanager
+def _or_disconnect(channel: paramiko.Channel) -> Iterator[None]:
+    """End the connection if the block cannot send its message, so that no script waits for it with the host's lock.
+
+    paramiko sends such a message once, and keeps the connection if a key exchange delays it for too long.
+    """
+    try:
+        yield
+    except BROKEN:
+        channel.get_transport().close()

@@ -325,7 +325,8 @@ class SshSession:
                     f"silence the shell profile of {self.login.user} (such as ~/.bashrc) in non-interactive sessions",
                 ) from error
 
-    def _open_sftp(self) -> paramiko.SFTPClient:
+    @contextmanager
+    def _open_sftp(self) -> Iterator[paramiko.SFTPClient]:
         try:
             sftp = self._transport.open_sftp_client()
         except paramiko.SSHException as error:
@@ -333,7 +334,10 @@ class SshSession:
                 raise
             raise StepFailed(f"{self.name} offers no SFTP ({error})", "enable `Subsystem sftp` in sshd") from error
         assert sftp is not None
-        return sftp
+        try:
+            yield sftp
+        finally:
+            channels.close(sftp.sock)
 
     def _send(
         self, sftp: paramiko.SFTPClient, upload: Upload, total: int, deadline: float, on_progress: Progress | None

@@ -185,7 +185,8 @@ def test_port_that_accepted_counts_even_if_the_gateway_then_breaks(cluster, monk
     def close():
         raise EOFError
 
-    transport = SimpleNamespace(open_channel=lambda *_, timeout: SimpleNamespace(close=close), is_active=lambda: True)
+    channel = SimpleNamespace(close=close, get_transport=lambda: transport)
+    transport = SimpleNamespace(open_channel=lambda *_, timeout: channel, is_active=lambda: True, close=lambda: None)
     monkeypatch.setattr(Gateway, "connection", lambda *_: SimpleNamespace(transport=transport))
     assert not losses("ssh: {gateway: {address: 198.51.100.9}}").do_not_run().holds
 

@@ -16,7 +16,7 @@ from runbook.remote.streams import Dialogue, read_stream, serving, write_stream
 
 
 def fail_to_send(session, monkeypatch, kind):
-    """Break the connection at the first message of a kind, before paramiko's thread can notice it."""
+    """Let the messages of a kind fail, while paramiko still takes the connection for active."""
     session.connect(time.monotonic() + 60)
     transport = session._transport
     send = transport._send_user_message
@@ -24,7 +24,6 @@ def fail_to_send(session, monkeypatch, kind):
     def breaking(message):
         if message.asbytes()[0] != kind:
             return send(message)
-        transport.close()
         raise EOFError
 
     monkeypatch.setattr(transport, "_send_user_message", breaking)
@@ -86,11 +85,11 @@ def test_a_failed_close_does_not_replace_the_error(session, monkeypatch):
         raise BackupError("damaged")
 
 
-def test_a_dialogue_closes_on_a_broken_connection(session, monkeypatch):
+def test_a_dialogue_that_cannot_be_closed_frees_the_hosts_lock(session, monkeypatch):
     fail_to_send(session, monkeypatch, paramiko.common.MSG_CHANNEL_EOF)
-    dialogue = Dialogue(session, "cat", "echo", silence=60, exclusive=False)
+    dialogue = Dialogue(session, "cat", "echo", silence=60, exclusive=True)
     dialogue.close()
-    assert b"".join(read_stream(session, "echo next", "next")) == b"next\n"
+    assert write_stream(session, "cat", [b"next"], "next", silence=60) == "next"
 
 
 @pytest.mark.parametrize("message", ["MSG_CHANNEL_EOF", "MSG_CHANNEL_WINDOW_ADJUST"])
