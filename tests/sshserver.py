@@ -274,7 +274,10 @@ class SshServer:
 
     def _run(self, channel: paramiko.Channel, command: str, ended: Callable[[], None]) -> None:
         """Run the command. `ended` is called when it has ended or lost its client, before the client is notified."""
-        peer = channel.getpeername()
+        try:
+            peer = channel.getpeername()
+        except OSError:
+            return  # the connection ended before the command began
         environment = {
             "HOME": str(self.home),
             "PATH": f"{self.home}/bin:{os.environ['PATH']}",
