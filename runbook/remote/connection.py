@@ -14,6 +14,7 @@ import fabric
 import paramiko
 
 from runbook.errors import AuthenticationRefused, HostKeyChanged, HostKeyUnknown, HostUnreachable
+from runbook.remote import channels
 from runbook.remote.identities import Authentication, SecondFactor
 from runbook.remote.known_hosts import HostKeyPolicy, KnownKeys, known_keys, place_for_key
 from runbook.remote.login import Login
@@ -93,7 +94,7 @@ def connect(login: Login, timeout: float, gateway: fabric.Connection | None = No
         connection.transport.set_keepalive(KEEPALIVE)
         connection.transport.rest()
         opened = True
-    except (OSError, EOFError, paramiko.SSHException) as error:
+    except channels.BROKEN as error:
         failure = _not_open(login, known, connection.client.get_transport(), error)
         connection.close()
         complaint = connection.carrier.complaint if isinstance(connection.carrier, ProxySocket) else ""

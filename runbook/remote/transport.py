@@ -250,7 +250,7 @@ class Transport(paramiko.Transport):
 
     def get_exception(self) -> Exception | None:
         error: Exception | None = super().get_exception()
-        if error is None or isinstance(error, EOFError | OSError | paramiko.SSHException):
+        if error is None or isinstance(error, channels.BROKEN):
             return error
         named = paramiko.SSHException(f"the host sent malformed data: {type(error).__name__} {error}".rstrip())
         named.__cause__ = error
