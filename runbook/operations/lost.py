@@ -23,6 +23,7 @@ from runbook.remote.connection import Gateway, connect
 from runbook.remote.gate_request import GateRequest
 from runbook.remote.login import Login
 from runbook.remote.presence import Presence, listening
+from runbook.remote.tunnel import still_answers
 from runbook.services.common.addresses import ip_of
 from runbook.services.marathon.apps import image_of
 from runbook.services.marathon.client import Marathon
@@ -175,8 +176,8 @@ def _accepts_behind(login: Login, address: str, port: int) -> bool:
             channels.close(transport.open_channel("direct-tcpip", (address, port), ("", 0), timeout=TIMEOUT))
         except channels.BROKEN as error:
             prohibited = isinstance(error, paramiko.ChannelException) and error.code != _CONNECT_FAILED
-            if prohibited or not transport.is_active():
-                hint = "check AllowTcpForwarding and PermitOpen in its sshd_config"
+            if prohibited or not still_answers(transport):
+                hint = "check that it answers, and AllowTcpForwarding and PermitOpen in its sshd_config"
                 raise HostUnreachable(f"gateway {login} did not try to reach {address}: {error}", hint) from error
             return False
     return True

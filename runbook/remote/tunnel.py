@@ -111,7 +111,7 @@ class Tunnel:
                 "from this machine to this cluster, set `ssh.tunnel: never`",
             ) from None
         except channels.BROKEN as error:
-            if _answers(transport):
+            if still_answers(transport):
                 raise TimeoutError(errno.ETIMEDOUT, f"timed out (tried from {self.name}, over SSH)") from None
             transport.close()
             raise self._lost(reason_of(error)) from error
@@ -120,7 +120,7 @@ class Tunnel:
         return TunnelFailed(f"the SSH connection to {self.name} broke: {reason}", "check the network, and run again")
 
 
-def _answers(transport: Transport) -> bool:
+def still_answers(transport: Transport) -> bool:
     """Return whether an SSH server still answers. paramiko has a time limit only for the request of a channel."""
     try:
         transport.open_session(timeout=ALIVE_TIMEOUT).close()

@@ -165,7 +165,8 @@ def forwarding(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> list[Except
             raise errors[0]
         return SimpleNamespace(close=lambda: None)
 
-    transport = SimpleNamespace(open_channel=open_channel, is_active=lambda: True)
+    session = SimpleNamespace(close=lambda: None)
+    transport = SimpleNamespace(open_channel=open_channel, open_session=lambda timeout: session)
     monkeypatch.setattr(Gateway, "connection", lambda *_: SimpleNamespace(transport=transport))
     return errors
 
@@ -179,6 +180,17 @@ def test_ssh_port_behind_a_gateway_is_tried_from_there(forwarding: list[Exceptio
     forwarding[:] = [paramiko.ChannelException(1, "Administratively prohibited")]
     with pytest.raises(HostUnreachable, match="did not try"):
         hosts.do_not_run()
+
+
+@pytest.mark.parametrize("error", [EOFError(), paramiko.SSHException("Timeout opening channel.")], ids=repr)
+def test_gateway_that_falls_silent_proves_nothing(cluster, monkeypatch, error):
+    def fail(*_, timeout):
+        raise error
+
+    transport = SimpleNamespace(open_channel=fail, open_session=fail, is_active=lambda: True)
+    monkeypatch.setattr(Gateway, "connection", lambda *_: SimpleNamespace(transport=transport))
+    with pytest.raises(HostUnreachable, match="did not try"):
+        losses("ssh: {gateway: {address: 198.51.100.9}}").do_not_run()
 
 
 def test_port_that_accepted_counts_even_if_the_gateway_then_breaks(cluster, monkeypatch):
