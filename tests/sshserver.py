@@ -76,6 +76,13 @@ class Load:
             self.peak = max(self.peak, self.now)
 
 
+@dataclass
+class _Progress:
+    """The number of begin and end lines that were read from the standard output of a command."""
+
+    marks: int = 0
+
+
 class _Sha1RsaKey(paramiko.RSAKey):
     """An RSA key with SHA-1 signatures, which paramiko 5 has dropped."""
 
@@ -300,10 +307,11 @@ class SshServer:
             assert child.stdin is not None
             assert child.stdout is not None
             assert child.stderr is not None
+            progress = _Progress()
             relays = [
                 threading.Thread(target=_feed, args=(channel, child.stdin), daemon=True),
-                threading.Thread(target=self._relay, args=(child.stdout, channel, ended), daemon=True),
-                threading.Thread(target=_copy, args=(child.stderr, channel.sendall_stderr), daemon=True),
+                threading.Thread(target=self._relay, args=(child.stdout, channel, ended, progress), daemon=True),
+                threading.Thread(target=_copy, args=(child.stderr, channel.sendall_stderr, progress), daemon=True),
             ]
             for relay in relays:
                 relay.start()
@@ -322,7 +330,9 @@ class SshServer:
             for relay in relays:
                 relay.join()
 
-    def _relay(self, source: IO[bytes], channel: paramiko.Channel, ended: Callable[[], None]) -> None:
+    def _relay(
+        self, source: IO[bytes], channel: paramiko.Channel, ended: Callable[[], None], progress: _Progress
+    ) -> None:
         """Forward the standard output until a fault occurs."""
         faults = self.faults
         send = channel.sendall
@@ -334,6 +344,7 @@ class SshServer:
             while not faults.drop_after_exit and (data := source.read(1 << 16)):
                 ends = [mark.end() for mark in _MARK.finditer(data)]
                 marks += len(ends)
+                progress.marks = marks
                 sent += len(data)
                 try:
                     if hangs and marks >= (faults.hang_after_marks or 0):
@@ -366,13 +377,21 @@ def _up_to_line(data: bytes, position: int) -> bytes:
     return data if end < 0 else data[: end + 1]
 
 
-def _copy(source: IO[bytes], send: Callable[[bytes], None]) -> None:
+def _copy(source: IO[bytes], send: Callable[[bytes], None], progress: _Progress) -> None:
+    """Forward the standard error. Without a client, close it once it has caught up with the standard output.
+
+    A script writes each mark to both. A close between the two writes would end it before the piece that a test
+    expects to have begun.
+    """
+    marks = 0
     with source:
         while data := source.read(1 << 16):
+            marks += len(_MARK.findall(data))
             try:
                 send(data)
             except (EOFError, OSError):
-                return
+                if marks >= progress.marks:
+                    return
 
 
 def _feed(channel: paramiko.Channel, target: IO[bytes]) -> None:
