@@ -35,6 +35,9 @@ class _Output(io.TextIOWrapper):
         if not self.closed:
             self.flush()
 
+    def __del__(self) -> None:
+        """Do not flush again: `robust_output` has handled a failure, for which Python 3.13 would print a traceback."""
+
 
 @contextlib.contextmanager
 def _failures() -> Iterator[None]:
