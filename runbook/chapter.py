@@ -7,7 +7,6 @@ journal, never from what the program that runs the notebook (such as papermill) 
 
 from __future__ import annotations
 
-import atexit
 import inspect
 import os
 import sys
@@ -25,7 +24,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Concatenate, ParamSpec, Self, T
 from IPython.core.getipython import get_ipython
 from IPython.display import display
 
-from runbook import events, outcomes, output
+from runbook import events, exit_handlers, outcomes, output
 from runbook._released import OpensParameterFile, released_members
 from runbook.errors import (
     ApplyFailed,
@@ -283,7 +282,7 @@ class Chapter(metaclass=OpensParameterFile):
         self._channel = Channel.of_environment()
         self._unsubscribe = events.subscribe(self._observe)
         Chapter.current, Scope.of_open_chapter = self, self._scope
-        atexit.register(self.close)
+        exit_handlers.register(self.close)
         more = {"again": True} if workspace and workspace.was_run(self.number) else {}
         process = ProcessIdentity.here().row()
         events.emit(event="chapter_started", title=self.title, mode=self.mode, process=process, **more)
@@ -495,7 +494,6 @@ class Chapter(metaclass=OpensParameterFile):
             return
         Chapter.current = Scope.of_open_chapter = None
         readings.forget()
-        atexit.unregister(self.close)
         try:
             self._release()
         finally:
@@ -503,6 +501,7 @@ class Chapter(metaclass=OpensParameterFile):
             self._unsubscribe()
             self._channel.close()
             self._recording.close(self.number)
+            exit_handlers.unregister(self.close)  # last, so that the exit waits for a page that another thread closes
 
     def _release(self) -> None:
         """Close the connections. The record is closed afterwards, even if this fails."""

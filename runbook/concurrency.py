@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, TypeVar
@@ -19,10 +20,11 @@ def run_concurrently(
     """Call `function(item)` for each item, at most `workers` at the same time. Return the results in order.
 
     `name` is the prefix of the threads' names. If calls raise, the calls that have not started are cancelled, and the
-    first exception in the order of the items is raised.
+    first exception in the order of the items is raised. During Python's exit, when thread pools refuse work, the
+    calls run one after the other.
     """
     items = list(items)
-    if len(items) <= 1:
+    if len(items) <= 1 or not threading.main_thread().is_alive():
         return [function(item) for item in items]
     pool = ThreadPoolExecutor(min(workers or WORKERS, len(items)), thread_name_prefix=name)
     try:

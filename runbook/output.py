@@ -49,8 +49,25 @@ def keep_all() -> None:
         return
     _publisher = Publisher(thread, kernel.session)
     thread.schedule(_publisher.install)
+    _keep_main_pipe(thread)
     atexit.register(thread.schedule, _publisher.release)
     atexit.register(_end_requests, kernel.control_thread)
+
+
+def _keep_main_pipe(thread: Any) -> None:
+    """Let the main thread print during the exit, when an open chapter closes its record.
+
+    Every 10 s ipykernel closes the pipes of ended threads (`IOPubThread._event_pipe_gc`). During the exit the main
+    thread counts as ended. So its pipe is listed under a placeholder that never ends; ipykernel still closes it last.
+    """
+    with thread._event_pipe_gc_lock:
+        if (pipe := thread._event_pipes.pop(threading.main_thread(), None)) is not None:
+            thread._event_pipes[_NeverEnded()] = pipe
+
+
+class _NeverEnded:
+    def is_alive(self) -> bool:
+        return True
 
 
 def _end_requests(thread: Any) -> None:

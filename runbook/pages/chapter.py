@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from abc import abstractmethod
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
@@ -65,6 +66,8 @@ class PageChapter(Chapter):
         self.session = ActionSession(self._perform)
         self._page: Page | None = None
         self._show_progress = Throttle(0.3)
+        self._ending = threading.RLock()  # the page's button and the kernel's exit end the session in two threads
+        self._finish_called = False
 
     @abstractmethod
     def _client(self, step: api.ApiStep[Any, Any], approval: PageApproval) -> Any:
@@ -104,11 +107,15 @@ class PageChapter(Chapter):
             yield
 
     def end(self) -> Summary | None:
-        """End the session, close its record, and return the summary; None if another call is still ending the session.
+        """End the session, close its record, and return the summary; None if an earlier call failed to close it.
 
         An open question is refused, and a running action is completed first.
         """
-        if self.session.close():
+        with self._ending:
+            if self._finish_called:
+                return self.session.summary
+            self.session.close()
+            self._finish_called = True
             try:
                 summary: object = self.finish()
             except ChapterFailed as failed:
@@ -119,10 +126,11 @@ class PageChapter(Chapter):
 
     def close(self) -> None:
         """End the session. Also called when the Jupyter kernel shuts down, or when another chapter is opened in it."""
-        if self.session.closed:
-            super().close()
-        else:
-            self.end()
+        with self._ending:
+            if self._finish_called:
+                super().close()
+            else:
+                self.end()
 
     def _observe(self, event: events.Event) -> None:
         super()._observe(event)

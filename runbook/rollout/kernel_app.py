@@ -9,6 +9,8 @@ import os
 import sys
 from typing import Any
 
+from runbook import exit_handlers
+
 
 def application_class() -> Any:
     """Import ipykernel, and return the class of a kernel that is configured by its command line alone."""
@@ -27,6 +29,11 @@ def application_class() -> Any:
                 return
             installed = (index for index, path in enumerate(sys.path) if path.endswith("-packages"))
             sys.path.insert(next(installed, 0), "")
+
+        def start(self) -> None:
+            """Serve until the kernel is shut down, and then close the open chapter."""
+            super().start()  # type: ignore[no-untyped-call]
+            exit_handlers.call_all()
 
     return PlainKernelApp
 

@@ -45,6 +45,7 @@ SLOW = (
     "rollout/test_rollout_side_by_side.py",
     "rollout/test_rollout_signals.py",
     "services/marathon/test_own_apps_rollout.py",
+    "test_exit_handlers.py",
     "test_own.py",
 )
 """The files that `make quick` leaves out. Most of them start kernels, servers or whole commands."""

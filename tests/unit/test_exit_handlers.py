@@ -1,0 +1,125 @@
+"""A page whose real kernel is shut down: its action is completed, and its record is closed."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import sys
+
+import pytest
+from jupyter_client.manager import KernelManager
+from notebook_runs import SITE, kernel_environment
+
+from runbook.concurrency import poll
+from runbook.records import record
+from runbook.rollout.kernelspecs import KERNEL, OwnPython
+
+FOREIGN = [sys.executable, "-m", "ipykernel_launcher"]
+PAGE = f"""
+import os, signal, threading, time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from ipykernel.kernelapp import IPKernelApp
+from runbook.concurrency import poll
+from runbook.pages.chapter import PageChapter
+from runbook.steps.api import ApiStep
+
+closing = threading.Event()
+
+class Page(PageChapter):
+    number, title = "console", "Page"
+
+    def _client(self, step, approval):
+        return None
+
+    def close(self):
+        closing.set()
+        super().close()
+
+class Slow(ApiStep):
+    service = label = "slow"
+
+    def read(self, client):
+        closing.wait()
+        time.sleep(0.5)  # enough to close the record, for an exit that does not wait
+        with ThreadPoolExecutor() as pool:
+            pool.submit(Path("completed").touch)
+
+    def plan(self, state):
+        return None
+
+    def apply(self, client, change):
+        raise NotImplementedError
+
+page = Page.open({str(SITE)!r}, "plan")
+"""
+END_BY_BUTTON = """
+threading.Thread(target=page.end, daemon=True).start()
+assert poll(lambda: page.session.closed, seconds=60, interval=0.01)
+"""
+INTERRUPTED_END = """
+def interrupt():
+    poll(lambda: page.session.closed, seconds=60, interval=0.1)
+    signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)
+
+threading.Thread(target=interrupt).start()
+try:
+    page.end()
+except KeyboardInterrupt:
+    print("interrupted")
+"""
+PIPES_COLLECTED_AT_EXIT = """
+import asyncio, atexit
+
+def collect():
+    output = IPKernelApp.instance().iopub_thread
+    asyncio.run_coroutine_threadsafe(output._event_pipe_gc(), output.io_loop.asyncio_loop).result()
+    print("still open", flush=True)
+    Path("printed").touch()
+
+atexit.register(collect)
+"""
+
+
+def outcome_after_shutdown(directory, code, command=KERNEL):
+    """Open a page in a kernel, run `code`, and shut the kernel down. Return the outcome in the closed record."""
+    (directory / "outputs").mkdir()
+    manager = KernelManager(kernel_spec_manager=OwnPython(), transport="ipc", shutdown_wait_time=120)
+    manager.kernel_spec.argv = [*command, "-f", "{connection_file}"]
+    manager.ip = f"@runbook-test-{manager.session.session}"
+    with kernel_environment(directory):
+        manager.start_kernel(cwd=directory)
+    client = manager.client()
+    client.start_channels()
+    try:
+        client.wait_for_ready(120)
+        reply = client.execute(PAGE + code, reply=True, timeout=120)["content"]
+        assert reply["status"] == "ok", reply
+        manager.request_shutdown()
+        assert poll(lambda: not manager.is_alive(), seconds=120, interval=0.1)
+    finally:
+        client.stop_channels()
+        manager.shutdown_kernel(now=True)
+    (path,) = (directory / "outputs").glob(f"*/{record.RECORD}")
+    return json.loads(path.read_text())["outcome"]
+
+
+@pytest.mark.parametrize("ending", ["", END_BY_BUTTON, INTERRUPTED_END], ids=["open", "ending", "interrupted"])
+def test_a_running_action_is_completed(tmp_path, ending):
+    assert outcome_after_shutdown(tmp_path, f"page.session.start(Slow())\n{ending}") == "ok"
+    assert (tmp_path / "completed").exists()
+
+
+def test_another_kernel_can_print_while_it_closes_the_record(tmp_path):
+    assert outcome_after_shutdown(tmp_path, PIPES_COLLECTED_AT_EXIT, FOREIGN) == "ok"
+    assert (tmp_path / "printed").exists()
+
+
+def test_calls_on_several_hosts_work_during_the_exit():
+    program = """
+import atexit
+from runbook.concurrency import run_concurrently
+atexit.register(lambda: print(run_concurrently(abs, [-1, -2])))
+"""
+    ended = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)
+    assert (ended.stdout, ended.stderr) == ("[1, 2]\n", "")
