@@ -44,7 +44,7 @@ IDLE_TIMEOUT = 600
 IDLE_INTERVAL = 20
 """Seconds between two checks for such sessions."""
 SHUTDOWN_TIMEOUT = 7200.0
-"""Seconds that a kernel may take to shut down: it first completes a running action, such as a garbage collection."""
+"""Seconds until a kernel that shuts down is killed. After half of them, SIGTERM cuts off a running action."""
 LOGS = ("tornado.access", "tornado.application", "tornado.general")
 """Loggers whose messages may contain the URL of a request, and therefore the token."""
 POLICY = (

@@ -16,7 +16,7 @@ from runbook.rollout.kernelspecs import KERNEL, OwnPython
 
 FOREIGN = [sys.executable, "-m", "ipykernel_launcher"]
 PAGE = f"""
-import os, signal, threading, time
+import signal, threading, time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from ipykernel.kernelapp import IPKernelApp
@@ -58,11 +58,20 @@ threading.Thread(target=page.end, daemon=True).start()
 assert poll(lambda: page.session.closed, seconds=60, interval=0.01)
 """
 INTERRUPTED_END = """
-def interrupt():
-    poll(lambda: page.session.closed, seconds=60, interval=0.1)
-    signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)
+interrupted = []
 
-threading.Thread(target=interrupt).start()
+def raise_once(*_):
+    if not interrupted:
+        interrupted.append(True)
+        raise KeyboardInterrupt
+
+def interrupt():  # repeated, because a signal just before a wait does not end that wait
+    if page.session.closed and not interrupted:
+        signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1)
+    return interrupted
+
+signal.signal(signal.SIGUSR1, raise_once)
+threading.Thread(target=lambda: poll(interrupt, seconds=60, interval=0.1)).start()
 try:
     page.end()
 except KeyboardInterrupt:
