@@ -68,7 +68,7 @@ class Driver(threading.Thread):
         super().__init__(name="mesos", daemon=True)
         self._masters = masters
         self._info = info
-        self._handle = handle
+        self._on_event = handle
         self._disconnected = disconnected
         self._stopped = threading.Event()
         self._stream: HTTPConnection | None = None
@@ -149,7 +149,7 @@ class Driver(threading.Thread):
                     return
                 if event["type"] == "SUBSCRIBED":
                     self._framework_id = event["subscribed"]["framework_id"]
-                self._handle(event)
+                self._on_event(event)
         finally:
             was_subscribed, self._framework_id = self._framework_id is not None, None
             connection.close()
