@@ -457,12 +457,15 @@ class Chapter(metaclass=OpensParameterFile):
             self._values[name] = record.history_of(self.directory).stored.get((self.number, name))
         return self._values.get(name)
 
-    def check(self, name: str, probe: Callable[[], CheckOutcome], deadline: float = 60.0) -> CheckResult:
+    def check(
+        self, name: str, probe: Callable[[], CheckOutcome], deadline: float = 60.0, *, required: bool = False
+    ) -> CheckResult:
         """Evaluate and record the claim `name`, until `probe` finds that it holds or `deadline` seconds have passed.
 
-        Raises CheckFailed, except in a plan (`runbook.remote.checks.check`).
+        A claim that no apply establishes is `required`: it fails a plan too. Raises CheckFailed in apply mode
+        (`runbook.remote.checks.check`).
         """
-        return check(name, probe, mode=self.mode, deadline=deadline)
+        return check(name, probe, mode=self.mode, deadline=deadline, required=required)
 
     def run_step(self, step: api.ApiStep[api.Client, api.State], client: api.Client) -> ApplyResult:
         """Run a step of an API in the mode of the chapter, with its gates. Raises what `steps.api.run` raises."""

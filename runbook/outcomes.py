@@ -95,13 +95,14 @@ def is_omitted(event: Mapping[str, Any]) -> bool:
 def of_event(event: Mapping[str, Any], mode: Mode) -> Outcome:
     """Return what a `step` or `check` event found or changed; `ok` if nothing, and for other events.
 
-    A check that does not hold fails its section, except in a plan. What was left out is weighed by `of_section`.
+    A check that does not hold fails its section; in a plan, only if it `blocks` the apply. What was left out is
+    weighed by `of_section`.
     """
     match event["event"]:
         case "step":
             status = Status(event["status"])
             return Outcome.DRIFT if status in DIFFERING and mode is Mode.VERIFY else _OF_STEP[status]
-        case "check" if mode is not Mode.PLAN:
+        case "check" if mode is not Mode.PLAN or event.get("blocks"):
             return Outcome.FAILED if verdict(event) is Verdict.FAILS else Outcome.OK
     return Outcome.OK
 

@@ -5,12 +5,13 @@ from __future__ import annotations
 import html
 import time
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING
 
 from runbook.concurrency import poll
 from runbook.errors import (
+    BecomeFailed,
     CheckFailed,
     EndpointTimeout,
     EndpointUnreachable,
@@ -46,6 +47,7 @@ class CheckOutcome:
     allowed: False if the claim was not tried, for example because it needs an active check and active checks are not
         allowed. The check is then reported as not evaluated in every mode.
     applies: False if the claim was not tried because there is nothing to check (`not_applicable`).
+    blocks: True if no apply can make the claim hold, so that it fails a plan too.
     """
 
     holds: bool
@@ -56,6 +58,7 @@ class CheckOutcome:
     evaluated: bool = True
     allowed: bool = True
     applies: bool = True
+    blocks: bool = field(default=False, kw_only=True)
 
     @classmethod
     def not_evaluated(cls, text: str) -> CheckOutcome:
@@ -73,7 +76,9 @@ class CheckOutcome:
     @classmethod
     def of_error(cls, error: RunbookError) -> CheckOutcome:
         """Return the outcome of a claim whose evaluation raised `error`."""
-        return cls(False, error.message, hint=error.hint, evaluated=not isinstance(error, NOT_ANSWERING))
+        evaluated = not isinstance(error, NOT_ANSWERING)
+        blocks = isinstance(error, HostUnreachable | BecomeFailed)
+        return cls(False, error.message, hint=error.hint, evaluated=evaluated, blocks=blocks)
 
 
 @dataclass(frozen=True)
@@ -152,6 +157,7 @@ def check(
     mode: Mode = Mode.APPLY,
     deadline: float = 60.0,
     interval: float = 0.5,
+    required: bool = False,
 ) -> CheckResult:
     """Call `probe` until the claim that it evaluates holds, and return the result. `name` states the claim.
 
@@ -159,16 +165,23 @@ def check(
     that time, and in plan mode once. A `final` outcome ends the polling. A RunbookError from `probe` counts as an
     outcome (`CheckOutcome.of_error`).
 
+    A plan tolerates a claim that does not hold yet, unless its outcome `blocks`. `required` is for a claim that an
+    apply needs and does not establish: a plan waits for it as long as an apply, and every failure blocks.
+
     Raises CheckFailed in apply mode if the claim does not hold in the end, unless it is `CheckOutcome.not_evaluated`.
     """
     started = time.monotonic()
     patience = {Mode.APPLY: deadline, Mode.VERIFY: deadline / 10, Mode.PLAN: 0.0}[mode]
+    if required and mode is Mode.PLAN:
+        patience = deadline
     last = wait_for(name, probe, patience, interval)
+    blocks = (required or last.blocks) and last.allowed and not last.holds
     outcome = replace(
         last,
         text=redact(last.text),
         hint=redact(last.hint) if last.hint else None,
-        evaluated=last.holds or last.evaluated or (last.allowed and mode is not Mode.PLAN),
+        evaluated=last.holds or last.evaluated or blocks or (last.allowed and mode is not Mode.PLAN),
+        blocks=blocks,
     )
     result = CheckResult(name, outcome, time.monotonic() - started)
     emit(
@@ -177,6 +190,7 @@ def check(
         holds=outcome.holds,
         evaluated=outcome.evaluated,
         **({"applies": False} if result.verdict_text == DOES_NOT_APPLY else {}),
+        **({"blocks": True} if blocks and mode is Mode.PLAN else {}),
         evidence=outcome.text,
         hint=outcome.hint,
         seconds=round(result.seconds, 3),

@@ -105,7 +105,7 @@ class FailoverDrill(Operation):
         In plan and verify mode, only check that the cluster is healthy. Raises GateRefused and ApplyFailed, and
         CheckFailed if the cluster is not healthy, does not react within the limit, or does not recover.
         """
-        healthy = self.check(HEALTHY, self._is_ready, deadline=30.0)
+        healthy = self.check(HEALTHY, self._is_ready, deadline=30.0, required=True)
         if self.mode is not Mode.APPLY:
             if healthy.holds and self.mode is Mode.PLAN:
                 self._approved_scenario()

@@ -200,9 +200,9 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
         hosts = self.hosts().only(*(set(change.table()["host"]) - change.lost))
 
         def plan() -> list[GateRequest]:  # again after the answers: a lost host may have come back meanwhile
-            self.check("the hosts answer, except the lost ones", lambda: _answering(hosts), deadline=0)
+            self.check("the hosts answer, except the lost ones", lambda: _answering(hosts), deadline=0, required=True)
             if change.lost:
-                self.check(CLAIM, change.losses.do_not_run, PATIENCE)
+                self.check(CLAIM, change.losses.do_not_run, PATIENCE, required=True)
             return list(self._requests())
 
         self.agree(plan, lambda requests: requests)
@@ -281,7 +281,7 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
                 )
                 self._drain(site, host)
             else:  # executors outlive their slave
-                self.check(idle.claim, idle.probe, deadline=0)
+                self.check(idle.claim, idle.probe, deadline=0, required=True)
             self.on([host]).apply(
                 [
                     OwnUnit(flag_source(SLAVE, site)),

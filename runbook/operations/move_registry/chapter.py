@@ -213,7 +213,7 @@ class MoveRegistry(Operation):
 
     def _abandon_images(self) -> None:
         def plan() -> GateRequest:
-            self.check(CLAIM, self._lost.do_not_run, PATIENCE)
+            self.check(CLAIM, self._lost.do_not_run, PATIENCE, required=True)
             return self._lost.abandonment()
 
         self.agree(plan, lambda request: [request])

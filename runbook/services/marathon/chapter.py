@@ -168,7 +168,7 @@ class MarathonChapter(ChapterWithApps):
         except ServiceError:  # a first plan precedes ZooKeeper; an apply asks again
             return
         if not outcome.holds:
-            display(self.check(restore_guard.CLAIM, lambda: outcome, deadline=0))
+            display(self.check(restore_guard.CLAIM, lambda: outcome, deadline=0, required=True))
 
     def _roll(self, upgrade: bool = False) -> ApplyResult:
         source = steps.flag_source(self.site)

@@ -46,6 +46,8 @@ PATIENCE = 20.0
 _PORT, _SLAVE, _CONTAINERIZER = "port on the host", "slave", "runs Docker tasks"
 TEMPORARY = frozenset({_PORT, _SLAVE, _CONTAINERIZER})
 """Prerequisites that may be met after waiting: a restarted slave registers again, and tasks end."""
+_OF_THE_DATA = frozenset({"one server per directory", "data directory", "the data stays"})
+"""Prerequisites that no section establishes, so that a plan fails without them."""
 
 _Result = tuple[Severity, str, str]
 """A severity, the state of the prerequisite, and a hint."""
@@ -147,7 +149,10 @@ class Prerequisites:
             text = "; ".join(f"{finding.subject}: {finding.cause}" for finding in problems)
             hint = "; ".join(dict.fromkeys(finding.hint for finding in problems))
             final = any(finding.subject not in TEMPORARY for finding in problems)
-            return CheckOutcome(False, text, table, hint, final=final)
+            # The version of an image is known only once 6.1 has loaded it.
+            lasting = _OF_THE_DATA | ({"version"} if self.host.image else set())
+            blocks = any(finding.subject in lasting for finding in problems)
+            return CheckOutcome(False, text, table, hint, final=final, blocks=blocks)
         if unknown:
             # an error that covers several instances is long: keep only its beginning, which names the service
             why = [e.message if len(e.message) < 100 else e.message.partition(": ")[0] for e in self.errors]

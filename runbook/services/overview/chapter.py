@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
+from functools import partial
 
 import pandas as pd
 from IPython.display import display
@@ -12,12 +13,14 @@ from runbook.chapter import Chapter, section
 from runbook.concurrency import run_concurrently
 from runbook.errors import DriftFound
 from runbook.findings import Severity
-from runbook.remote.checks import CheckOutcome, check
+from runbook.remote.checks import CheckOutcome
+from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.probes import values
 from runbook.remote.read_ahead import Reads
 from runbook.remote.shell import facts, quote
 from runbook.services.common.machines import MachineReport, is_numeric, machine_probe
+from runbook.services.common.sections import check_selected
 from runbook.services.overview import leftovers, preflight
 from runbook.site import HostParameters, Site
 from runbook.views.tables import Table
@@ -85,6 +88,15 @@ def agreement(address: str, own: Sequence[str]) -> str:
     return "✓ the same" if address in own else "⚠ not on any interface"
 
 
+def readiness(result: preflight.Preflight, hosts: Hosts) -> CheckOutcome:
+    """Return whether preflight found none of `hosts` with a problem. No chapter repairs one."""
+    names = {host.name for host in hosts}
+    problems = [finding for finding in result.having(Severity.PROBLEM) if finding.subject in names]
+    text = "; ".join(f"{finding.subject}: {finding.evidence}" for finding in problems) or "no host has a problem"
+    hint = "follow the hints in the table, or leave out a host with --hosts"
+    return CheckOutcome(not problems, text, result.frame.reset_index(), hint, blocks=True)
+
+
 class Overview(Chapter):
     """Chapter 0: the planned cluster and the state of its hosts. It changes nothing in any mode."""
 
@@ -103,19 +115,17 @@ class Overview(Chapter):
 
     @section("0", "Preflight: are the hosts ready?")
     def preflight(self) -> preflight.Preflight:
-        """Check that every host is ready for its roles.
+        """Check that every selected host is ready for its roles. A problem fails the section in every mode.
 
-        Missing files are only shown here; the chapters that need them fail. Raises CheckFailed in apply mode if a host
-        has a problem, and DriftFound in verify mode if an address has a warning.
+        Missing files are only shown here; the chapters that need them fail. So are the problems of hosts outside
+        `--hosts`. Raises CheckFailed in apply mode, and DriftFound in verify mode if an address has a warning.
         """
         result = preflight.run(self.site, self.hosts())
         if not result.fit:
             display(result)
-        text = "; ".join(f"{finding.subject}: {finding.evidence}" for finding in result.having(Severity.PROBLEM))
-        table = result.frame.reset_index()
-        outcome = CheckOutcome(result.fit, text or "no host has a problem", table, "follow the hints in the table")
-        check("every host is ready for its roles", lambda: outcome, mode=self.mode, deadline=0)
-        names = [finding for finding in result.checks["address"] if finding.severity is Severity.WARNING]
+        check_selected("host", "is ready for its roles", self.hosts(), partial(readiness, result), deadline=0)
+        warnings = (finding for finding in result.checks["address"] if finding.severity is Severity.WARNING)
+        names = [finding for finding in warnings if self.hosts().targets.include(finding.subject)]
         if names and self.mode is Mode.VERIFY:
             text = "\n".join(f"{finding.subject}: {finding.evidence}" for finding in names)
             raise DriftFound(text, names[0].hint, result=result)

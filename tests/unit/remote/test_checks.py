@@ -11,7 +11,7 @@ import pandas as pd
 import pytest
 from rich.console import Console
 
-from runbook import events, secrets
+from runbook import events, outcomes, secrets
 from runbook.errors import (
     CheckFailed,
     HostKeyChanged,
@@ -83,8 +83,8 @@ def test_a_named_error_is_evidence_against_the_claim() -> None:
     ("error", "verdict"),
     [
         (NotReady("no session", "start it"), Verdict.NOT_EVALUATED),
-        (HostUnreachable("connection refused"), Verdict.NOT_EVALUATED),
-        (HostKeyChanged("another key"), Verdict.NOT_EVALUATED),
+        (HostUnreachable("connection refused"), Verdict.FAILS),
+        (HostKeyChanged("another key"), Verdict.FAILS),
         (UnexpectedAnswer("status 500"), Verdict.FAILS),
     ],
 )
@@ -155,3 +155,27 @@ def test_html_and_text_are_escaped_and_secrets_masked() -> None:
     text = output.getvalue()
     assert "✗ one <leader>" in text
     assert "hunter22" not in text + page + str(result)
+
+
+@pytest.mark.parametrize(
+    ("outcome", "required", "expected"),
+    [
+        (CheckOutcome(False, "not installed"), False, "ok"),
+        (CheckOutcome.of_error(NotReady("no session")), False, "not evaluated"),
+        (CheckOutcome.of_error(HostUnreachable("no route")), False, "failed"),
+        (CheckOutcome(False, "wrong", blocks=True), False, "failed"),
+        (CheckOutcome(False, "wrong"), True, "failed"),
+        (CheckOutcome.of_error(NotReady("no session")), True, "failed"),
+        (CheckOutcome.not_evaluated("not selected"), True, "not evaluated"),
+        (CheckOutcome(True, "right", blocks=True), True, "ok"),
+    ],
+)
+def test_a_plan_fails_only_on_a_claim_that_no_apply_makes_hold(
+    emitted: list[events.Event], outcome: CheckOutcome, required: bool, expected: str
+) -> None:
+    check("it", lambda: outcome, mode=Mode.PLAN, deadline=0, required=required)
+    assert outcomes.of_section(emitted, Mode.PLAN) == expected
+
+
+def test_a_plan_waits_for_a_required_claim_like_its_apply() -> None:
+    assert check("three", after(3), mode=Mode.PLAN, interval=0.01, required=True).holds

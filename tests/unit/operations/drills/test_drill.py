@@ -9,7 +9,7 @@ from typing import Any, cast
 import pytest
 from fake_slaves import SITE, FakeSlaves
 
-from runbook import events
+from runbook import events, outcomes
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused, HostUnreachable, LockHeld
 from runbook.operations.drills import FailoverDrill, chapter
 from runbook.operations.drills.observer import Observer
@@ -66,6 +66,12 @@ def test_refused_drill_is_skipped_and_its_gate_is_the_one_of_the_plan(journal: J
     assert last["gate"]["plan"] == expected["drill-slave"]
     assert last["gate"]["table"][-1]["subject"] == "/db: db.2"
     assert (last["step"]["host"], last["step"]["status"]) == ("node3", "skipped")
+
+
+def test_the_plan_of_a_drill_fails_on_a_cluster_that_is_not_healthy(journal: Journal, monkeypatch) -> None:
+    monkeypatch.setattr(chapter, "_health", lambda site: CheckOutcome(False, "no master leads"))
+    drill(Mode.PLAN).run()
+    assert outcomes.of_section([event for event in journal if event["event"] == "check"], Mode.PLAN) == "failed"
 
 
 @pytest.mark.parametrize(("state", "text"), [(True, "on node2 has stalled"), (None, "could not read .* on node2")])

@@ -7,6 +7,7 @@ from collections.abc import Callable
 import pytest
 from mesos_site import site
 
+from runbook import events, outcomes
 from runbook.errors import CheckFailed, HostUnreachable, StepFailed
 from runbook.operations.members import ChangeMembers
 from runbook.operations.members.transition import Transition
@@ -80,3 +81,16 @@ def test_slave_in_an_unknown_state_is_left_alone(
     with pytest.raises(error, match="node4"):
         remove(output)
     assert actions == []
+
+
+def test_a_plan_fails_if_a_joining_host_does_not_answer(
+    emitted: list[events.Event], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    desired = site(slaves=4)
+    monkeypatch.setattr(Hosts, "run", lambda *_, **__: {"node4": Output(error=HostUnreachable("no route to host"))})
+    with Hosts.of(desired, mode=Mode.PLAN) as hosts:
+        chapter = ChangeMembers.included(hosts)
+        chapter._transition = Transition(site(slaves=3), desired)
+        chapter._approve()
+    checks = [event for event in emitted if event["event"] == "check"]
+    assert outcomes.of_section(checks, Mode.PLAN) == "failed"

@@ -93,6 +93,14 @@ def test_unreachable_cluster_is_unknown_and_not_a_problem() -> None:
     assert outcome.hint == "start the masters"
 
 
+@pytest.mark.parametrize(
+    ("host", "blocks"), [(replace(EMPTY, image=False), False), (replace(EMPTY, directory="other"), True)]
+)
+def test_only_a_problem_that_no_section_repairs_fails_a_plan(host: DataHost, blocks: bool) -> None:
+    outcome = before(host=host).outcome()
+    assert (outcome.holds, outcome.blocks) == (False, blocks)
+
+
 # the prerequisites
 
 

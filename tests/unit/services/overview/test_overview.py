@@ -9,8 +9,10 @@ import pytest
 from local_host import PRESENT, SHELLS
 from zookeeper_payloads import site
 
-from runbook.errors import DriftFound
+from runbook.errors import ChapterFailed, DriftFound
 from runbook.findings import Finding, Severity
+from runbook.rollout import scope
+from runbook.rollout.scope import Scope
 from runbook.services.overview import preflight
 from runbook.services.overview.chapter import NOT_INSTALLED, SOFTWARE, Overview, agreement, question, versions
 from runbook.services.overview.preflight import Preflight
@@ -105,3 +107,40 @@ def test_a_host_name_that_maps_to_the_loopback_is_drift(
             chapter.finish()
     else:
         assert chapter.finish().outcome == "ok"
+
+
+@pytest.fixture
+def node2_refuses(working_directory: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """The parameter file of two hosts, of which the second refuses the login."""
+    file = working_directory / "site.yml"
+    hosts = ", ".join(f"{{name: node{n}, address: 127.0.0.{n}, roles: [docker]}}" for n in (1, 2))
+    file.write_text(f"name: x\nhosts: [{hosts}]\n")
+    login = (
+        Finding("node1", "root", "", "", Severity.OK),
+        Finding("node2", "refused", "the key was refused", "install it", Severity.PROBLEM),
+    )
+    monkeypatch.setattr(preflight, "run", lambda site, hosts: Preflight("x", (), {"login": login, "address": ()}))
+    return file
+
+
+@pytest.mark.parametrize("selected", [(), ("node2",)])
+def test_a_plan_fails_on_a_host_that_is_not_ready(
+    node2_refuses: Path, selected: tuple[str, ...], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv(scope.VARIABLE, Scope(hosts=selected).environment()[scope.VARIABLE])
+    chapter = Overview.open(node2_refuses, "plan")
+    chapter.preflight()
+    with pytest.raises(ChapterFailed, match="node2: the key was refused"):
+        chapter.finish()
+
+
+@pytest.mark.parametrize("mode", ["plan", "apply", "verify"])
+def test_a_host_that_is_left_out_need_not_be_ready(
+    node2_refuses: Path, mode: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv(scope.VARIABLE, Scope(hosts=("node1",)).environment()[scope.VARIABLE])
+    chapter = Overview.open(node2_refuses, mode)
+    chapter.preflight()
+    summary = chapter.finish()
+    assert summary.outcome == "ok"
+    assert "partial: section 0: not selected" in summary.limits()
