@@ -68,10 +68,15 @@ journalctl -q -o cat --no-pager --since {since} MESSAGE_ID=a596d6fe7bfa4994828e7
   grep -F {units} | tail -n 3 | sed 's/^/suppressed=/'
 """
 RAISE_LIMIT = (
-    "set RateLimitBurst=10000 in /etc/systemd/journald.conf, then systemctl restart systemd-journald; "
-    "the files of Mesos in its log_dir are complete"
+    "the files of Mesos in its log_dir are complete. Set RateLimitBurst=10000 in /etc/systemd/journald.conf, which "
+    "takes effect at the next boot. Do not restart journald: before CentOS 7.5 that cuts off the output of every "
+    "running service, and can crash Docker with its containers"
 )
-"""The hint if journald drops lines."""
+"""The hint if journald drops lines.
+
+A restarted journald keeps the streams of services only from Red Hat's systemd 219-45 on (run: 219-19 and 219-78).
+Source for Docker: moby/moby#19728.
+"""
 
 
 def suppressed(programs: Iterable[str], since: str) -> str:
