@@ -96,8 +96,8 @@ def way_out(holder: Published) -> str:
     """Return the hint for a port conflict with `holder`, a container that runs a different image."""
     if holder.is_task:
         return (
-            "restart its app in Marathon, after taking this port out of the port range that the slaves offer to tasks "
-            "(section 3.3)"
+            "restart its app in `runbook board`, which ends its tasks, after taking this port out of the port range "
+            "that the slaves offer to tasks (section 3.3)"
         )
     return f"stop it (docker stop {holder.name}), publish it at another port, or choose another port in the parameters"
 
@@ -241,7 +241,8 @@ class Container(Step):
         if lost := [setting for setting, words in options.items() if words is None]:
             raise StepFailed(
                 f"{_name(inspected)} must be recreated, and would lose these settings: {', '.join(lost)}",
-                f"recreate it by hand; or, to give them up: docker rm -f {_name(inspected)}, then run this again",
+                f"recreate it by hand; or, to give them up with all files inside the container: "
+                f"docker rm -f {_name(inspected)}, then run this again",
             )
         inherited = {name: value for name, value in variables(inspected["Config"]).items() if f"env {name}" in kept}
         step = replace(
@@ -311,8 +312,8 @@ class Container(Step):
             holders = "; ".join(f"port {listener.port} is held by {listener}" for listener in held)
             raise StepFailed(
                 f"{holders}, which belongs to no running container",
-                "stop the process (a docker-proxy without a container: restart docker), or choose another port in the "
-                "parameters",
+                "stop the process if it is unused, or choose another port in the parameters; for a docker-proxy "
+                "without a container, drain the host and restart Docker, which ends its containers",
             )
 
     def _desired(self, image: Mapping[str, Any]) -> dict[str, str]:
@@ -482,7 +483,8 @@ class ServiceContainer(Container):
             raise StepFailed(f"{name} must be recreated, but {starters[0]} starts it", "edit that unit, or disable it")
         if _image_of(inspected, state) is None:
             message = f"could not determine the settings of {name}: its image {inspected['Image']} cannot be inspected"
-            raise StepFailed(message, f"load that image; or, to give the settings up: docker rm -f {name}")
+            hint = f"load that image; or, to give up its settings and all files inside it: docker rm -f {name}"
+            raise StepFailed(message, hint)
         return super()._successor(inspected, kept, state)
 
 

@@ -28,6 +28,7 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.presence import Presence, listening
 from runbook.remote.shell import facts
 from runbook.services.common.host_data import host_data
+from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.common.zookeeper_session import digests_of, read_children, session_of
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.restore_guard import (
@@ -221,10 +222,13 @@ class MarathonZnodes(RestorablePart):
     def _is_accepted(self, backup: Backup) -> CheckOutcome:
         with self._tree() as tree:
             if path := tree.locked(digests_of(self.site)):
-                hint = "set marathon.zk_digest, delete the znodes as their owner, or choose another marathon.zk_path"
+                hint = (
+                    "set marathon.zk_digest; or open the ACL as the owner of the znodes. Do not delete them: they hold "
+                    "all apps, and no copy of them is saved yet"
+                )
                 return CheckOutcome(False, f"the ACL of {path} denies this machine changes", hint=hint, final=True)
             if length := tree.refused_size(parsed(backup.chunks(ENTRY))):
-                hint = f"set -Djute.maxbuffer well above {length} in java.env on all members, and restart them"
+                hint = f"set -Djute.maxbuffer well above {length} in java.env on all members; restart {KEEP_QUORUM}"
                 return CheckOutcome(False, f"a saved znode of {size(length)} is too large", hint=hint, final=True)
         return CheckOutcome(True, "no ACL and no size is in the way")
 

@@ -16,6 +16,7 @@ from runbook.operations.cluster_check.thresholds import Thresholds, share_of
 from runbook.remote.hosts import Output
 from runbook.remote.probes import skew, timed, values
 from runbook.remote.shell import facts, quote
+from runbook.services.common.precautions import FREE_DOCKER_SPACE
 from runbook.services.overview.host_report import required_space
 from runbook.services.registry.steps import CERTIFICATE_FILE
 from runbook.site import Site
@@ -131,8 +132,9 @@ def _disks(host: str, output: Output, limits: Thresholds, baseline: Baseline, ti
 
 _RUNNING_OUT = {"disk": "the disk is running out of space", "inodes": "a filesystem is running out of inodes"}
 _MAKE_ROOM = (
-    "find what grows: du -xk DIRECTORY | sort -n | tail; remove exited containers and old sandboxes (lower the slave's "
-    "gc_delay and docker_remove_delay), rotate logs"
+    f"find what grows: du -xk DIRECTORY | sort -n | tail; {FREE_DOCKER_SPACE}; lower the slave's gc_delay and "
+    "docker_remove_delay; rotate logs. Delete nothing by hand in the directories of ZooKeeper, Mesos, MySQL or the "
+    "registry: their logs and blobs are data"
 )
 
 

@@ -99,7 +99,11 @@ def judge(numbers: EnsembleNumbers, limits: Thresholds) -> Iterator[Finding | Ga
     if serving:
         znodes = max(member.stats.znodes for member in serving.values())
         ephemerals = [member.ephemerals for member in serving.values() if member.ephemerals is not None]
-        yield from _count("znodes", znodes, limits.znodes, "delete unused znodes; members load them all at startup")
+        hint = (
+            "members load all znodes at startup: back up, then delete those of clients that are gone. Delete none "
+            "below mesos.zk_path or marathon.zk_path: they hold the election and all apps"
+        )
+        yield from _count("znodes", znodes, limits.znodes, hint)
         hint = "look for a client that never closes its sessions: `dump` lists the znodes of each session"
         if ephemerals:
             yield from _count("ephemeral znodes", max(ephemerals), limits.ephemeral_znodes, hint)

@@ -13,6 +13,7 @@ from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
 from runbook.remote.presence import Presence
 from runbook.services.common import logs
+from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.mesos.checks import REPLICA, MasterEnsemble, masters_of
 from runbook.services.mesos.flags import MASTER, directories
 from runbook.site import HostParameters, Site
@@ -35,7 +36,10 @@ def voters(site: Site, hosts: Hosts, needed: int) -> CheckOutcome:
             if outputs[master.name].stdout or master.metrics().get("registrar/log/recovered")
         ]
     text = f"{len(voting)} of {len(hosts)} log replicas vote ({', '.join(voting) or 'none'}), {needed} needed"
-    hint = "start the other masters; restart any master whose startup is no longer in its mesos-master.INFO"
+    hint = (
+        "start the other masters; restart any master whose startup is no longer in its mesos-master.INFO: "
+        f"{KEEP_QUORUM}"
+    )
     return CheckOutcome(len(voting) >= needed, text, hint=hint)
 
 

@@ -87,5 +87,6 @@ def require_empty(hosts: Hosts, directory: str) -> None:
         if files:
             raise StepFailed(
                 f"{host}: {directory} has data, but a new member must start without any",
-                "stop the daemon there if it runs, move the directory away, and run this again",
+                "make sure that no other cluster uses this data or counts on its daemon; then stop the daemon there "
+                "if it runs, move the directory away, and run this again",
             )

@@ -49,7 +49,8 @@ class StrayDaemons(ReportOnlyStep):
         if not strays:
             return None
         return Change(
-            f"{self.unit} also runs outside its unit: {', '.join(strays)}; the runbook leaves it as is (stop it)",
+            f"{self.unit} also runs outside its unit: {', '.join(strays)}; the runbook leaves it as is "
+            "(stop it once no quorum or task depends on it)",
             "".join(f"+{stray}\n" for stray in strays),
             kept=True,
         )

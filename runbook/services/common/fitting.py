@@ -21,6 +21,7 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.step import Change, Step
 from runbook.services.common.flag_directory import FlagDirectory
 from runbook.services.common.flags import ZK_FILE, ConfiguredFlag, Flags, FlagSource, ForeignFlags
+from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.common.protection import without_digest
 from runbook.services.common.spellings import same_machines
 from runbook.services.common.start_script import UNKNOWN
@@ -202,7 +203,10 @@ def _refusal(desired: DesiredFlag, current: ConfiguredFlag | None, flags: Flags)
     place = current.source if current else start.place if start else "its command line"
     name = desired.name if desired.name.isupper() else f"--{desired.name}"
     if current and UNKNOWN in current.value:
-        hint = "write the value there as plain text, or restart the daemon by hand"
+        hint = (
+            "write the value there as plain text; or restart the daemon by hand: a slave after a drain, a master on "
+            f"{KEEP_QUORUM}"
+        )
         return StepFailed(f"{place}: could not determine {name} of {flags.source.unit} without running it", hint)
     return StepFailed(
         f"{place}: {name} of {flags.source.unit} is {shown(current.value) if current else 'not set'}, "

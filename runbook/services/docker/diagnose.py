@@ -20,6 +20,7 @@ from runbook.remote.shell import facts, quote
 from runbook.secrets import mask
 from runbook.services.common.known_failures import FailureKey, find_failures, select
 from runbook.services.common.logs import as_extended
+from runbook.services.common.precautions import FREE_DOCKER_SPACE
 from runbook.services.docker.client import failure
 from runbook.services.docker.known_failures import OF_DAEMON, OF_STARTS
 from runbook.services.docker.steps import UNIT
@@ -159,8 +160,7 @@ def _storage(host: str, text: str) -> Iterator[Finding]:
                 host,
                 "the disk is nearly full",
                 f"{mount} is {used} % {full}{holds}",
-                "remove exited containers and unused images; lower the slave's gc_delay (1weeks) and "
-                "docker_remove_delay (6hrs)",
+                f"{FREE_DOCKER_SPACE}; lower the slave's gc_delay (1weeks) and docker_remove_delay (6hrs)",
             )
     if present.get("loop") == "yes":
         yield Finding(

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 
 from runbook.services.common.known_failures import KnownFailure
+from runbook.services.common.precautions import FREE_DOCKER_SPACE
 from runbook.services.docker.client import SETTINGS
 
 _DOCKERD = "dockerd 20.10.24; moby/moby, docker/daemon.go (1.x) and cmd/dockerd/daemon.go"
@@ -57,7 +58,8 @@ OF_DAEMON: tuple[KnownFailure, ...] = (
         "another daemon",
         r"pid file found|error while opening volume store metadata database: timeout",
         "another Docker daemon runs, or left its pid file",
-        f"look for it with `ps -ef`; stop it, or if there is none remove /var/run/docker.pid; {_START}",
+        f"look for it with `ps -ef`; drain the host and stop it, which ends its containers; if there is none, remove "
+        f"/var/run/docker.pid; {_START}",
     ),
     _known(
         "no socket unit",
@@ -98,7 +100,7 @@ OF_STARTS: tuple[KnownFailure, ...] = (
         "thin pool full",
         r"Thin Pool has \d+ free",
         "the thin pool of devicemapper is full, which df does not show",
-        "remove exited containers and unused images, or extend the pool; `docker info` shows its space",
+        f"extend the pool, whose space `docker info` shows; or {FREE_DOCKER_SPACE}",
     ),
     _known(
         "log driver fails",
@@ -110,7 +112,8 @@ OF_STARTS: tuple[KnownFailure, ...] = (
         "layers damaged",
         r"error creating overlay mount",
         "Docker cannot mount the layers of an image",
-        "remove the image (docker rmi), then run section 5.3, which loads it again",
+        "if the registry or an archive has the image, remove it from the host (docker rmi); section 5.3 loads "
+        "archives again",
     ),
     _known(
         "command missing",

@@ -91,7 +91,7 @@ class DockerPackage(Package):
             hint = f"set docker.package to {name}; or set docker.version, to replace it"
             raise StepFailed(f"Docker is installed as {name} {installed}, expected {self.name}", hint)
         if not installed and workload.docker_runs:
-            hint = "remove that Docker first, or take the role docker from this host"
+            hint = "drain the host and remove that Docker, which ends its containers; or take the role docker from it"
             raise StepFailed("Docker runs, but belongs to no package: its replacement cannot be judged", hint)
         hop = Hop(Component.DOCKER, installed, self.version or newest(self.name, state))
         refuse(None if hop.desired else unknown_newest(self.name, state))

@@ -396,7 +396,8 @@ def update_of(desired: App, found: Iterable[AppDifference]) -> App:
         raise AppInvalid(
             f"{app_id(desired['id'])}: an update cannot remove {', '.join(stuck)}: Marathon keeps fields that are "
             "omitted",
-            "keep it in the definition; or delete the app, then create it",
+            "keep it in the definition; or delete the app, then create it: that ends its tasks and destroys its "
+            "persistent volumes",
         )
     body = body_of({**reset, **desired})
     if uris := body.pop("uris", None):  # a PUT would extract every file, and a POST only the archives

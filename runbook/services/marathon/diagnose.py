@@ -40,8 +40,9 @@ REGISTRATION: tuple[KnownFailure, ...] = select(
 """Known failures that keep a framework from registering. They appear in its own log or in the leading master's."""
 
 NEW_FRAMEWORK_ID = (
-    "end the old tasks that still run, and restart the leading instance, which registers with a new id; if it keeps "
-    "the old id, as later versions do, follow 'Framework ID' of Marathon's documentation"
+    "end the old tasks that still run, which interrupts their apps, or they will run twice on the same data; then "
+    "restart the leading instance, which registers with a new id; if it keeps the old id, as later versions do, "
+    "follow 'Framework ID' of Marathon's documentation"
 )
 """The hint if Mesos has removed the framework."""
 

@@ -27,6 +27,7 @@ from runbook.remote.presence import Presence, presence_of
 from runbook.remote.shell import facts, quote
 from runbook.services.common import logs
 from runbook.services.common.addresses import ip_of, ips_of
+from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.common.typed_table import shared_frame
 from runbook.services.common.zookeeper_session import session_of
 from runbook.services.mesos.client import Masters, MesosMaster, State
@@ -39,7 +40,8 @@ from runbook.wording import plural
 
 _UNKNOWN = (
     "check the firewall and the load of the host, mesos.credentials and mesos.ca; if the master hangs or listens at "
-    f"another address, stop it by hand (systemctl stop {MASTER}), then run this again"
+    f"another address, stop it by hand (systemctl stop {MASTER}), then run this again. If it still answers on its "
+    "own host, it may be part of the quorum: first make sure that the others keep the quorum without it"
 )
 REPLICA = {
     "copies": re.compile("Replica is in (EMPTY|STARTING|RECOVERING) status"),
@@ -290,7 +292,7 @@ class MasterEnsemble:
         running, most = 1 + len(others) + len(strangers), 2 * quorum - 1
         hint = "first restart the running masters with the new quorum; each must answer this machine"
         if strangers:
-            hint = f"stop the other masters at {', '.join(strangers)}"
+            hint = f"stop the other masters at {', '.join(strangers)}: {KEEP_QUORUM}"
         text = f"{host} {state}; with it, {running} masters would run ({most} at most) for a quorum of {quorum}"
         return self._outcome(running <= most, text, hint)
 

@@ -9,6 +9,7 @@ from datetime import timedelta
 from runbook._released import released_function
 from runbook.services.common.known_failures import FailureKey, KnownFailure
 from runbook.services.common.logs import Milestones
+from runbook.services.common.precautions import FREE_DOCKER_SPACE, KEEP_QUORUM
 from runbook.services.mesos.flags import DEFAULT_WORK_DIR, runs_docker
 from runbook.site.ports import PortRanges
 
@@ -77,7 +78,7 @@ KNOWN: tuple[KnownFailure, ...] = (
         "port taken by something else",
         re.compile(r"port is already allocated|address already in use"),
         cause="another process listens on a port that Mesos offers",
-        hint="find the process with `ss -ltnp`; stop it, or remove its port from mesos.slave.ports",
+        hint="find the process with `ss -ltnp`; remove its port from mesos.slave.ports, or stop it if it is unused",
         source="Docker, libnetwork's portallocator",
         key=FailureKey.PORT_TAKEN,
     ),
@@ -85,7 +86,8 @@ KNOWN: tuple[KnownFailure, ...] = (
         "own port taken",
         re.compile(r"Address already in use"),
         cause="another process listens on the port of the daemon itself",
-        hint="find it with `ss -ltnp`, and stop or move it: often a copy started by hand, or ZooKeeper's admin server",
+        hint="find it with `ss -ltnp`. Stop a copy that was started by hand once no quorum or task depends on it. For "
+        "ZooKeeper's admin server apply chapter 1: its process is the member",
         source="libprocess, src/process.cpp; java.net.BindException",
         key=FailureKey.OWN_PORT_TAKEN,
     ),
@@ -174,7 +176,7 @@ KNOWN: tuple[KnownFailure, ...] = (
         "disk nearly full",
         re.compile(r"Current disk usage (?:9\d|100)(?:\.\d+)?%|No space left on device"),
         cause="sandboxes, images or exited mesos-* containers fill the disk of the work_dir",
-        hint="lower gc_delay (1weeks) and docker_remove_delay (6hrs), remove exited containers",
+        hint=f"lower gc_delay (1weeks) and docker_remove_delay (6hrs); {FREE_DOCKER_SPACE}",
         source=f"{_RECORDED}: the form of the line, KEY-LOG-LINES.log; Mesos, src/slave/slave.cpp",
         key=FailureKey.DISK_NEARLY_FULL,
     ),
@@ -231,7 +233,8 @@ KNOWN: tuple[KnownFailure, ...] = (
         "log replica locked",
         re.compile(r"Failed to recover the log: .*LOCK"),
         cause="another process, usually a second master, has the replicated log of this work_dir open",
-        hint="stop the master that was started by hand, which verify names; do not remove LOCK or the log",
+        hint=f"stop the master that was started by hand, which verify names: {KEEP_QUORUM}; do not remove LOCK or "
+        "the log",
         source="Mesos 1.11.0, src/log/replica.cpp; LevelDB",
     ),
     KnownFailure(
@@ -287,7 +290,8 @@ KNOWN: tuple[KnownFailure, ...] = (
         "too many open files",
         re.compile(r"Too many open files"),
         cause="the daemon has reached its limit of open files",
-        hint="raise ULIMIT in /etc/default/mesos, add ULIMIT to allowed_flags, and restart the daemon",
+        hint="raise ULIMIT in /etc/default/mesos, add ULIMIT to allowed_flags, and restart the daemon: a slave after "
+        f"a drain, a master on {KEEP_QUORUM}",
         source="mesos-init-wrapper; errno(3)",
     ),
     KnownFailure(

@@ -179,8 +179,8 @@ def judge_masters(views: Mapping[str, MasterView | RunbookError], election: Elec
                 "",
                 "masters run with another quorum",
                 f"{', '.join(other)}; expected {quorum}",
-                "set the same /etc/mesos-master/quorum on all masters and restart them one at a time; with too small a "
-                "quorum the log can split",
+                "apply chapter 2, which sets /etc/mesos-master/quorum and restarts the masters in a safe order; with "
+                "too small a quorum the log can split",
             )
         )
     findings += [
@@ -219,7 +219,10 @@ def _judge_agreement(answering: Mapping[str, MasterView], election: Election) ->
         yield Finding("", "masters name different leaders", evidence, "wait about 10 s; then check their ZooKeeper")
     elected = [name for name, view in answering.items() if view.elected is not None]
     if len(elected) > 1:
-        hint = "wait for ZooKeeper's session time-out (10 s); then stop the one that ZooKeeper does not name"
+        hint = (
+            "wait for ZooKeeper's session time-out (10 s); then stop the one that ZooKeeper does not name, and start "
+            "it again with chapter 2: the quorum may need it"
+        )
         yield Finding("", f"{len(elected)} masters claim leadership", ", ".join(elected), hint)
     leader = election.leader
     if leader is None:

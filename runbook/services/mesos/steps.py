@@ -30,6 +30,7 @@ from runbook.services.common.daemon_drift import DaemonPaths, StrayDaemons
 from runbook.services.common.fitting import DependsOnFlags
 from runbook.services.common.flag_directory import FlagDirectory
 from runbook.services.common.flags import Flags, ForeignFlags
+from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.common.protection import AsksForCredentials
 from runbook.services.mesos.checks import is_one_step
 from runbook.services.mesos.configuration import daemon, defaults, files_among, parameters_of
@@ -227,7 +228,7 @@ class MasterService(ConfiguredDaemon):
 def _replica_left_behind(cause: str, before: str, after: str) -> StepFailed:
     return StepFailed(
         f"{cause}; its replica of the registry's log is in {before}",
-        f"on one master at a time: systemctl stop {MASTER}; "
+        f"on {KEEP_QUORUM}: systemctl stop {MASTER}; "
         f"mv {quote(before)}/replicated_log {quote(after)}/; then run this again",
     )
 

@@ -114,7 +114,7 @@ def runs(hosts: Hosts) -> CheckOutcome:
         return outcome
     options = "; ".join(f"{option} is {actual}, expected {expected}" for option, (actual, expected) in drift)
     text = f"container {container.short} on {place.host} differs from the app in Marathon: {options}"
-    hint = "restart the app in Marathon, which starts another container; the data stays in its directory"
+    hint = "restart the app in `runbook board`: MySQL is down until its next container runs; the data stays in place"
     return CheckOutcome(False, text, outcome.table, hint)
 
 

@@ -25,14 +25,16 @@ KNOWN: tuple[KnownFailure, ...] = (
         "data directory in use",
         re.compile(r"(?i)unable to lock \S*ibdata1|another mysqld process is using|lock.{0,40}aria_log_control"),
         cause="another server runs on the data directory",
-        hint="find it with docker ps on the host, and end the one that Marathon does not list with docker stop",
+        hint="find it with docker ps on the host, and end the one that Marathon does not list with docker stop -t 300; "
+        "it may still serve clients. Remove no file to get around the lock",
         source=_SERVER,
     ),
     KnownFailure(
         "disk full",
         re.compile(r"(?i)no space left on device|errcode: 28|error:? 28\b|disk is full"),
         cause="the disk of the data directory is full",
-        hint="free space on the host: df shows where; old images and containers are a common reason",
+        hint="free space on the host: df shows where; old images and containers are a common reason. Delete nothing in "
+        "the data directory: the server needs its ib_logfile* and binary logs",
         source=_SERVER,
     ),
     KnownFailure(
@@ -51,7 +53,7 @@ KNOWN: tuple[KnownFailure, ...] = (
         "foreign data directory",
         re.compile(r"(?i)data directory has files in it|is unusable|directory is not empty"),
         cause="the data directory contains files that are not MySQL data",
-        hint="look at the files; empty the directory, or choose another mysql.volume",
+        hint="move the files away and keep them, since they may be damaged data; or choose another mysql.volume",
         source=_SERVER,
     ),
     KnownFailure(

@@ -217,7 +217,7 @@ class Prerequisites:
             return (
                 Severity.PROBLEM,
                 f"container {names} uses {mysql.volume}, but Marathon does not list it",
-                "find out what it is, then end it with docker stop",
+                "find out what it is and which clients it serves, then end it with docker stop -t 300",
             )
         _answer(self.apps, "Marathon")
         if agents := [item.app or item.name for item in self.host.containers if item.running and "/" in item.volumes]:
@@ -248,7 +248,8 @@ class Prerequisites:
                 return (
                     Severity.PROBLEM,
                     f"{volume} contains files that are not MySQL data, and the image refuses it",
-                    f"look at the files; empty the directory, or set mysql.volume to a path other than {volume}",
+                    "move the files away and keep them, since they may be damaged data; or set mysql.volume to a path "
+                    f"other than {volume}",
                 )
 
     def _data_stays(self) -> _Result:
@@ -262,7 +263,8 @@ class Prerequisites:
             return (
                 Severity.PROBLEM,
                 f"the data is lost with the running container, and the server would start empty at {after}",
-                "dump it (mysqldump --all-databases), delete the app, deploy it again, and load the dump",
+                "stop the apps that write, dump it (mysqldump --all-databases), and check the dump: it will be the "
+                "only copy. Then delete the app, deploy it again, and load the dump",
             )
         if not has_data and (before != after or others):
             return (
@@ -351,7 +353,7 @@ class Prerequisites:
                 Severity.WARNING,
                 f"docker_stop_timeout={timeout}: an upgrade kills the server, and InnoDB recovers at its next start",
                 f"write 30secs to /etc/{self.site.mesos.slave_program}/docker_stop_timeout, add it to "
-                "mesos.slave.allowed_flags, and restart the slave: its tasks continue",
+                "mesos.slave.allowed_flags, and restart the slave when MySQL may be interrupted: that can end tasks",
             )
         return _ok(f"docker_stop_timeout={timeout}")
 

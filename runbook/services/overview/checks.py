@@ -23,6 +23,7 @@ from runbook.remote.probes import ahead, listeners, loopback_names
 from runbook.remote.step import state_path
 from runbook.secrets import mask
 from runbook.services.common.machines import is_numeric
+from runbook.services.common.precautions import RESTART_DOCKER
 from runbook.services.docker.steps import needed_images
 from runbook.services.overview.host_report import DOCKER_POLICIES, DOCKER_ROOT, TOOLS, HostReport, required_space
 from runbook.services.versions.inventory import HostVersions, Inventory
@@ -135,7 +136,8 @@ def _systemd(site: Site, report: HostReport) -> Finding:
     state = report.facts["systemd"]
     if report.facts["firewalld"] == "active":
         evidence = "firewalld is active: it must open the ports of the cluster, and a reload removes Docker's rules"
-        return report.warning("firewalld", evidence, "open the ports in firewalld, and restart Docker after a reload")
+        hint = f"open each port with firewall-cmd, with and without --permanent; if you must reload, {RESTART_DOCKER}"
+        return report.warning("firewalld", evidence, hint)
     if state == "degraded":
         evidence = f"failed units: {', '.join(report.values('failed'))}"
         return report.warning("degraded", evidence, "see systemctl --failed")
@@ -293,10 +295,15 @@ def _docker_conflict(package: str, version: str | None, report: HostReport) -> F
         evidence = (
             f"{', '.join(policies)} is installed and conflicts with docker-engine-selinux, which {package} requires"
         )
-        return report.problem(policies[0], evidence, f"remove it first: yum remove {' '.join(policies)}")
+        hint = f"remove it first: yum remove {' '.join(policies)}; answer no if yum lists other packages too"
+        return report.problem(policies[0], evidence, hint)
     if "docker" in report.values("tool"):
         evidence = f"a docker command is installed that belongs to no package, and {package} may not replace it"
-        return report.problem("not from a package", evidence, "remove it; `command -v docker` shows its path")
+        hint = (
+            "confirm that with `rpm -qf $(command -v docker)`, since a damaged rpm database looks the same; then drain "
+            "the host and remove it, which ends its containers"
+        )
+        return report.problem("not from a package", evidence, hint)
     return None
 
 
@@ -376,7 +383,9 @@ def _ports(site: Site, report: HostReport) -> Finding:
         strangers = [process for process in owners if not any(map(process.is_daemon, names))]
         container = next((container for container in containers if port in container.ports), None)
         for process in strangers:
-            conflicts[f"{name} is held by {process}"] = "stop the process, or choose another port in the parameters"
+            conflicts[f"{name} is held by {process}"] = (
+                "choose another port in the parameters, or stop the process if unused"
+            )
         if strangers:
             continue
         if container is None or not ROLES[role].created_in:

@@ -154,7 +154,8 @@ def _work_dir(reported: Facts) -> ManualLeftover:
     if not use and int(processes):
         use = f"{plural(int(processes), 'process', 'processes')} of earlier tasks"
     item = f"{DEFAULT_WORK_DIR}, {size(int(kilobytes or 0) * 1024)}, the slave's default work_dir"
-    return ManualLeftover("3", item, use, f"rm -rf {DEFAULT_WORK_DIR}, once no sandbox in it is needed")
+    removal = f"rm -rf {DEFAULT_WORK_DIR}, once nothing uses it, and no sandbox or persistent volume in it is needed"
+    return ManualLeftover("3", item, use, removal)
 
 
 def _syslog_rules(site: Site, text: str) -> Iterator[ManualLeftover]:
@@ -174,11 +175,14 @@ def _syslog_rules(site: Site, text: str) -> Iterator[ManualLeftover]:
 def _unit(site: Site, package: str, path: str) -> ManualLeftover:
     item = f"{path} was edited: the next update of {package} reverts that"
     if package != site.docker.package:
-        removal = f"move the change to a drop-in (systemctl edit), then `yum reinstall {package}`"
+        removal = (
+            f"move the change to a drop-in (systemctl edit), then `yum reinstall {package}` on one host at a time: "
+            "the scripts of a package may restart its daemons"
+        )
         return ManualLeftover("2.1", item, f"{package} depends on it", removal)
     removal = (
-        f"`yum reinstall {package}`, which restarts Docker and ends its containers; chapter 7 then configures the "
-        "registry in /etc/docker/daemon.json (Docker does not start if both files name it)"
+        f"drain the host, then `yum reinstall {package}`, which restarts Docker and ends its containers; chapter 7 "
+        "then configures the registry in /etc/docker/daemon.json (Docker does not start if both files name it)"
     )
     return ManualLeftover("7.2", item, "Docker and its trust in the registry depend on it", removal)
 
@@ -198,5 +202,5 @@ def _containers(site: Site, host: HostParameters, text: str) -> Iterator[ManualL
         port = next((port for port in managed.values() if f":{port}->" in ports), None)
         use = f"at port {port}, until section {section} takes it over" if port else "it is running" if running else ""
         stop = f"docker stop {name}; " if running else ""
-        removal = f"{stop}docker rm {name}; check its volumes first (docker inspect {name})"
+        removal = f"check that it has no data of its own (docker inspect {name}), then: {stop}docker rm {name}"
         yield ManualLeftover(section, f"the container {name} ({image}; {status})", use, removal)

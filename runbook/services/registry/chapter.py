@@ -297,7 +297,7 @@ class RegistryChapter(ChapterWithApps):
         backup = state_path("backup", self.hosts().record)
         hint = (
             f"correct what it reports, or restore {backup}{SETTINGS} and {backup}{DROPIN} on that host, if they "
-            "exist; then run `systemctl daemon-reload` and `systemctl restart docker`"
+            "exist; then run `systemctl daemon-reload` and `systemctl start docker`"
         )
         outputs = self.dockers.only(*error.result.failed_hosts("service docker")).run(LAST_START)
         return Findings(

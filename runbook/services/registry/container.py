@@ -125,7 +125,7 @@ class ContainerReport:
                 evidence = f"{other} publishes port {port}; {self.name}: {self.status}"
                 return finding("port used by another container", evidence, hint)
             if process := next((process for process in self.listeners if process.port == port), None):
-                hint = f"stop it, or choose another port in the parameters; then run section {section}"
+                hint = f"stop it if it is unused, or choose another port in the parameters; then run section {section}"
                 return finding("port used by another process", f"port {port}: {process}", hint)
         if self.problem:
             cause = "container missing" if self.missing else "container could not be inspected"

@@ -205,13 +205,14 @@ class RegistryContainer(ServiceContainer):
         if (directory := settings.directory) is None:
             raise StepFailed(
                 f"{settings.problem}: a new container would not have them",
-                "save them with `runbook backup`, remove the container, run this again, and restore them",
+                "save them with `runbook backup`, and go on only if it is complete: it will be the only copy. Then "
+                "remove the container, run this again, and restore them",
             )
         if f"0 {directory}" not in values(state, "uncopied"):
             raise StepFailed(
                 f"{name} keeps its images in {directory}, and registry.data_dir {target} has no complete copy of them",
                 f"set registry.data_dir to {directory}; or copy them: cp -a {quote(directory)}/. {quote(target)}; "
-                f"or, to leave them behind: docker rm -f {name}",
+                f"or, to serve none of these images any more: docker rm -f {name}",
             )
         return replace(
             change,

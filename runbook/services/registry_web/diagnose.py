@@ -23,6 +23,7 @@ from runbook.remote.probes import values
 from runbook.remote.shell import quote
 from runbook.secrets import Secret
 from runbook.services.common.known_failures import KnownFailure, find_failures
+from runbook.services.common.precautions import RESTART_DOCKER
 from runbook.services.registry import Registry
 from runbook.services.registry.container import ContainerReport, inspect
 from runbook.services.registry.known_failures import AT_START
@@ -51,7 +52,7 @@ KNOWN: tuple[KnownFailure, ...] = (
         "open files",
         re.compile(r"unable to allocate file descriptor table"),
         cause="Docker's limit of open files is too high for its Java",
-        hint="set LimitNOFILE=1048576 in Docker's unit instead of infinity; that needs a restart of Docker",
+        hint=f"set LimitNOFILE=1048576 in Docker's unit instead of infinity; then {RESTART_DOCKER}",
         source="JDK-8150460",
     ),
     KnownFailure(
@@ -283,7 +284,7 @@ def _network_fault(site: Site, own: WebUiReport, registry: ServiceReport) -> Ite
     )
     hint = (
         f"allow the containers of {own.container.host.name} to reach port {port} (iptables -S); after a reload of "
-        "firewalld restart docker, which writes its rules again"
+        f"firewalld {RESTART_DOCKER}, which writes its rules again"
     )
     yield Finding(own.container.host.name, "network: web UI cannot reach the registry", evidence, hint)
 

@@ -15,6 +15,7 @@ from runbook.remote.results import ApplyResult
 from runbook.remote.shell import quote
 from runbook.remote.step import Step
 from runbook.services.common.addresses import CONNECTION_ROLES, connection_file
+from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.common.typed_table import whole_numbers
 from runbook.services.zookeeper import files, install, report
 from runbook.services.zookeeper.checks import Ensemble, read_alike, written_and_read
@@ -98,12 +99,12 @@ class ZooKeeper(Chapter):
         allowed, findings = self.site.zookeeper.allowed_settings, []
         for host, member in self._running_members().items():
             for key, value in foreign_settings(member.config, allowed, server_lines(self.site)).items():
-                hint = f"accept it: zookeeper.allowed_settings: [{key}]; or remove it there, and restart"
+                hint = f"accept it: zookeeper.allowed_settings: [{key}]; or remove it there, and restart {KEEP_QUORUM}"
                 findings.append(Finding(host, "foreign setting", f"{zoo_cfg_path(self.site)}: {key}={value}", hint))
             for key, value in foreign_properties(member.command, allowed).items():
                 hint = (
                     f"accept it: zookeeper.allowed_settings: [{key}]; or remove it from zookeeper-env.sh or java.env, "
-                    "and restart"
+                    f"and restart {KEEP_QUORUM}"
                 )
                 name = key if key.startswith("jute.") else f"zookeeper.{key}"
                 evidence = f"process {member.pid} runs with {name}={value}"

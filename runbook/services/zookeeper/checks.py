@@ -35,7 +35,8 @@ EMPTY = 5
 _DIAGNOSE = "run the diagnosis (section 1.3)"
 _UNKNOWN = (
     "check the firewall, the load of the host, and maxClientCnxns; if the member hangs or listens at another port, "
-    "stop it by hand (zkServer.sh stop), then run this again"
+    "stop it by hand (zkServer.sh stop), then run this again. If it still serves on its own host, it may be part of "
+    "the quorum: first make sure that the others keep the quorum without it"
 )
 
 
@@ -290,7 +291,8 @@ class Ensemble:
             False,
             f"{member.host} is standalone, and {', '.join(with_data)} have data: only one member's data would survive",
             self.table().shown,
-            "decide whose data to keep; on the others stop ZooKeeper (zkServer.sh stop) and move version-2 away",
+            "decide whose data to keep; on the others stop ZooKeeper (zkServer.sh stop) and move version-2 away: their "
+            "clients lose all znodes, such as the apps of a Marathon",
             final=True,
         )
 

@@ -11,6 +11,7 @@ from runbook.remote.diff import Differences, before_after
 from runbook.remote.shell import facts, quote
 from runbook.remote.step import Change, state_path
 from runbook.services.common.daemon import activating
+from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.zookeeper import files, process, restart
 from runbook.services.zookeeper.config import SETTING
 from runbook.services.zookeeper.files import READ_FILES, MemberFiles
@@ -155,7 +156,8 @@ class ManagedMember(MemberService):
             places = f"{self.site.zookeeper.conf_dir}/zookeeper-env.sh{unit and ' or in the unit'}"
             raise StepFailed(
                 f"ZooKeeper is not restarted: {unit or 'zkServer.sh'} would lose {', '.join(comparison.lost)}",
-                f"set that in {places} (options: SERVER_JVMFLAGS); or, to give it up, restart this member by hand",
+                f"set that in {places} (options: SERVER_JVMFLAGS); or, to give it up, restart this member by hand: "
+                f"{KEEP_QUORUM}",
             )
         return comparison
 

@@ -241,7 +241,7 @@ def _ports(report: MemberReport) -> Iterator[Finding]:
         for listener in report.listeners:
             config = report.neighbours.get(listener.pid or 0)
             if listener.port == port and (config or not listener.is_daemon(PROCESS)):
-                hint = "stop it or move it to another port, then start ZooKeeper (section 1.2)"
+                hint = "move it to another port, or stop it if it is unused; then start ZooKeeper (section 1.2)"
                 evidence = f"{listener} listens at port {port} (zookeeper.{name})"
                 if config:
                     evidence += f", with {config}"
@@ -256,12 +256,16 @@ def _disk(report: MemberReport) -> Iterator[Finding]:
             files = report.txn_files if directory == report.txns != report.data else report.files
             used = sum(file.size for file in files) // (1 << 20)
             evidence = f"{int(free) // 1024} MB free at {directory}, a transaction log needs 64 (version-2: {used} MB)"
-            hint = "free space; zkCleanup.sh, or autopurge.purgeInterval in zoo.cfg, removes old snapshots and logs"
+            hint = (
+                "free space; zkCleanup.sh, or autopurge.purgeInterval in zoo.cfg, removes old snapshots and logs. "
+                "Delete nothing in version-2 by hand: its log.* files are the data"
+            )
             yield report.finding("the disk is full", evidence, hint)
     for line in dict.fromkeys(values(report.text, "inodes")):
         free, directory = line.split(" ", 1)
         if int(free) < 100:
-            yield report.finding("the disk is full", f"{free} inodes free at {directory}", "remove small files on it")
+            hint = "remove small files on it, but none in version-2: those are the data"
+            yield report.finding("the disk is full", f"{free} inodes free at {directory}", hint)
 
 
 # why a member does not serve, if nothing above explains it

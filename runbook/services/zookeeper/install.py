@@ -139,10 +139,11 @@ class Installation(Step):
         if "occupied" in current:
             return f"{zookeeper.home} is not empty", f"set zookeeper.home to a new directory; or, {keep}"
         if data := values(state, "data"):
-            hint = f"{keep} and set zookeeper.home to it; otherwise stop it, and move that directory away"
+            hint = f"{keep} and set zookeeper.home to it; if no client needs its znodes, stop it and move that away"
             return f"{data[0]} has the data of another installation", hint
         if "runs" in current:
-            return f"process {current['runs']} is another ZooKeeper with this zoo.cfg", f"stop it; or, {keep}"
+            hint = f"stop it if no client or quorum needs it; or, {keep}"
+            return f"process {current['runs']} is another ZooKeeper with this zoo.cfg", hint
         if "nouser" in current:
             return f"the user {current['nouser']} does not exist", f"create it: useradd --system {current['nouser']}"
         return None if "java" in current else NO_JAVA

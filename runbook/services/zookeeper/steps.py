@@ -13,6 +13,7 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.shell import Facts, facts, quote
 from runbook.remote.step import Change, Step
 from runbook.services.common.machines import MachineReport
+from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.zookeeper import boot, process
 from runbook.services.zookeeper.admin_server import AdminServer
 from runbook.services.zookeeper.config import (
@@ -151,7 +152,8 @@ fi
         directory = resolved if known else posixpath.normpath(value)
         raise StepFailed(
             f"{self.path} has dataDir={value}, expected {self.data_dir}, which does not contain the member's data",
-            f"set zookeeper.data_dir to {directory}; or stop ZooKeeper, move the directory and correct zoo.cfg",
+            f"set zookeeper.data_dir to {directory}; or stop ZooKeeper, move the directory and correct zoo.cfg: "
+            f"{KEEP_QUORUM}",
         )
 
     def _without_members(self, config: ZooCfg, current: Facts) -> Settings:

@@ -281,7 +281,7 @@ def test_data_inside_the_documents_container_would_be_lost() -> None:
     assert text == (
         "the data is lost with the running container, and the server would start empty at 198.51.100.12:/opt/mysql"
     )
-    assert hint.startswith("dump it (mysqldump --all-databases)")
+    assert hint.startswith("stop the apps that write, dump it (mysqldump --all-databases)")
     assert judge(cluster, "the data stays")[:2] == (
         Severity.WARNING,
         "the server moves from the data inside its container to the data at 198.51.100.12:/opt/mysql",

@@ -95,7 +95,7 @@ def test_another_port_is_reported() -> None:
     [
         ("registry:2.2.0", "lonely_bohr", "run section 7.3, which takes it over"),
         ("nginx:1.9", "web", "stop it (docker stop web)"),
-        ("registry:2.3.0", "mesos-4c-S1.f", "restart its app in Marathon"),
+        ("registry:2.3.0", "mesos-4c-S1.f", "restart its app in `runbook board`"),
     ],
 )
 @pytest.mark.parametrize("own", ['{"Name": "/registry", "State": {"Status": "created"}}', ""])
