@@ -1,12 +1,16 @@
 """Save MySQL: the rows of all tables and the server's checksums of them, from one snapshot.
 
-A snapshot does not cover definitions, so the catalog is read before it and again at its end. If they differ, or if a
-table fails, which ends the session, the backup begins again.
+A snapshot covers neither names nor definitions. So the transaction first locks every table against DDL, and only then
+takes its snapshot: in the other order, a RENAME in between would put the rows of one moment under the names of another.
+The catalog is read before the locks and again after the snapshot. If they differ, or if a table fails, which ends the
+session, the backup begins again.
+
+Sources: 'Metadata Locking' and 'Consistent Nonlocking Reads' of MySQL 5.7.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Callable, Collection, Iterable
 from dataclasses import asdict
 from itertools import chain
 from typing import Any
@@ -19,6 +23,7 @@ from runbook.operations.backup.database_saved import ACCOUNTS, CATALOG, PROGRAMS
 from runbook.services.mysql.accounts import PROXY, Accounts, grants_on, read_accounts
 from runbook.services.mysql.catalog import INVALID, list_items, never_saved, server_version, table_sizes
 from runbook.services.mysql.console import LOST, SqlConsole, SqlFailed
+from runbook.services.mysql.definitions import hold_definition
 from runbook.services.mysql.items import (
     SEQUENCE,
     SETTINGS,
@@ -36,15 +41,12 @@ from runbook.wording import first, plural
 
 _RETRIES = 2
 """How often a backup begins again because of something that may not happen twice."""
-_TRANSIENT = (1054, 1146, 1412, *LOST)
-"""The errors for a table that was altered, dropped or truncated, and for a session that has ended."""
+_TRANSIENT = (1054, 1146, 1213, 1412, *LOST)
+"""The errors for a table that was altered, dropped or truncated, for a deadlock, and for a session that has ended."""
 # If this machine falls silent, the server ends the session, so that writers do not wait for hours.
 _LOCK = "SET net_write_timeout = 120, wait_timeout = 120;\nFLUSH LOCAL TABLES;\nFLUSH TABLES WITH READ LOCK;\n"
-_SNAPSHOT = """\
-SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ;
-START TRANSACTION WITH CONSISTENT SNAPSHOT;
-SAVEPOINT unlocked;
-"""
+_BEGIN = "SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ;\nSTART TRANSACTION;\n"
+_LOCK_HINT = "add --lock-tables, which makes all writers wait during the dump, or convert such tables to InnoDB"
 
 
 def without_transactions(states: Iterable[ItemState]) -> list[ItemState]:
@@ -53,13 +55,11 @@ def without_transactions(states: Iterable[ItemState]) -> list[ItemState]:
 
 
 def needs_lock(states: ItemStates, may_lock: bool) -> bool:
-    """Return whether only a lock makes a dump consistent. Raises BackupError if that is so and not allowed."""
+    """Return whether a backup would lock out writers. Raises BackupError if it would leave out tables instead."""
     names = [f"{state.item.path} ({state.engine})" for state in without_transactions(states.values())]
     if names and not may_lock:
-        raise BackupError(
-            f"a dump of MySQL would not be consistent, because these tables are not InnoDB: {first(names, 10)}",
-            "add --lock-tables, which makes all writers wait during the dump, or convert the tables to InnoDB",
-        )
+        message = f"the backup would be partial, without these tables that are not InnoDB: {first(names, 10)}"
+        raise BackupError(message, _LOCK_HINT)
     return bool(names)
 
 
@@ -91,8 +91,11 @@ class DatabaseSaver:
             for item, state in states.items():
                 state.problem = state.problem or self._problems.get(item, "")
                 self._reader.read(self._console, state)
-            lock = needs_lock(states, may_lock)
-            is_saved = self._save_tables(states, lock) and self._is_steady(states, before)
+            if not may_lock:
+                for state in without_transactions(states.values()):
+                    state.problem = f"its engine is {state.engine}, which has no snapshots: {_LOCK_HINT}"
+            lock = bool(without_transactions(states.values()))
+            is_saved = self._save_tables(states, before, lock)
             for item, state in states.items():
                 if item.kind == "table" and (state.problem or not is_saved):
                     self._writer.entries.pop(entry_of(item), None)
@@ -107,21 +110,45 @@ class DatabaseSaver:
         wanted = {*self._scope, *(SqlItem("database", item.database) for item in self._scope)}
         return {item: state for item, state in states.items() if item in wanted}
 
-    def _save_tables(self, states: ItemStates, lock: bool) -> bool:
-        """Return whether all were saved from one snapshot."""
-        sizes = table_sizes(self._console)
-        self._console.announce("lock MySQL's tables" if lock else "take a snapshot of MySQL")
-        self._console.rows((_LOCK if lock else "") + _SNAPSHOT)
-        for item, state in states.items():
-            if state.problem or not state.has_rows:
+    def _save_tables(self, states: ItemStates, before: dict[SqlItem, str], lock: bool) -> bool:
+        """Return whether all were saved from one snapshot, at which the catalog was as `before`."""
+        console = self._console
+        sizes = table_sizes(console)
+        console.announce("lock MySQL's tables" if lock else "take a snapshot of MySQL")
+        if lock:
+            console.rows(_LOCK)
+        console.rows(_BEGIN)
+        altered: list[SqlItem] = []
+
+        def hold(state: ItemState) -> None:
+            if not hold_definition(console, state):
+                altered.append(state.item)
+
+        def take_snapshot(state: ItemState) -> None:
+            console.rows(f"SELECT 1 FROM {state.item.sql} LIMIT 1;")  # the first read of InnoDB fixes the snapshot
+
+        # In the order of their names, in which DDL locks tables too, so that the two do not deadlock.
+        tables = [state for state in states.values() if state.has_rows]
+        transactional = [state for state in tables if state.engine == "InnoDB" and not state.problem]
+        return (
+            self._for_each(tables, hold)
+            and self._for_each(transactional[:1], take_snapshot)
+            and self._is_steady(states, before, altered)
+            and self._for_each(tables, lambda state: self._save_table(state, sizes.get(state.item, 0)))
+        )
+
+    def _for_each(self, tables: Iterable[ItemState], action: Callable[[ItemState], None]) -> bool:
+        """Call `action` for the tables without a problem. Return False if one fails, which ends the transaction."""
+        for state in tables:
+            if state.problem:
                 continue
             try:
-                self._save_table(state, sizes.get(item, 0))
+                action(state)
             except SqlFailed as error:
                 if error.number in _TRANSIENT and self._retries:
                     self._retries = 0 if error.number in LOST else self._retries - 1  # it may crash the server
                 else:
-                    self._problems[item] = error.reason
+                    self._problems[state.item] = error.reason
                 return False
         return True
 
@@ -135,7 +162,6 @@ class DatabaseSaver:
         entry = self._writer.add(entry_of(item), chain([head], rows))
         facts = {"rows_at": len(head), "longest": rows.longest, "on_disk": on_disk}
         self._writer.entries[entry_of(item)] = msgspec.structs.replace(entry, facts=facts)
-        console.rows("ROLLBACK TO SAVEPOINT unlocked;")  # an ALTER TABLE need not wait for the other tables
         if rows.rows != total.rows:
             state.problem = f"the server counts {plural(total.rows, 'row')}, and returned {rows.rows:,}"
         elif rows.longest > LARGEST_PACKET:
@@ -143,11 +169,12 @@ class DatabaseSaver:
         elif total.inexact:
             state.uncovered.append(f"the exact JSON of {plural(total.inexact, 'row')}, whose text parses differently")
 
-    def _is_steady(self, states: ItemStates, before: dict[SqlItem, str]) -> bool:
+    def _is_steady(self, states: ItemStates, before: dict[SqlItem, str], altered: list[SqlItem]) -> bool:
         """Return whether the catalog is as `before`. At the last try, the items that have changed fail instead."""
         after = self._listed()
         changed = [item for item, state in after.items() if state.described != before.get(item)]
         changed += before.keys() - after.keys()
+        changed += altered
         if changed and self._retries:
             self._retries -= 1
             return False

@@ -38,6 +38,7 @@ _UNSTEADY = re.compile(
     r" CHARACTER SET \w+(?= COLLATE )| AUTO_INCREMENT=\d+|,$|(?<=[ (,])_[a-z0-9]+(?='[ -&(-~]*')", re.MULTILINE
 )
 _COPY = "runbook_column"
+_TABLE_OPTIONS = "\n) ENGINE="
 
 
 def read_definition(console: SqlConsole, state: ItemState) -> None:
@@ -54,6 +55,25 @@ def read_definition(console: SqlConsole, state: ItemState) -> None:
     elif item.kind == "table" and not state.is_remote:
         console.rows(f"SELECT 1 FROM {item.sql} LIMIT 1;")
         state.statement = _COLUMN.sub(lambda column: _exact(console, state, column), state.statement)
+
+
+def hold_definition(console: SqlConsole, table: ItemState) -> bool:
+    """Lock a table against DDL until the transaction ends, and return whether it has the definition that was read.
+
+    It reads no row, and so takes no snapshot. The statement gets the current AUTO_INCREMENT counter, because the name
+    may have passed to another table of the same definition. Raises SqlFailed.
+    """
+    name = table.item.sql
+    [[_, statement]] = console.rows(
+        f"USE {identifier(table.item.database)};\nSELECT 1 FROM {name} LIMIT 0;\nSHOW CREATE TABLE {name};"
+    )
+    current = ItemState(table.item)
+    define(current, statement)
+    if current.printed != table.printed:
+        return False
+    columns, separator, _ = table.statement.rpartition(_TABLE_OPTIONS)
+    table.statement = columns + separator + current.statement.rpartition(_TABLE_OPTIONS)[2]
+    return True
 
 
 def is_same_view(console: SqlConsole, saved: ItemState) -> bool:

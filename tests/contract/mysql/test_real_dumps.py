@@ -7,10 +7,12 @@ otherwise run on 5.7 alone.
 from __future__ import annotations
 
 import hashlib
+import itertools
 import json
 import os
 import shutil
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
@@ -25,6 +27,7 @@ from fleet import keep_state_at_home, running
 from mysql_bench import ROOT, Bench
 from real_mysql import Mysqld, installation
 
+from rehearsal.waiting import until
 from runbook.errors import BackupError, HostUnreachable, NotReady
 from runbook.operations.backup import database, database_saving
 from runbook.remote.hosts import Hosts
@@ -320,7 +323,7 @@ def test_what_is_not_carried_is_named(bench: Bench) -> None:
     if bench.flavor == "mariadb":
         bench.sql("USE shop", "CREATE SEQUENCE s", "CREATE TABLE n (a INT DEFAULT NEXTVAL(s))", "INSERT n VALUES ()")
     with pytest.raises(BackupError, match=r"not InnoDB: .*shop\.piece \(MyISAM\)"):
-        saved(bench.part(), bench.store)
+        bench.part().preview()
 
     backup = bench.save()
     plan, outcome = bench.part().plan(backup), bench.part().prove(backup)
@@ -463,8 +466,105 @@ def test_backup_is_one_snapshot_and_stores_only_changed_tables(bench: Bench, mon
 
     monkeypatch.setattr(database_saving, "row_sum", row_sum)
     assert new_entries() == []
-    meanwhile.append("ALTER TABLE shop.sale ADD more INT DEFAULT 7")
     assert new_entries() == ["database/catalog.json", "database/shop/tables/sale.sql"]
+
+
+def test_table_without_transactions_fails_alone_and_survives_a_restore(bench: Bench) -> None:
+    bench.sql("CREATE TABLE shop.old (a INT) ENGINE = MyISAM", "INSERT INTO shop.old VALUES (1)")
+    before, backup = bench.contents(), saved(bench.part(), bench.store)
+    summary = backup.manifest.parts["database"]
+    assert list(summary["lacks"]) == ["table shop.old"]
+    assert "MyISAM" in summary["lacks"]["table shop.old"]
+    assert "--lock-tables" in summary["lacks"]["table shop.old"]
+    assert (summary["locked"], backup.manifest.complete) == (False, False)
+    bench.sql("DELETE FROM shop.item")
+    restored(bench.part(), backup)
+    assert bench.changed_since(before) == {}
+
+
+PRICES = (
+    "CREATE DATABASE d",
+    "USE d",
+    "CREATE TABLE a (id INT PRIMARY KEY AUTO_INCREMENT, v TEXT) AUTO_INCREMENT = 10",
+    "CREATE TABLE m (n INT)",
+    "CREATE TABLE z (id INT PRIMARY KEY AUTO_INCREMENT, v TEXT) AUTO_INCREMENT = 500",
+    "INSERT INTO a VALUES (1, 'old')",
+    "INSERT INTO m VALUES (1)",
+)
+RELOAD = ("USE d", "INSERT INTO z VALUES (2, 'new')", "RENAME TABLE a TO t, z TO a, t TO z")
+
+
+def before_request(monkeypatch: pytest.MonkeyPatch, text: bytes, action: Callable[[], object], nth: int = 1) -> None:
+    """Call `action` before the `nth` request that contains `text`."""
+    send, count = Dialogue.send, itertools.count(1)
+
+    def delayed(self: Dialogue, data: bytes) -> bool:
+        if text in data and next(count) == nth:
+            action()
+        return send(self, data)
+
+    monkeypatch.setattr(Dialogue, "send", delayed)
+
+
+@pytest.mark.parametrize(
+    ("statement", "request_text", "nth"),
+    [
+        (RELOAD[-1], b"FROM `d`.`m` USE INDEX", 1),
+        ("TRUNCATE z", b"FROM `d`.`m` USE INDEX", 1),
+        (RELOAD[-1], b"information_schema.schemata", 2),
+        ("DROP DATABASE d", b"information_schema.schemata", 2),
+    ],
+    ids=["swap-among-rows", "truncate-among-rows", "swap-at-catalog", "drop-at-catalog"],
+)
+def test_ddl_waits_for_the_end_of_the_dump(
+    empty: Bench, monkeypatch: pytest.MonkeyPatch, statement: str, request_text: bytes, nth: int
+) -> None:
+    empty.sql(*PRICES, RELOAD[1])
+    before = empty.contents()
+    waiting = "SELECT 1 FROM information_schema.processlist WHERE state LIKE 'Waiting for % metadata lock'"
+    with ThreadPoolExecutor() as clients:
+        started = []
+
+        def start() -> None:
+            started.append(clients.submit(empty.sql, "USE d", statement))
+            until(lambda: empty.sql(waiting) or started[0].done(), seconds=60)
+            assert not started[0].done()
+
+        before_request(monkeypatch, request_text, start, nth)
+        backup = empty.save()
+        started[0].result()
+    assert backup.manifest.complete
+    empty.clear()
+    restored(empty.part(), backup)
+    assert empty.changed_since(before) == {}
+
+
+@on_5_7
+@pytest.mark.parametrize(
+    "change",
+    [RELOAD, ("ALTER TABLE d.z MAX_ROWS = 9",), ("RENAME TABLE d.z TO d.y",)],
+    ids=["swap", "option", "name"],
+)
+def test_ddl_just_before_the_locks_is_in_the_backup(
+    empty: Bench, monkeypatch: pytest.MonkeyPatch, change: tuple[str, ...]
+) -> None:
+    empty.sql(*PRICES)
+    before_request(monkeypatch, b"`d`.`a` LIMIT 0", lambda: empty.sql(*change))
+    backup, after = empty.save(), empty.contents()
+    assert backup.manifest.complete
+    empty.clear()
+    restored(empty.part(), backup)
+    assert empty.changed_since(after) == {}
+
+
+def test_snapshot_is_taken_after_the_last_lock(empty: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
+    """An earlier snapshot would have the reloaded table empty."""
+    empty.sql(*PRICES, "CREATE TABLE y LIKE z")
+    reload = (*RELOAD[:2], "RENAME TABLE y TO t, z TO y, t TO z")
+    before_request(monkeypatch, b"`d`.`y` LIMIT 0", lambda: empty.sql(*reload))
+    backup = empty.save()
+    assert empty.sql("SELECT v FROM d.y") == [("new",)]
+    assert empty.part().compare(backup) == ()
 
 
 @on_5_7
