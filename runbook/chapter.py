@@ -48,6 +48,7 @@ from runbook.records.process import ProcessIdentity
 from runbook.records.summary import Summary
 from runbook.remote import changing, routes
 from runbook.remote.checks import CheckOutcome, CheckResult, check
+from runbook.remote.choices import Choices
 from runbook.remote.modes import Mode
 from runbook.remote.read_ahead import Reads
 from runbook.remote.readings import readings
@@ -190,6 +191,8 @@ class Chapter(metaclass=OpensParameterFile):
         self.active_checks = active_checks
         self.directory = Path()
         """The directory of the record, once the chapter is open."""
+        self.choices = Choices()
+        """What a reviewed plan or an earlier attempt has resolved, and this run must not resolve again."""
         self._sections: list[SectionHistory] = []
         self._called: list[str] = []  # the numbers of all calls, also of those that were not run
         self._outside: list[str] = []
@@ -236,6 +239,8 @@ class Chapter(metaclass=OpensParameterFile):
         for declared in sections_of(cls):
             declared.of(site)
         chapter = cls(site, Mode(mode), yes=yes, active_checks=active_checks)
+        if chapter._supervisor is not None:
+            chapter.choices = chapter._supervisor.choices(cls.number)
         chapter.configure(**arguments)
         chapter._begin()
         return chapter
@@ -330,7 +335,9 @@ class Chapter(metaclass=OpensParameterFile):
                 from runbook.records.approvals import SecondApproval
 
                 approval = replace(approval, second=SecondApproval(self.directory, self.site.allowed_signers))
-            self._hosts = replace(hosts, record=self.directory.name, approval=approval, targets=targets)
+            self._hosts = replace(
+                hosts, record=self.directory.name, approval=approval, targets=targets, choices=self.choices
+            )
         return self._hosts.having(role) if role else self._hosts
 
     @contextmanager

@@ -25,7 +25,7 @@ from runbook.cli.common import (
     showing_progress,
     site_argument,
 )
-from runbook.cli.operate import validated_parameters
+from runbook.cli.operate import parameters_of
 from runbook.cli.running import Invocation, given_options, record_options
 from runbook.errors import COMMAND_LINE, BackupError, ParameterError, Problem
 from runbook.wording import plural, size
@@ -93,9 +93,8 @@ def run_operation(ctx: click.Context, name: str, site: Path, mode: str, options:
     with server_for({"operation": name, "notebooks": notebooks}) as server:
         texts = texts_of(ctx, name)
         invocation = Invocation.of(ctx, options.keys() - _arguments(name))
-        is_planned = "plan" in invocation.given and not texts  # the parameters are then those of the plan
         with _as_options(ctx):
-            values = {} if is_planned else validated_parameters(name, site, notebooks, texts)
+            values = parameters_of(invocation, name, site, notebooks, texts)
         ctx.exit(invocation.run(site, operation=name, parameters=values, mode=mode, server=server))
 
 

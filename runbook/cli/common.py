@@ -88,14 +88,17 @@ _LENGTHS = {
 }
 
 
-def record_path(reference: str) -> Path:
+def record_path(reference: str, outputs: Path | None = None) -> Path:
     """Return the directory of a record, from its path, its name in `outputs`, a prefix of that name, or `last`.
 
+    A name that the given `outputs` lacks is also looked up in the default one; `last` is not.
     Raises RecordError if there is none, or several.
     """
     from runbook.paths import upwards
-    from runbook.records.record import find
+    from runbook.records.record import all_of, find
 
+    if outputs and (reference == "last" or any(path.name.startswith(reference) for path in all_of(outputs))):
+        return find(reference, outputs)
     return find(reference, upwards("outputs"))
 
 

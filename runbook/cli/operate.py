@@ -72,6 +72,20 @@ def validated_parameters(name: str, site_file: Path | None, notebooks: Path, tex
     return given
 
 
+def parameters_of(
+    invocation: Invocation, name: str, site_file: Path | None, notebooks: Path, texts: dict[str, str]
+) -> dict[str, Any]:
+    """Return the `validated_parameters` of a command.
+
+    With a plan they can only repeat its own, and are not tried on the site: that would choose the backup `last` again.
+    """
+    if "plan" not in invocation.given:
+        return validated_parameters(name, site_file, notebooks, texts)
+    if not texts:
+        return {}
+    return validated_parameters(name, None, notebooks, texts)
+
+
 def _refuse_other_record(name: str, reference: str) -> None:
     """Raise UsageError unless the record is one of the operation `name`."""
     from runbook.rollout import start
@@ -138,9 +152,7 @@ def operate(
             raise click.UsageError("--resume continues with the options of the record: remove -p")
         _refuse_other_record(name, invocation.resume)
         ctx.exit(invocation.run(site))
-    planned = "plan" in invocation.given
-    if site is None and not planned:
+    if site is None and "plan" not in invocation.given:
         raise click.UsageError("Missing argument 'SITE'.")
-    # the parameters of a plan were validated when it was made
-    values = validated_parameters(name, site, notebooks, parameters) if parameters or not planned else {}
+    values = parameters_of(invocation, name, site, notebooks, parameters)
     ctx.exit(invocation.run(site, operation=name, parameters=values))

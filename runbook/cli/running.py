@@ -135,7 +135,7 @@ class Invocation:
         if self.resume:
             return start.resume(record_path(self.resume), site, given, accept_changes=self.accept_changes)
         if self.retry_failed:
-            return start.retry_failed(record_path(self.retry_failed), site, given)
+            return start.retry_failed(record_path(self.retry_failed, given.get("outputs")), site, given)
         if "plan" in given:
             return start.apply_plan(site, given)
         if site is None:

@@ -124,6 +124,7 @@ class History:
 
     `inputs` describes how the rollout was started: `INPUTS` and `FURTHER_INPUTS`.
     `stored` contains values that chapters need again if they are resumed, by the number of the chapter and their name.
+    `choices` has what the rollout resolved (`runbook.remote.choices`), or took from its plan, by the same keys.
     """
 
     opened: Entry = field(default_factory=dict)
@@ -140,6 +141,7 @@ class History:
     closed: bool = False
     valid_from: int = 1
     """The last attempt that ran all sections again. What an attempt before it completed no longer counts."""
+    choices: dict[str, dict[str, str]] = field(default_factory=dict)
 
     @classmethod
     def of(cls, entries: Iterable[Entry]) -> History:
@@ -285,6 +287,8 @@ class History:
                 self._begin_attempt(entry["attempt"], entry)
             case "stored":
                 self.stored[entry["chapter"], entry["name"]] = entry["value"]
+            case "chosen":
+                self.choices.setdefault(entry["chapter"], {})[entry["name"]] = entry["value"]
             case "record_closed":
                 self.closed = True
             case "stopped":
@@ -324,6 +328,8 @@ class History:
     def _begin_attempt(self, number: int, entry: Entry) -> None:
         who = (entry["operator"], entry["commit"], entry["dirty"])
         self.attempts.append(Attempt(number, entry["time"], *who, entry.get("accepted", ())))
+        for chapter, chosen in entry.get("choices", {}).items():
+            self.choices.setdefault(chapter, {}).update(chosen)
 
     def _begin_chapter(self, chapter: ChapterHistory) -> ChapterHistory:
         """Add a run of a chapter. It takes the place of the run in an earlier attempt."""

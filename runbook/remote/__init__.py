@@ -12,4 +12,5 @@ results.py  the results of a call, hosts x steps
 prediction.py  the summary of a step that depends on an earlier one
 checks.py   claims about the cluster, polled until they hold
 gates.py    approvals before disruptive changes
+choices.py  what a plan resolved, and its apply keeps
 """

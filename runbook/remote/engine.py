@@ -18,6 +18,7 @@ from runbook.errors import HostUnreachable, RecordError, RunbookError, StepFaile
 from runbook.events import emit_progress
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import Precondition
+from runbook.remote.choices import Choices, of_step, record_choice
 from runbook.remote.modes import Mode, Status
 from runbook.remote.prediction import unknown_until
 from runbook.remote.queries import probe_pieces
@@ -94,6 +95,7 @@ class HostRun:
     seconds: how long a script or an upload may take without progress.
     deliveries: the outcomes of relays and uploads for the next wave.
     with_guards: returns a step with the guards that it needs, given the output of its probe.
+    choices: what a reviewed plan or an earlier attempt has chosen for the steps.
     ahead: the changes of later waves whose gates are asked before the next one (`Step.plan_ahead`).
     """
 
@@ -104,6 +106,7 @@ class HostRun:
     seconds: float
     deliveries: dict[Upload, Delivery] = field(default_factory=dict)
     with_guards: Callable[[Step, str], Step] | None = field(default=None, kw_only=True)
+    choices: Choices = field(default_factory=Choices, kw_only=True)
     ahead: list[tuple[Step, Change]] = field(default_factory=list, init=False)
     _runs: list[_StepRun] = field(init=False)
     _wave: list[_StepRun] = field(default_factory=list)
@@ -182,6 +185,9 @@ class HostRun:
         self._probe()
         if self._add_guards():
             self._probe()
+        for run in self._left:
+            if chosen := self.choices.fixed.get(of_step(self.host, run.step.label)):
+                run.step = run.step.with_choice(chosen)
         self._plan()
 
     def _add_guards(self) -> bool:
@@ -360,6 +366,8 @@ class HostRun:
                     self._end(Status.FAILED, failure, run)
                     break
                 run.change, error = None, failure  # the pending change may remove the cause
+            if run.pending and run.pending.chosen:
+                record_choice(of_step(self.host, run.step.label), run.pending.chosen)
             for path in run.step.touches if run.pending else ():
                 pending.setdefault(path, run.step)
             if self.mode is Mode.APPLY:

@@ -21,6 +21,7 @@ from runbook.events import emit_progress
 from runbook.paths import RECORD_VARIABLE
 from runbook.remote import routes
 from runbook.remote.checks import CheckOutcome, Precondition, require
+from runbook.remote.choices import Choices
 from runbook.remote.connection import OPENING, Gateway
 from runbook.remote.engine import HostRun
 from runbook.remote.gates import Approval
@@ -107,6 +108,7 @@ class Hosts:
     record: str = field(default_factory=lambda: _record())
     targets: Targets = field(default_factory=Targets)
     _fleet: _Fleet = field(repr=False, default_factory=lambda: _Fleet({}, ()))
+    choices: Choices = field(default_factory=Choices, kw_only=True)
 
     @classmethod
     def of(cls, site: Site, role: str | None = None, mode: Mode | str = Mode.PLAN, yes: bool = False) -> Hosts:
@@ -320,7 +322,8 @@ class Hosts:
         return Waves(self.approval, self.targets, lambda name: _steps_of(hosts[name], steps))
 
     def _run(self, host: HostParameters, steps: Steps, deadline: float) -> HostRun:
-        return HostRun(self._fleet.sessions[host.name], _steps_of(host, steps), self.mode, self.record, deadline)
+        session = self._fleet.sessions[host.name]
+        return HostRun(session, _steps_of(host, steps), self.mode, self.record, deadline, choices=self.choices)
 
     def _runs(self, steps: Steps, deadline: float) -> list[HostRun]:
         runs = [self._run(host, steps, deadline) for host in self.members]

@@ -58,6 +58,8 @@ class Change:
         containers, tags or tasks.
     kept: the difference is an administrator's choice. It is reported but never removed; no script runs.
     after_crash: the action `restart` ends no process, only systemd's wait before the next start of a crashed service.
+    chosen: what the step resolved where its description leaves it open, such as the newest version of a package. It is
+        recorded, and the apply of a plan passes it to `Step.with_choice`.
     """
 
     summary: str
@@ -73,6 +75,7 @@ class Change:
     after_crash: bool = field(default=False, repr=False, compare=False, kw_only=True)
     further_gates: tuple[str, ...] = field(default=(), kw_only=True)
     covered_gates: tuple[str, ...] = field(default=(), kw_only=True)
+    chosen: str = field(default="", kw_only=True)
 
     @property
     def gates(self) -> tuple[str, ...]:
@@ -173,6 +176,10 @@ class Step(ABC):
     def plan_ahead(self, state: str, pending: frozenset[str]) -> Change | None:
         """Return a change whose gates must be approved before the `pending` paths that this step `reads` change."""
         return None
+
+    def with_choice(self, chosen: str) -> Step:
+        """Return the step that takes an earlier `Change.chosen` instead of choosing again. It has the same probe."""
+        return self
 
     def reviewed(self, change: Change) -> Sequence[str]:
         """Return what `change` writes. A reviewed plan approves its gate only if the plan had each of these texts."""

@@ -157,6 +157,7 @@ def _inputs(request: RolloutRequest, site: Site, choice: _NotebookChoice, digest
         inputs["fleet"] = dict(request.fleet)
     if request.approving.plan is not None:
         inputs["plan"] = request.approving.plan.link()
+        inputs["choices"] = request.approving.plan.choices  # for a later attempt, which may come without the plan
     if request.resumed is not None:
         inputs |= request.resumed.entry(site)
     return inputs

@@ -8,6 +8,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self, TypedDict
 
 from runbook.paths import upwards
+from runbook.records.choices import choices_of
+from runbook.remote.choices import Choices
 from runbook.remote.modes import Mode
 from runbook.rollout.approving import NOTHING, Approving
 from runbook.rollout.scope import EVERYTHING, Scope
@@ -120,6 +122,19 @@ class RolloutRequest:
             server=options.get("server"),
             on_record=options.get("on_record"),
         )
+
+    def choices(self, chapter: str) -> Choices:
+        """Return what earlier attempts and the reviewed plan have fixed for a chapter. The plan takes precedence."""
+        fixed: dict[str, str] = {}
+        plan_name = ""
+        if self.resumed is not None:
+            fixed |= choices_of(self.resumed.history).get(chapter, {})
+            if link := self.resumed.history.inputs["plan"]:
+                plan_name = link["record"]
+        if (plan := self.approving.plan) is not None:
+            fixed |= plan.choices.get(chapter, {})
+            plan_name = plan.name
+        return Choices(fixed, plan_name)
 
     def recorded(self) -> dict[str, Any]:
         """Return the `options` of the journal. `--resume`, `--retry-failed` and `--plan` read them again."""

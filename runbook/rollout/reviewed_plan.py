@@ -11,6 +11,7 @@ from runbook.errors import COMMAND_LINE, ParameterError, Problem
 from runbook.hashing import file_sha256
 from runbook.interactive import operator
 from runbook.records import record, verification
+from runbook.records.choices import choices_of
 from runbook.records.history import History
 from runbook.records.journal import Entry
 from runbook.records.section_history import describe_gate, expected_gates
@@ -55,6 +56,11 @@ class ReviewedPlan:
     @property
     def name(self) -> str:
         return record.name_of(self.directory)
+
+    @property
+    def choices(self) -> dict[str, dict[str, str]]:
+        """What the plan resolved, such as the backup `last`, by the number of the chapter and the choice's name."""
+        return choices_of(self.history)
 
     def link(self) -> dict[str, str]:
         """Return what the record of the apply states about this plan."""

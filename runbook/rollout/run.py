@@ -154,7 +154,7 @@ class _Rollout:
             consent = self.request.approving.consent(chapter)
             return replace(self.prepared.terms, consent=consent, terminal=person is not None)
 
-        return supervising(terms, self.recording.check_lock, person)
+        return supervising(terms, self.recording.check_lock, person, self.request.choices)
 
     def _run_until_stopped(self, listener: progress.ProgressServer, variables: Mapping[str, str]) -> int:
         """Run the notebooks, and record what stops them. Return the exit status for a signal, otherwise 0."""

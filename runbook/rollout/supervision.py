@@ -20,6 +20,7 @@ import msgspec
 from runbook import sockets
 from runbook.errors import LockHeld, LockUnavailable, RecordError, RunbookError
 from runbook.hashing import file_sha256
+from runbook.remote.choices import Choices
 from runbook.remote.consent import Consent
 from runbook.remote.gate_request import GateAnswer, GateRequest
 from runbook.rollout import loaded
@@ -102,6 +103,10 @@ class Supervisor:
         """Return the terms for the chapter with this number."""
         return self._call(Terms, "terms", chapter)
 
+    def choices(self, chapter: str) -> Choices:
+        """Return the choices that are fixed for that chapter. Unlike the terms, they are needed before it begins."""
+        return self._call(Choices, "choices", chapter)
+
     def check_lock(self) -> None:
         """Raise LockHeld or LockUnavailable if the rollout lost the lock of the cluster and cannot take it again."""
         self._call(object, "lock")
@@ -132,10 +137,13 @@ class _Server(socketserver.ThreadingUnixStreamServer):
 
 @contextlib.contextmanager
 def supervising(
-    terms: Callable[[str], Terms], check_lock: Callable[[], None], terminal: Terminal | None
+    terms: Callable[[str], Terms],
+    check_lock: Callable[[], None],
+    terminal: Terminal | None,
+    choices: Callable[[str], Choices] = lambda chapter: Choices(),
 ) -> Iterator[dict[str, str]]:
     """Answer the questions of kernels while the `with` block runs. Yields the environment variable for them."""
-    answers: dict[str, Callable[..., Any]] = {"terms": terms, "lock": check_lock}
+    answers: dict[str, Callable[..., Any]] = {"terms": terms, "lock": check_lock, "choices": choices}
     if terminal is not None:
         answers["gate"] = terminal.ask
 

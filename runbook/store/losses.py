@@ -13,7 +13,7 @@ _STATEFUL = ("apps", "data", "database", "registry", "znodes")
 
 @dataclass(frozen=True)
 class ContentLoss:
-    """Items of a part that have content in an `earlier` backup, and none in a `later` one.
+    """Items of a part that have content in an `earlier` backup, and are empty or missing in a `later` one.
 
     is_major: the later one has at most half as many items with content. Not only none: a rollout deploys MySQL again,
     and an app fills its table of migrations.
@@ -31,11 +31,15 @@ class ContentLoss:
 
 
 def losses(manifests: Iterable[BackupManifest], later: BackupManifest, part: str) -> Iterator[ContentLoss]:
-    """Yield the losses of a part, the newest first, up to a major one. Of the others, only emptied items count."""
+    """Yield the losses of a part, the newest first, up to a major one.
+
+    Of the others, emptied items count, and the tables that were dropped last: apps and images are removed routinely.
+    """
     now = later.health(part)
     if part not in _STATEFUL or now.unlisted or not now.is_usable:
         return
     empty = now.empty
+    has_dropped = False
     for earlier in sorted(manifests, key=lambda manifest: manifest.started, reverse=True):
         if earlier.site != later.site or earlier.before_restore or earlier.started >= later.started:
             continue
@@ -47,6 +51,11 @@ def losses(manifests: Iterable[BackupManifest], later: BackupManifest, part: str
         if (expected or then.unlisted) and 2 * len(now.content) <= len(expected):
             yield ContentLoss(part, earlier, later, expected - now.content, is_major=True)
             return
-        if emptied := expected & empty:
-            yield ContentLoss(part, earlier, later, emptied, is_major=False)
-            empty -= emptied
+        lost = expected & empty
+        empty -= lost
+        if not has_dropped:
+            dropped = {item for item in then.holds.difference(now.holds, now.lacks) if item.startswith("table ")}
+            has_dropped = bool(dropped)
+            lost |= dropped
+        if lost:
+            yield ContentLoss(part, earlier, later, lost, is_major=False)

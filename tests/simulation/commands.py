@@ -19,11 +19,13 @@ from runbook import chapters
 from runbook.chapter import Chapter
 from runbook.errors import RunbookError
 from runbook.records.history import History
+from runbook.remote.choices import Choices
 from runbook.remote.gate_request import GateAnswer, GateRequest
 from runbook.rollout import resuming
 from runbook.rollout.approving import Approving
 from runbook.rollout.interval import Span
 from runbook.rollout.notebooks import Notebook, notebooks_in
+from runbook.rollout.request import RolloutRequest
 from runbook.rollout.resuming import Resumption
 from runbook.rollout.reviewed_plan import ReviewedPlan
 from runbook.rollout.scope import Scope
@@ -211,6 +213,12 @@ class Run:
         option, *gates = self.command.approval.split() or [""]
         plan = ReviewedPlan(Path("record"), self._planned, self._expected) if option == "--plan" else None
         return Terms(Approving(tuple(gates), plan).consent(chapter), self.command.asks)
+
+    def choices(self, chapter: str) -> Choices:
+        plan = None
+        if self.command.approval.startswith("--plan"):
+            plan = ReviewedPlan(Path("record"), self._planned, self._expected)
+        return RolloutRequest(Path(), approving=Approving(plan=plan)).choices(chapter)
 
     def ask(self, request: GateRequest, require_reason: bool) -> GateAnswer:
         approved = self.command.approval[self._moments : self._moments + 1] != "n"

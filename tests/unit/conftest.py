@@ -37,6 +37,7 @@ SLOW = (
     "project/test_stages.py",
     "project/test_wheel.py",
     "rollout/test_approving.py",
+    "rollout/test_choices.py",
     "rollout/test_forked_kernels.py",
     "rollout/test_plan_inputs.py",
     "rollout/test_rollout.py",

@@ -15,6 +15,7 @@ from pydantic import PlainValidator
 from runbook.errors import BackupError, ParameterError, SigningError
 from runbook.operations.backup.parts import PARTS
 from runbook.operations.backup.selection import BackupSelection
+from runbook.remote.choices import BACKUP, Choices
 from runbook.services.marathon.apps import app_id
 from runbook.signing.allowed_signers import AllowedSigners
 from runbook.site import Site
@@ -84,17 +85,28 @@ class BackupSource(OperationArguments):
         with about("directory"):
             return Store.open(Path(self.directory).expanduser(), identities)
 
-    def find(self, site: Site, parts: Collection[str] = (), selection: BackupSelection | None = None) -> Backup:
-        """Return the backup. Raises ParameterError if it is missing or foreign, or if key or signature do not fit."""
+    def find(
+        self,
+        site: Site,
+        parts: Collection[str] = (),
+        selection: BackupSelection | None = None,
+        choices: Choices | None = None,
+    ) -> Backup:
+        """Return the backup: the one that `choices` have fixed, if any.
+
+        Raises ParameterError if it is missing or foreign, or if key or signature do not fit.
+        """
         store = self.store()
+        reference = self._reference(store, choices or Choices())
         with about("backup"):
             wanted = _wanted(store, self.of_site or site.name, selection or BackupSelection())
             try:
-                backup = store.find(self.backup, self.of_site or site.name, parts, wanted)
+                backup = store.find(reference, self.of_site or site.name, parts, wanted)
             except BackupError:
-                _, damaged = store.backups()
-                if selection and self.backup == "last" and not damaged:
-                    _refuse_unknown(self.history(site), selection)
+                readable, damaged = store.backups()
+                if reference == "last" and not damaged:
+                    _refuse_other_sites(readable, self.of_site or site.name, site)
+                    _refuse_unknown(self.history(site), selection or BackupSelection())
                 raise
         if (origin := backup.manifest.site) != (self.of_site or site.name):
             hint = f"if it is meant for {site.name}, name its site: --of-site {origin}"
@@ -105,6 +117,19 @@ class BackupSource(OperationArguments):
         with about("identities"):
             backup.require([])
         return backup
+
+    def _reference(self, store: Store, choices: Choices) -> str:
+        """Return the name of the backup that is fixed, or else the argument. Raises ParameterError."""
+        fixed = choices.fixed.get(BACKUP)
+        if fixed is None:
+            if choices.plan and self.backup == "last":
+                message = f"{choices.origin} does not record which backup was the last one"
+                refuse("backup", message, "make a new plan, review it, and apply that")
+            return self.backup
+        if fixed not in store.ids():
+            message = f"{choices.origin} chose the backup {fixed}, which is not in {store.root}"
+            refuse("backup", message, "put it back; or make a new plan, review it, and apply that")
+        return fixed
 
     def history(self, site: Site) -> list[Backup]:
         """Return the readable backups among which `last` is chosen, the oldest first. Raises ParameterError."""
@@ -125,6 +150,15 @@ def _wanted(store: Store, site: str, selection: BackupSelection) -> WantedItems:
         }
         selection = replace(selection, data=(*selection.data, *directories))
     return {part: partial(selection.selects, part) for part in selection.within}
+
+
+def _refuse_other_sites(backups: Sequence[Backup], origin: str, site: Site) -> None:
+    """Raise ParameterError if there are backups, but none of the site `origin`."""
+    names = sorted({backup.manifest.site for backup in backups})
+    if names and origin not in names:
+        options = " or ".join(f"--of-site {name}" for name in names[:5])
+        message = f"no complete backup of {origin}: the directory has only backups of {first(names, 5)}"
+        refuse("backup", message, f"if they are meant for {site.name}, name their site: {options}")
 
 
 def _refuse_unknown(backups: Sequence[Backup], selection: BackupSelection) -> None:

@@ -19,6 +19,7 @@ from runbook.operations.backup.saving import applicable, note
 from runbook.operations.backup.selection import BackupSelection
 from runbook.operations.backup.undo import Undo, interrupted
 from runbook.operations.operation import Operation
+from runbook.remote.choices import BACKUP, record_choice
 from runbook.remote.modes import Mode
 from runbook.site.arguments import HostNames, Metavar, Names
 from runbook.store.choosing import last
@@ -82,7 +83,9 @@ class Restore(Operation):
         wanted = named or {name for name, kind in RESTORABLE.items() if not kind.on_request} - set(arguments.without)
         present = {kind.name for kind in applicable(self.site, self._selection)}
         self._save_to = Path(arguments.save_to or arguments.directory).expanduser()
-        self._backup = backup = arguments.find(self.site, sorted(named or wanted & present), self._selection)
+        self._backup = backup = arguments.find(
+            self.site, sorted(named or wanted & present), self._selection, self.choices
+        )
         if arguments.backup == "last":
             self._refuse_doubtful_last(wanted)
         if failed := sorted(wanted & backup.manifest.failures.keys()):
@@ -100,10 +103,22 @@ class Restore(Operation):
             refuse("without", message, hint)
         self._checked: list[RestorablePart] | BackupError | None = None
 
+    def examine_site(self) -> None:
+        """Record the backup, so that the apply of this plan and a later attempt take the same."""
+        record_choice(BACKUP, self._backup.id)
+
     def _refuse_doubtful_last(self, parts: Set[str]) -> None:
         """Raise ParameterError if one of `parts` failed its proof, lacks data, or may be saved half restored."""
         backup = self._backup
-        if differing := sorted(parts & refuted(backup)):
+        differing = sorted(parts & refuted(backup))
+        if BACKUP in self.choices.fixed:  # the other doubts were settled when it was chosen
+            if differing:
+                message = (
+                    f"{self.choices.origin} chose {backup.id}, whose proof has since failed for {', '.join(differing)}"
+                )
+                refuse("backup", message, f"make a new plan with another backup, or with --backup {backup.id}")
+            return
+        if differing:
             hint = f"name another one from `runbook backup list`, or this one anyway: --backup {backup.id}"
             refuse("backup", f"the last backup is {backup.id}, and its proof failed for {', '.join(differing)}", hint)
         if "data" in parts - self._selection.named:
@@ -170,6 +185,8 @@ class Restore(Operation):
         """
         parts = self._parts()
         names = [part.name for part in parts]
+        if BACKUP in self.choices.fixed:
+            note(f"{self.choices.origin} chose the backup {self._backup.id}")
         for text in self.arguments.passed_over(self._backup, names):
             note(text)
         undo = Undo(self._save_to, self.site, self._backup, self._selection, names)

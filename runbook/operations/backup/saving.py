@@ -21,6 +21,7 @@ from runbook.operations.backup.parts import PARTS
 from runbook.operations.backup.selection import BackupSelection
 from runbook.operations.operation import Operation
 from runbook.remote.checks import CheckOutcome, CheckResult, check
+from runbook.remote.choices import BACKUP, record_choice
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import StepResult
@@ -214,8 +215,12 @@ class ProveBackup(Operation):
         backups = self.arguments.history(self.site)
         newest = {kind.name: backup for kind in self._kinds if (backup := last(backups, [kind.name], {}))}
         by_date = sorted(newest, key=lambda name: newest[name].manifest.started)
-        self._backup = self.arguments.find(self.site, by_date[-1:])
+        self._backup = self.arguments.find(self.site, by_date[-1:], choices=self.choices)
         self._newest = newest if self.arguments.backup == "last" else {}
+
+    def examine_site(self) -> None:
+        """Record the backup, so that the apply of this plan and a later attempt take the same."""
+        record_choice(BACKUP, self._backup.id)
 
     @section("1", "Load into scratch servers, and compare")
     def prove(self) -> Table:

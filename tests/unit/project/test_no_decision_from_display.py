@@ -22,8 +22,8 @@ DISPLAY = re.compile(
     r"|.*summary(?:\['text'\]|\.get\('text'.*\)))(?:\.str)?"
 )
 """Expressions whose value is display text, or a list of such texts."""
-EARLIER_FORMATS = ("store/format1.py", "_released/store.py")
-"""Modules that read manifests of format 1, which have only sentences. Those can no longer be reworded."""
+EARLIER_FORMATS = ("store/format1.py", "_released/store.py", "records/choices.py")
+"""Modules that read earlier manifests and records, which have only sentences. Those can no longer be reworded."""
 CHOOSE_NOTES = ("text.startswith(f'the data of {name} in ')", "text.startswith('the pod ')")
 """These select the sentences of a manifest that a restore and an export display, and decide nothing else."""
 EXAMINING = {

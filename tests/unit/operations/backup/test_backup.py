@@ -8,6 +8,7 @@ import subprocess
 from collections.abc import Callable
 from datetime import UTC, datetime
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any, ClassVar
 
 import pandas as pd
@@ -36,11 +37,17 @@ from runbook.operations.backup.saving import BackUp, ProveBackup
 from runbook.operations.backup.selection import BackupSelection
 from runbook.operations.cluster_check import backups
 from runbook.operations.cluster_check.thresholds import Thresholds
+from runbook.records import journal, record
+from runbook.records.history import History
 from runbook.records.section_history import SectionHistory
 from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.gate_request import GateRequest
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
+from runbook.rollout.approving import Approving
+from runbook.rollout.request import RolloutRequest
+from runbook.rollout.reviewed_plan import ReviewedPlan
+from runbook.rollout.supervision import Supervisor, Terms
 from runbook.site import Site
 from runbook.store import Backup, BackupWriter, Identities, Recipients, Store
 from runbook.store.attempts import unfinished_restores
@@ -673,8 +680,84 @@ def test_a_backup_of_another_site_must_be_named(cluster: dict[str, str]) -> None
     Path("site.yml").write_text(Path("site.yml").read_text().replace("name: test", "name: staging"))
     with pytest.raises(ParameterError, match="--of-site test"):
         restore(backup=whole.id)
+    with pytest.raises(ParameterError, match=r"only backups of test(?s:.*)--of-site test"):
+        restore()
     restore(of_site="test")
     assert cluster["apps"] == "saved apps"
+
+
+def reviewed(monkeypatch: pytest.MonkeyPatch, run: Callable[[], None], without: str = "") -> None:
+    """Run a plan, and give its choices to the chapters that open afterwards. `without`: an event that it lacks."""
+    earlier = set(record.all_of(Path("outputs")))
+    run()
+    (directory,) = set(record.all_of(Path("outputs"))) - earlier
+    history = History.of(entry for entry in journal.read(directory / journal.NAME) if entry["event"] != without)
+    history.inputs["options"] = {"operation": history.chapters[0].number}
+    request = RolloutRequest(Path(), approving=Approving(plan=ReviewedPlan(directory, history, ())))
+    supervisor = SimpleNamespace(choices=request.choices, terms=lambda chapter: Terms(), check_lock=lambda: None)
+    monkeypatch.setattr(Supervisor, "of_environment", lambda: supervisor)
+
+
+def plan_a_restore() -> None:
+    chapter = Restore.open("site.yml", "plan", directory="backups", identities="key")
+    chapter.contents()
+    chapter.restore()
+    chapter.finish()
+
+
+@pytest.mark.parametrize("without", ["", "chosen"], ids=["this release", "earlier release"])
+def test_a_plan_is_applied_with_its_backup_although_there_is_a_newer_one(
+    cluster: dict[str, str], monkeypatch: pytest.MonkeyPatch, without: str
+) -> None:
+    back_up()
+    cluster |= LATER
+    reviewed(monkeypatch, plan_a_restore, without)
+    back_up()
+    restore()
+    assert cluster["database"] == "saved rows"
+
+
+def test_a_plan_whose_backup_is_gone_is_refused(cluster: dict[str, str], monkeypatch: pytest.MonkeyPatch) -> None:
+    planned = back_up()
+    assert planned is not None
+    reviewed(monkeypatch, plan_a_restore)
+    back_up()
+    shutil.rmtree(planned.directory)
+    with pytest.raises(ParameterError, match=f"chose the backup {planned.id}, which is not in"):
+        restore()
+
+
+def test_a_plan_whose_backup_has_failed_its_proof_since_is_refused(
+    cluster: dict[str, str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    planned = back_up()
+    assert planned is not None
+    reviewed(monkeypatch, plan_a_restore)
+    InMemory.hooks["database.differs"] = lambda: True
+    proof = ProveBackup.open("site.yml", "verify", directory="backups", identities="key", backup=planned.id)
+    proof.prove()
+    proof.close()
+    with pytest.raises(ParameterError, match="whose proof has since failed for database"):
+        restore()
+
+
+def test_the_plan_of_a_proof_fixes_its_backup(cluster: dict[str, str], monkeypatch: pytest.MonkeyPatch) -> None:
+    planned = back_up()
+    reviewed(monkeypatch, lambda: prove("plan"))
+    newer = back_up()
+    prove("apply")
+    assert planned is not None
+    assert newer is not None
+    assert (bool(proofs_of(planned)), bool(proofs_of(newer))) == (True, False)
+
+
+def test_a_plan_that_does_not_name_its_last_backup_is_refused(
+    cluster: dict[str, str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    back_up()
+    reviewed(monkeypatch, lambda: prove("plan"), without="chosen")
+    with pytest.raises(ParameterError, match="does not record which backup was the last one"):
+        prove("apply")
 
 
 def test_addresses_are_replaced_whole_and_once() -> None:

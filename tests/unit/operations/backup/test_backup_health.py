@@ -197,6 +197,19 @@ def test_an_emptied_table_is_named_once_and_ordinary_changes_are_not(store: Stor
     assert "the last backup has lost content" not in checked(store, "database")
 
 
+@pytest.mark.usefixtures("with_mysql")
+@pytest.mark.parametrize("nights", [1, 3])
+def test_the_tables_that_were_dropped_last_are_named(store: Store, nights: int) -> None:
+    kept = [USERS, "table shop.a", "table shop.b", "table shop.c"]
+    made(store, 6, database={"holds": [*kept, ORDERS, "table shop.obsolete"]})
+    good = made(store, 5, database={"holds": [*kept, ORDERS, "view shop.report"]})
+    for night in range(nights):
+        last = made(store, 4 - night, database={"holds": kept})
+    (warning,) = store.passed_over(last, ["database"])
+    assert f"but not in {good.id}: {ORDERS}; if that is a loss, use --backup {good.id}" in warning
+    assert "the last backup has lost content" not in checked(store, "database")
+
+
 def test_a_machine_whose_clock_is_before_all_backups_finds_the_last(store: Store) -> None:
     _, last = made(store, -8, apps={}), made(store, -9, apps={})
     assert store.find().id == last.id
