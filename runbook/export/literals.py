@@ -42,12 +42,12 @@ _MORE = re.compile(
 )
 _POSITIONAL = re.compile(
     r"""\b(?: htpasswd(?=[^|;&\n]{0,40}\ -[a-zA-Z]*b)
-              (?: (?=(?:\ +-\w+|\ +\d+)*\ +-[a-zA-Z]*n)(?:\ +-\w+|\ +\d+\b)++  # with -n it takes no file
-                | (?:\ +-\w+|\ +\d+\b)++\ +\S+ )\ +\S+\ +
-            | mosquitto_passwd(?=[^|;&\n]{0,40}\ -b)(?:\ +-\w+)++\ +\S+\ +\S+\ +
+              (?: (?=(?:\ +-\w+|\ +\d+)*\ +-[a-zA-Z]*n)(?>\ +-\w+|\ +\d+\b)++  # with -n it takes no file
+                | (?>\ +-\w+|\ +\d+\b)++\ +\S+ )\ +\S+\ +
+            | mosquitto_passwd(?=[^|;&\n]{0,40}\ -b)(?>\ +-\w+)++\ +\S+\ +\S+\ +
             | (?:add_user|change_password|authenticate_user)\ +\S+\ +  # rabbitmqctl
             | mc\ +(?:alias\ +set|config\ +host\ +add)(?:\ +\S+){3}\ +
-            | openssl\ +passwd(?:\ +-salt\ +\S+|\ +-\w+)*+\ +
+            | openssl\ +passwd(?>\ +-salt\ +\S+|\ +-\w+)*+\ +
             | ldap(?:search|add|modify|delete|whoami)\b[^|;\n]{0,200}?\ -w\ *
             | (?:sqlcmd|bcp|ipmitool|mosquitto_[ps]ub)\b[^|;\n]{0,200}?\ -P\ *
             | masterauth[ =]+  # Redis

@@ -152,11 +152,11 @@ def _like(original: Sequence[Any], items: Iterator[Any]) -> Sequence[Any]:
 
 # texts
 
-_QUOTED = r""" "(?:[^"\\\n]|\\.)*+" | '(?:[^'\\\n]|\\.)*+' """
+_QUOTED = r""" "(?>[^"\\\n]|\\.)*+" | '(?>[^'\\\n]|\\.)*+' """
 _SHELL_WORD = r"""
     (?: "(?:[^"\\]|\\.)*"(?=\s|[,;\]})]|\Z) | '[^']*'(?=\s|[,;\]})]|\Z)  # any other quote is part of the value
       | (?:\\.|"[^"\n]*"|'[^'\n]*'|[^\s'"]|['"](?=[^\s'"]))+ )"""
-_ENV_OPTION = r"-(?<![\w.-]-)(?:(?:e|-env)(?:=|(?:[ \t]|\\\n)++)|e(?=(?-i:[A-Z][A-Z0-9_]*=)))"
+_ENV_OPTION = r"-(?<![\w.-]-)(?:(?:e|-env)(?:=|(?>[ \t]|\\\n)++)|e(?=(?-i:[A-Z][A-Z0-9_]*=)))"
 # The options of `docker run` (source: docker-run(1) of 1.11 and of 24). Others may be part of a value.
 _DOCKER_OPTION = r"""(?-i: -e[A-Z][A-Z0-9_]*= | (?: -[acehlmpuvw] | -[ditP]+ | --(?:
       add-host|attach|detach|entrypoint|env|env-file|expose|gpus|group-add|hostname|init|interactive|ip6?|ipc|link
@@ -253,7 +253,7 @@ _RULES: _Rules = (
     (
         (*_NAMES, MASK),
         rf"""(?<![\w.*-]) (?:
-              (?=-[\w.-]*?(?:{_WORD})|--[\w.-]*\*\*\*)[\w.*-]++(?:\s|\\\n)++(?=[^\s-])  # also in the next line
+              (?=-[\w.-]*?(?:{_WORD})|--[\w.-]*\*\*\*)[\w.*-]++(?>\s|\\\n)++(?=[^\s-])  # also in the next line
             | (?=[\w.-]*?(?:{_WORD}|\*\*\*))[\w.*-]++(?:=(?!\*\*\*['"])|[ \t]+=[ \t]*)
             | (?=[\w.-]*?(?:{_WORD}))[\w.-]++["']?:[ \t]*+(?!(?:YES|NO)\)|\{{\s*["}}]|\[\s*(?:\]|"\*\*\*"))
             | (?=[\w.-]*?(?:{_PROSE}))[\w.-]++[ \t]++(?=[^\s-])(?!\\\n|{_NO_VALUE})

@@ -16,7 +16,7 @@ from runbook.site import characters
 from runbook.site.limits import DEEPEST, MOST_JSON_VALUES
 from runbook.site.source import Location, ParameterFile, unreadable
 
-_TOKEN = re.compile(r'"(?:[^"\\]++|\\.)*+"|[\[\]{}\n]|[^\s\[\]{},:"]++')
+_TOKEN = re.compile(r'"(?>[^"\\]++|\\.)*+"|[\[\]{}\n]|[^\s\[\]{},:"]++')
 _TOO_DEEP = f"more than {DEEPEST} JSON lists or objects inside each other", "look for brackets that are not closed"
 
 

@@ -41,8 +41,8 @@ _CRITERIA = ("all", "canonical", "final", "exec", "host", "originalhost", "user"
 _NAME = re.compile(r"\w[\w.+-]*")
 _INERT = re.compile(r"(?!-)[\w.+@:%/-]+")
 """Text that is one literal word and no option for a shell, within any quotes or none."""
-_WORD = re.compile(r"""(?:\\["'\\ ]|"(?:\\["'\\]|[^"])*+"|'(?:\\["'\\]|[^'])*+'|[^ \t"'])++""")
-_QUOTED = re.compile(r"""\\(["'\\ ])|"((?:\\["'\\]|[^"])*+)"|'((?:\\["'\\]|[^'])*+)'""")
+_WORD = re.compile(r"""(?>\\["'\\ ]|"(?>\\["'\\]|[^"])*+"|'(?>\\["'\\]|[^'])*+'|[^ \t"'])++""")
+_QUOTED = re.compile(r"""\\(["'\\ ])|"((?>\\["'\\]|[^"])*+)"|'((?>\\["'\\]|[^'])*+)'""")
 
 
 @dataclass(frozen=True)

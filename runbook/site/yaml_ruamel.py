@@ -78,7 +78,7 @@ def _line(error: MarkedYAMLError) -> int:
     return mark.line + 1 if mark else 1
 
 
-_QUOTED_OR_COMMENT = re.compile(r"""  "(?:[^"\\]|\\.)*+" | '[^']*+' | (?:^|\s)\#.*  """, re.VERBOSE)
+_QUOTED_OR_COMMENT = re.compile(r"""  "(?>[^"\\]|\\.)*+" | '[^']*+' | (?:^|\s)\#.*  """, re.VERBOSE)
 _TEXT_AFTER_KEY = re.compile(r"(?<=: )[^\[{\u3010\uff3b\uff5b\u201c\u2018].*")
 
 

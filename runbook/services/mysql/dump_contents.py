@@ -17,7 +17,7 @@ from runbook.services.mysql.items import NAME, SEQUENCE, ItemState, ItemStates, 
 
 _DELIMITER = ";;"
 _INSERT = re.compile(rf"INSERT INTO {NAME} (?:\((?:{NAME}(?:, )?)*\) )?VALUES".encode())
-_ROW = re.compile(rb"\((?:[^'()]++|'(?:[^'\\]++|\\.)*+')*+\)", re.DOTALL)
+_ROW = re.compile(rb"\((?>[^'()]++|'(?>[^'\\]++|\\.)*+')*+\)", re.DOTALL)
 _SETTING = re.compile(
     r"/\*!\d+ SET (sql_mode|time_zone|character_set_client|collation_connection) += '?([^@' ]*)'? \*/"
 )
