@@ -16,12 +16,12 @@ import pandas as pd
 from runbook.services.common.host_data import Storage, data_volumes, host_data
 from runbook.services.marathon.apps import App
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.fit import fit_table, host_ports, seen_by
+from runbook.services.marathon.fit import fit_table, free_after, host_ports, seen_by
 from runbook.services.marathon.tables import Task, is_instance
 from runbook.services.mesos.checks import Registrations
 from runbook.services.mesos.client import State
 from runbook.services.mesos.maintenance import is_connected
-from runbook.services.mesos.tables import SCALARS, slaves_table, tasks_table
+from runbook.services.mesos.tables import slaves_table, tasks_table
 from runbook.site import Site
 from runbook.site.ports import PortRanges
 
@@ -204,8 +204,8 @@ class DrainForecast:
         return None, "; ".join(lacks) or "there is no other slave"
 
     def _occupy(self, slave: str, app: App) -> None:
-        for name in SCALARS:
-            self._slaves.loc[[slave], f"{name}_free"] -= app.get(name, 0)
+        for column, amount in free_after(self._slaves.loc[slave].to_dict(), app, 1).items():
+            self._slaves.at[slave, column] = amount
         ports = host_ports(app)
         free = PortRanges.of_mesos(str(self._slaves.at[slave, "ports_free"])) - PortRanges.of(filter(None, ports))
         self._slaves.at[slave, "ports_free"] = str(free - PortRanges.of(islice(free, ports.count(0))))

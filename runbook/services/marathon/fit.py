@@ -140,6 +140,15 @@ def resources_of(app: App) -> dict[str, float]:
     return {name: default if app.get(name) is None else float(app[name]) for name, default in defaults.items()}
 
 
+def free_after(slave: Mapping[Any, Any], app: App, started: int) -> dict[str, float]:
+    """Return the columns `…_free` of a slave after `started` more tasks of an app; a negative number ends tasks.
+
+    Mesos counts resources with three decimal places. Without that, 0.3 - 0.1 - 0.1 leaves less than 0.1.
+    """
+    needed = resources_of(app)
+    return {f"{name}_free": round(slave[f"{name}_free"] - started * needed[name], 3) for name in needed}
+
+
 @dataclass(frozen=True)
 class _Share:
     """The part of a slave that belongs to the roles of an app. `others`: the resources of each other role."""

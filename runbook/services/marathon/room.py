@@ -16,7 +16,7 @@ import pandas as pd
 
 from runbook.errors import ServiceError
 from runbook.services.marathon.apps import App
-from runbook.services.marathon.fit import fit_rows, host_ports, resources_of
+from runbook.services.marathon.fit import fit_rows, free_after, host_ports
 from runbook.services.marathon.tables import Task, is_instance
 from runbook.site.ports import PortRanges
 from runbook.wording import first
@@ -79,22 +79,16 @@ class Room:
 
     def _release(self, app: App, task: Task) -> None:
         for slave in (slave for slave in self._slaves or () if slave["host"] == task["host"]):
-            _add(slave, app, 1)
+            slave.update(free_after(slave, app, -1))
             slave["ports_free"] = str(PortRanges.of_mesos(slave["ports_free"]) | PortRanges.of(task.get("ports") or ()))
 
 
 def _occupy(slave: Slave, app: App) -> None:
-    _add(slave, app, -1)
+    slave.update(free_after(slave, app, 1))
     free = PortRanges.of_mesos(slave["ports_free"])
     for port in sorted(host_ports(app), reverse=True):  # fixed ports first; 0 is any port
         free -= PortRanges.of([port or next(iter(free))])
     slave["ports_free"] = str(free)
-
-
-def _add(slave: Slave, app: App, tasks: int) -> None:
-    """Add the resources of `tasks` tasks to the free ones. Mesos counts them with three decimal places."""
-    for name, amount in resources_of(app).items():
-        slave[f"{name}_free"] = round(slave[f"{name}_free"] + tasks * amount, 3)
 
 
 def _lacks(rows: Sequence[dict[str, Any]]) -> str:

@@ -24,10 +24,10 @@ from runbook.services.common.host_data import host_data
 from runbook.services.marathon.apps import App, app_id, hosts_of, image_of, tied_to, without_ended
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.diagnose import fit_table, slaves_of
+from runbook.services.marathon.fit import free_after
 from runbook.services.mesos.flags import runs_docker
 from runbook.services.mesos.forecast import slave_states
 from runbook.services.mesos.host_names import host_names
-from runbook.services.mesos.tables import SCALARS
 from runbook.services.mysql import data_version
 from runbook.services.mysql.host import DataHost, MySqlContainer, shares
 from runbook.services.mysql.places import DataPlace, DataPlaces, directories_of
@@ -401,8 +401,9 @@ class Prerequisites:
         slaves = self._own_slave.copy()
         for task in without_ended(self._tasks):
             for index in slaves.index[slaves["id"] == task.get("slaveId")]:
-                for name in SCALARS:
-                    slaves.loc[index, f"{name}_free"] += float((self._deployed or {}).get(name, 0.0))
+                if self._deployed:
+                    for column, amount in free_after(slaves.loc[index].to_dict(), self._deployed, -1).items():
+                        slaves.loc[index, column] = amount
                 ports = PortRanges.of(task.get("ports") or ())
                 slaves.loc[index, "ports_free"] = str(PortRanges.of_mesos(slaves.loc[index, "ports_free"]) | ports)
         return slaves

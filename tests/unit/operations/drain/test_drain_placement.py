@@ -15,11 +15,12 @@ ADDRESSES = {f"node{number}": f"198.51.100.1{number}:5051" for number in (1, 2, 
 MOVES, RESTARTS, STOPS = Effect
 
 
-def placement(hosts: str, **fields: Any) -> DrainForecast:
+def placement(hosts: str, offered: dict[str, float] | None = None, **fields: Any) -> DrainForecast:
     """Return idle slaves with 768 MB in one rack, and an app with a task on each node whose number is in `hosts`."""
     state = payload("nine-chapters/leader_state.json") | {"frameworks": []}
     for slave in state["slaves"]:
         slave |= {"used_resources": {}, "attributes": {"rack": "r1"}, "resources": slave["resources"] | {"mem": 768}}
+        slave["resources"] |= offered or {}
     registrations = Registrations.of(ADDRESSES, state)
     tasks = [task(number, slaveId=registrations.entries[f"node{host}"]["id"]) for number, host in enumerate(hosts)]
     app = in_11({"id": "hello", "cpus": 0.1, "mem": 16, "instances": len(hosts)}) | fields
@@ -46,6 +47,12 @@ def test_effect_and_reason_of_each_task(hosts: str, fields: dict[str, Any], effe
     assert [move.effect for move in moves] == effects
     assert reason in moves[-1].reason
     assert "node3" not in [move.to for move in moves]
+
+
+@pytest.mark.parametrize(("resource", "amount", "total"), [("cpus", 0.1, 0.3), ("mem", 32.1, 96.3), ("disk", 0.1, 0.3)])
+def test_resources_are_rounded_as_by_mesos(resource: str, amount: float, total: float) -> None:
+    moves = placement("3" * 7, offered={resource: total}, **{resource: amount}).drain("node3")
+    assert [move.effect for move in moves] == [MOVES] * 6 + [STOPS]
 
 
 def test_later_slaves_have_the_tasks_of_earlier_ones() -> None:
