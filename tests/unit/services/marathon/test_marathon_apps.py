@@ -467,3 +467,10 @@ def test_documented_apps_have_no_dropped_fields(version: str) -> None:
         answer = json.loads(file.read_text(encoding="utf-8"))
         for app in answer["apps"] if "apps" in answer else [answer.get("app", answer)]:
             assert set(dropped_fields(app, version)) <= known, file
+
+
+@pytest.mark.parametrize("name", ["auth", "AUTH", "Authorization", "REGISTRY_BASIC_AUTH"])
+def test_a_desired_variable_with_a_login_is_masked(name: str) -> None:
+    (added,) = differences({**HELLO, "env": {name: "anna:Tr0ub4dor"}}, in_11({**HELLO, "env": {}}))
+    assert "Tr0ub4dor" not in f"{added} {added.diff}"
+    assert "***" in added.diff
