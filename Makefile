@@ -6,7 +6,8 @@ SHELL := /bin/bash
 PYTHON ?= python3
 VENV := .venv
 BIN := $(VENV)/bin
-SITE ?= parameters/lab.yml
+LAB_SITE := $(or $(RUNBOOK_LAB_SITE),parameters/lab.yml)
+SITE ?= $(LAB_SITE)
 MODE ?= apply
 NODES ?= 3
 MINUTES ?= 10
@@ -72,9 +73,10 @@ $(VENV)/.ready: requirements.lock pyproject.toml rehearsal/pyproject.toml
 lab: environment ## the rehearsal cluster on this machine
 	$(BIN)/runbook lab up --nodes $(NODES)
 
+# `lab` has just written LAB_SITE, so that file is known to describe the lab. Any other SITE is asked at its gates.
 .PHONY: rollout
 rollout: lab ## roll out every chapter on the lab and leave a record in outputs/
-	$(BIN)/runbook rollout $(SITE) --mode $(MODE) --yes
+	$(BIN)/runbook rollout $(SITE) --mode $(MODE) $(if $(filter $(abspath $(SITE)),$(abspath $(LAB_SITE))),--yes)
 
 .PHONY: check
 check: environment ## formatting, lint, types, import layers, declared dependencies, dead code

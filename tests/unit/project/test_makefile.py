@@ -56,6 +56,28 @@ def test_ci_allows_no_skip(tmp_path: Path) -> None:
     assert "/pytest -p no_skips " in printed
 
 
+def test_ci_uses_the_systems_python(tmp_path: Path) -> None:
+    write_program(tmp_path, "make", 'echo "$@"')
+    printed = subprocess.check_output([ROOT / ".ci" / "run"], env={"PATH": f"{tmp_path}:{os.defpath}"}, text=True)
+    assert "PYTHON=/usr/bin/python3" in printed.split()
+
+
+@pytest.mark.parametrize(
+    ("variables", "arguments"),
+    [
+        ({}, "parameters/lab.yml --mode apply --yes"),
+        ({"SITE": "./parameters/lab.yml"}, "./parameters/lab.yml --mode apply --yes"),
+        ({"RUNBOOK_LAB_SITE": "/srv/lab2.yml"}, "/srv/lab2.yml --mode apply --yes"),
+        ({"SITE": "parameters/mine.yml"}, "parameters/mine.yml --mode apply"),
+        ({"RUNBOOK_LAB_SITE": "/srv/lab2.yml", "SITE": "parameters/lab.yml"}, "parameters/lab.yml --mode apply"),
+    ],
+)
+def test_rollout_approves_gates_only_on_its_lab(tmp_path: Path, variables: dict[str, str], arguments: str) -> None:
+    command = [shutil.which("make"), "--dry-run", "-f", ROOT / "Makefile", "-o", "lab", "rollout"]
+    printed = subprocess.check_output(command, cwd=tmp_path, env={"PATH": os.defpath} | variables, text=True)
+    assert printed.strip() == f".venv/bin/runbook rollout {arguments}"
+
+
 @pytest.mark.parametrize("target", ["rollout", "open"])
 def test_an_operator_keeps_terminal_and_locale(tmp_path: Path, target: str) -> None:
     assert make(tmp_path, target) == {*KEPT, *DROPPED}
