@@ -41,7 +41,7 @@ from runbook.interactive import is_batch, is_interactive
 from runbook.live.view import LiveView
 from runbook.names import unknown
 from runbook.outcomes import Outcome
-from runbook.paths import upwards
+from runbook.paths import from_notebook, upwards
 from runbook.records import record
 from runbook.records.history import ChapterHistory, SectionHistory, last_runs
 from runbook.records.process import ProcessIdentity
@@ -218,7 +218,7 @@ class Chapter(metaclass=OpensParameterFile):
     ) -> Self:
         """Open the chapter on the site that a parameter file describes.
 
-        `site_file` is looked up in the working directory and its parents. `mode` is `plan`, `apply` or `verify`; `yes`
+        In `notebooks/`, `site_file` may be relative to its parent. `mode` is `plan`, `apply` or `verify`; `yes`
         approves all gates; `active_checks` allows checks in `verify` mode to write something temporary (`may_act`).
         `arguments` are the parameters of an operation, as its class `Arguments` describes them.
 
@@ -232,7 +232,7 @@ class Chapter(metaclass=OpensParameterFile):
         """
         if problems := cls._problems(mode, yes, active_checks, arguments):
             raise ParameterError(problems)
-        site = Site.load(upwards(site_file))
+        site = Site.load(from_notebook(site_file))
         if missing := site.lacking(cls.number, cls.needs):
             raise ParameterError(missing)
         site.check_secrets({cls.number})

@@ -8,7 +8,8 @@ import os
 import re
 import stat
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from contextlib import suppress
 from functools import lru_cache, wraps
 from io import BufferedReader
 from pathlib import Path
@@ -18,6 +19,11 @@ T = TypeVar("T")
 
 RECORD_VARIABLE = "RUNBOOK_RECORD"
 """Environment variable that passes the directory of a rollout's record to its Jupyter kernels."""
+SAFE_VARIABLE = "RUNBOOK_SAFE_DIRECTORIES"
+"""Environment variable with the absolute paths, separated by colons, below which files of other users are trusted."""
+MANIFEST = ".runbook.json"
+"""The file that `runbook init` writes at the top of a working directory."""
+_KERNEL_DIRECTORIES = ("notebooks", "outputs")
 
 
 def open_regular(path: str | Path) -> BufferedReader:
@@ -63,18 +69,72 @@ def cached_until_modified(read: Callable[[Path], T]) -> Callable[[Path], T]:
     return read_once
 
 
-def upwards(path: str | Path) -> Path:
-    """Look `path` up in the working directory, then in its parents. Return it unchanged if it is in none of them.
+def upwards(name: str | Path) -> Path:
+    """Find a default such as `outputs`: here, or in a parent up to the top of the working directory.
 
-    So `parameters/lab.yml` means the same file at the top of the repository and in JupyterLab, whose kernels start in
-    notebooks/.
+    Outside a working directory no parent is searched. In parents, what belongs to another user is left out.
+    Returns `name` unchanged if it is here, or nowhere.
     """
-    relative = Path(path)
-    here = Path.cwd()
-    for directory in (here, *here.parents):
-        if os.path.exists(directory / relative):  # Path.exists() raises an error for a name that is too long
-            return relative if directory == here else directory / relative
+    relative = Path(name)
+    if os.path.exists(relative):  # Path.exists() raises an error for a name that is too long
+        return relative
+    for directory in _parents_in_working_directory():
+        if os.path.exists(directory / relative) and foreign_owner(directory / relative) is None:
+            return directory / relative
     return relative
+
+
+def from_notebook(path: str | Path) -> Path:
+    """Return the file that a parameter of a notebook names.
+
+    JupyterLab starts kernels in `notebooks/` or in a record. There `parameters/lab.yml` means the same file as at the
+    top of the working directory. Anywhere else the path is taken as it is.
+    """
+    if os.path.exists(path):
+        return Path(path)
+    for directory in (Path.cwd(), *_parents_in_working_directory()):
+        candidate = directory.parent / path
+        if directory.name in _KERNEL_DIRECTORIES and os.path.exists(candidate) and foreign_owner(candidate) is None:
+            return candidate
+    return Path(path)
+
+
+def _parents_in_working_directory() -> Sequence[Path]:
+    """Return the parents of the current directory up to the top of the working directory; none outside of one."""
+    here = Path.cwd()
+    below = ""
+    for depth, directory in enumerate((here, *here.parents)):
+        is_checkout = os.path.isdir(directory / "notebooks") and os.path.isfile(directory / "runbook" / "__init__.py")
+        if is_checkout or os.path.isfile(directory / MANIFEST) or below in _KERNEL_DIRECTORIES:
+            return here.parents[:depth]
+        below = directory.name
+    return ()
+
+
+def foreign_owner(path: Path) -> int | None:
+    """Return the id of the user who owns a file or the link to it, if that user is not trusted to run code as this one.
+
+    Trusted are this user, the one who called sudo, root, and the owner of the runbook's own code. So is everything
+    below the directories in SAFE_VARIABLE. The model is `safe.directory` of git.
+    """
+    trusted = {0, os.geteuid(), os.stat(__file__).st_uid}
+    if os.geteuid() == 0 and os.environ.get("SUDO_UID", "").isdecimal():
+        trusted.add(int(os.environ["SUDO_UID"]))
+    place = Path(os.path.realpath(path.parent), path.name)
+    safe = filter(os.path.isabs, os.environ.get(SAFE_VARIABLE, "").split(os.pathsep))
+    if any(place.is_relative_to(os.path.realpath(directory)) for directory in safe):
+        return None
+    owners = []
+    with suppress(OSError):  # what cannot be examined cannot be read either
+        owners.append(path.lstat().st_uid)
+        owners.append(path.stat().st_uid)
+    return next((owner for owner in owners if owner not in trusted), None)
+
+
+def may_import_from_here() -> bool:
+    """Return whether notebooks may import modules from the current directory: not from one such as /tmp."""
+    here = Path.cwd()
+    return foreign_owner(here) is None and not here.stat().st_mode & stat.S_IWOTH
 
 
 class NotText(ValueError):

@@ -86,9 +86,10 @@ def _arguments(operation: str) -> set[str]:
 
 def run_operation(ctx: click.Context, name: str, site: Path, mode: str, options: Mapping[str, Any]) -> None:
     """Run an operation as `runbook operate` does, and exit. The options that it has as arguments become its `-p`."""
+    from runbook.paths import upwards
     from runbook.rollout.start import server_for
 
-    notebooks = options["notebooks"] or Path("notebooks")
+    notebooks = options["notebooks"] or upwards("notebooks")
     # The validation takes seconds to import the operation. Meanwhile the server imports it for the kernel.
     with server_for({"operation": name, "notebooks": notebooks}) as server:
         texts = texts_of(ctx, name)

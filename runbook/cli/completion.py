@@ -12,7 +12,7 @@ from runbook.paths import upwards
 
 def operations(ctx: click.Context, parameter: click.Parameter, begun: str) -> list[str]:
     """Offer the names of the operations."""
-    paths = (upwards(ctx.params.get("notebooks") or "notebooks") / "operations").glob("*.ipynb")
+    paths = (Path(ctx.params.get("notebooks") or upwards("notebooks")) / "operations").glob("*.ipynb")
     return _matching((path.stem for path in paths if not _is_page(path)), begun)
 
 

@@ -198,7 +198,7 @@ def fleet_backup(ctx: click.Context, /, directory: str | None, **_: Any) -> None
 
 def _operation(ctx: click.Context, name: str, mode: str, texts: dict[str, str]) -> dict[str, Any]:
     """Return the options that run an operation. Its arguments are validated later, for each site."""
-    values = validated_parameters(name, None, Path(ctx.params["notebooks"] or "notebooks"), texts)
+    values = validated_parameters(name, None, Path(ctx.params["notebooks"] or upwards("notebooks")), texts)
     return {"mode": mode, "operation": name, **({"parameters": values} if values else {})}
 
 

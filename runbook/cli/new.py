@@ -25,7 +25,7 @@ def new(kind: str, name: str, notebooks: Path | None) -> None:
     from runbook.workspace import scaffold
 
     write = scaffold.chapter if kind == "chapter" else scaffold.operation
-    module, notebook = write(upwards(notebooks or "notebooks"), name)
+    module, notebook = write(notebooks or upwards("notebooks"), name)
     click.echo(f"created {os.path.relpath(module)} and {os.path.relpath(notebook)}")
     if kind == "chapter":
         click.echo(f"next: runbook rollout SITE --chapters {Notebook(notebook).number} --mode plan")

@@ -63,12 +63,12 @@ def validated_parameters(name: str, site_file: Path | None, notebooks: Path, tex
     from runbook.rollout.notebooks import notebook_of
     from runbook.site import Site
 
-    notebook = notebook_of(upwards(notebooks), name)
+    notebook = notebook_of(notebooks, name)
     defaults = notebook.defaults
     given = {key: _value(key, text, defaults.get(key)) for key, text in texts.items()}
     notebook.prepare(given, {})
     if site_file is not None and chapters.operation(name) is not None:
-        chapters.validate_arguments(notebook, Site.load(upwards(site_file)), given)
+        chapters.validate_arguments(notebook, Site.load(site_file), given)
     return given
 
 
@@ -111,7 +111,7 @@ class OperateCommand(click.Command):
         from runbook.cli import catalogue
         from runbook.rollout.notebooks import notebook_of
 
-        notebook = notebook_of(upwards(words.get("notebooks", "notebooks")), words["name"])
+        notebook = notebook_of(Path(words.get("notebooks") or upwards("notebooks")), words["name"])
         formatter.write_usage(f"{ctx.command_path} {notebook.number}", "SITE [-p NAME=VALUE]... [OPTIONS]")
         catalogue.write_help(formatter, notebook)
         formatter.write_paragraph()
@@ -136,14 +136,14 @@ def operate(
 
     With --plan and --resume, the parameters are those of that record, and so is SITE unless another one is given.
     """
-    notebooks = options["notebooks"] or Path("notebooks")
+    notebooks = options["notebooks"] or upwards("notebooks")
     if name is None:
         if parameters or set(given_options(ctx, options)) - {"notebooks"}:
             raise click.UsageError("Missing argument 'NAME'.")
         from runbook.cli import catalogue
 
         formatter = ctx.make_formatter()
-        catalogue.write_list(formatter, upwards(notebooks))
+        catalogue.write_list(formatter, notebooks)
         click.echo(formatter.getvalue(), nl=False)
         return
     invocation = Invocation.of(ctx, options)

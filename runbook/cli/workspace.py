@@ -27,11 +27,11 @@ KNOWN_HOSTS = "~/.ssh/known_hosts"
 @click.option(
     "--notebooks",
     type=DIRECTORY,
-    default=Path("notebooks"),
-    show_default=True,
-    help="Directory of the notebooks; those in notebooks/zh are in Chinese.",
+    help="Directory of the notebooks; those in notebooks/zh are in Chinese.  [default: notebooks]",
 )
-def open(site: Path, mode: str, port: int | None, no_browser: bool, outputs: Path | None, notebooks: Path) -> None:
+def open(
+    site: Path, mode: str, port: int | None, no_browser: bool, outputs: Path | None, notebooks: Path | None
+) -> None:
     """Run the chapters on SITE step by step, in JupyterLab.
 
     Begins a record and starts JupyterLab on working copies of the notebooks, with the parameters of SITE. The original

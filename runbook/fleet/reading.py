@@ -14,7 +14,7 @@ from runbook.fleet import record as fleet_record
 from runbook.fleet import tables
 from runbook.fleet.history import FleetHistory
 from runbook.fleet.job import records_of
-from runbook.paths import upwards
+from runbook.paths import from_notebook
 from runbook.records import attempts, files, record, verification
 
 if TYPE_CHECKING:
@@ -37,7 +37,7 @@ class FleetRun:
 
         Raises RecordError if there is none, or several.
         """
-        runs = fleet_record.runs_in(upwards(outputs))
+        runs = fleet_record.runs_in(from_notebook(outputs))
         try:
             directory = record.find(reference, runs)
         except RecordError as error:

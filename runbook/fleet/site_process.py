@@ -137,7 +137,7 @@ class SiteProcess:
 
     def _site(self) -> Site:
         """Return the site. Raises JobRefused unless this worker has the files that the command validated."""
-        site, expected = Site.load(upwards(self._file)), self._job.site
+        site, expected = Site.load(self._file), self._job.site
         order = self._job.order
         own, shared = sites.digests(site, sites.notebooks_of(order), order.parameters_of(expected.name))
         if (own, shared) != (expected.parameters, expected.notebooks):
@@ -193,7 +193,7 @@ class SiteProcess:
         history = record.history_of(self._record)
         if history.outcome.is_failure:
             return ()
-        site = Site.load(upwards(self._file))
+        site = Site.load(self._file)
         return health.worsened(site, _mark_of(history)["before"], may_reduce=self._job.order.operation is not None)
 
     def _log(self) -> None:

@@ -17,6 +17,7 @@ from runbook.rollout import lock_files, notebooks
 from runbook.rollout.notebooks import Notebook
 from runbook.rollout.scope import Scope
 from runbook.site import Role, Site
+from runbook.workspace.layout import is_example
 
 SUFFIXES = (".yml", ".yaml")
 
@@ -24,17 +25,22 @@ SUFFIXES = (".yml", ".yaml")
 def files_in(paths: Iterable[Path]) -> list[Path]:
     """Return the parameter files, with each directory replaced by its YAML files in alphabetical order.
 
+    Hidden files and the unchanged example of `runbook init` are no sites.
     Raises ParameterError for a directory without any.
     """
     files: list[Path] = []
     for path in paths:
         if not os.path.isdir(path):
             files.append(path)
-        elif inside := sorted(file for file in path.iterdir() if file.suffix in SUFFIXES and file.name[0] != "."):
+        elif inside := sorted(filter(_is_site, path.iterdir())):
             files += inside
         else:
             raise ParameterError.of(path, "", "has no file *.yml or *.yaml", "name the parameter files")
     return files
+
+
+def _is_site(file: Path) -> bool:
+    return file.suffix.lower() in SUFFIXES and not file.name.startswith(".") and not is_example(file)
 
 
 def notebooks_of(order: FleetOrder) -> Sequence[Notebook]:
@@ -42,7 +48,7 @@ def notebooks_of(order: FleetOrder) -> Sequence[Notebook]:
     if order.command in QUESTIONS:
         return ()
     options = order.options
-    directory = upwards(options.get("notebooks") or "notebooks")
+    directory = Path(options.get("notebooks") or upwards("notebooks"))
     if order.operation:
         return (notebooks.notebook_of(directory, order.operation),)
     present = notebooks.notebooks_in(directory)
@@ -79,7 +85,7 @@ def load(files: Iterable[Path], order: FleetOrder, examine: Callable[[Site], Non
     problems: set[Problem] = set()
     for file in files:
         try:
-            site = Site.load(upwards(file))
+            site = Site.load(file)
             if site.name in first:
                 message = f"{site.name} is also the name in {first[site.name]}"
                 raise ParameterError([site.problem("name", message, "list each site once, under a name of its own")])

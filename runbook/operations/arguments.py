@@ -10,7 +10,7 @@ from pydantic import BeforeValidator
 from pydantic_core import PydanticCustomError
 
 from runbook.errors import ParameterError, Problem
-from runbook.paths import upwards
+from runbook.paths import from_notebook
 from runbook.site import HostParameters, Site
 from runbook.site.arguments import NOTEBOOK, ArgumentsT, Metavar, above_zero, named_hosts, validated
 from runbook.site.values import refusal
@@ -81,7 +81,7 @@ def previous_site(site: Site, file: object) -> Site:
             _previous_file(file)
         except PydanticCustomError as error:
             validation.add("previous", error)
-    previous = Site.load(upwards(str(file)))
+    previous = Site.load(from_notebook(str(file)))
     previous.check_secrets(())
     with Validation() as validation:
         if previous.name != site.name:

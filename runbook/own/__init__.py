@@ -7,10 +7,14 @@ from __future__ import annotations
 
 import importlib
 import os
+import pwd
 import sys
+from collections.abc import Iterable, Sequence
+from importlib.abc import MetaPathFinder
 from pathlib import Path
 
-from runbook.paths import upwards
+from runbook.errors import ParameterError
+from runbook.paths import SAFE_VARIABLE, foreign_owner, upwards
 
 VARIABLE = "RUNBOOK_OWN"
 """Environment variable that passes the directory to the Jupyter kernels that a command starts."""
@@ -26,7 +30,7 @@ def beside(notebooks: Path) -> Path:
 def use(directory: Path | None = None) -> None:
     """Import the modules from this directory from now on, as they are now.
 
-    By default it is the one that VARIABLE names, otherwise `own/` here or in a parent directory.
+    By default it is the one that VARIABLE names, otherwise `own/` of the working directory.
     """
     for name in [name for name in sys.modules if name.startswith(f"{__name__}.")]:
         del sys.modules[name]
@@ -34,4 +38,31 @@ def use(directory: Path | None = None) -> None:
     importlib.invalidate_caches()
 
 
+def refuse_foreign(directory: Path, files: Iterable[Path]) -> None:
+    """Raise ParameterError if a directory of programs, or one of these files in it, belongs to another user."""
+    for path in (directory, *files):
+        if (owner := foreign_owner(path)) is not None:
+            message = f"belongs to the user {_user_name(owner)}, whose code would run with your rights"
+            trusting = f"if you trust that user, add {directory.absolute()} to {SAFE_VARIABLE}"
+            hint = f"use a working directory of your own; {trusting}"
+            raise ParameterError.of(path, "", message, hint)
+
+
+def _user_name(user: int) -> str:
+    try:
+        return pwd.getpwuid(user).pw_name
+    except KeyError:
+        return str(user)
+
+
+class _OwnerCheck(MetaPathFinder):
+    """Refuses the modules of other users, whoever imports them. It leaves the finding to Python."""
+
+    def find_spec(self, fullname: str, path: Sequence[str] | None, target: object = None) -> None:
+        if fullname.startswith(f"{__name__}."):
+            for directory in map(Path, path or ()):
+                refuse_foreign(directory, directory.rglob("*"))
+
+
+sys.meta_path.insert(0, _OwnerCheck())
 use()

@@ -29,7 +29,7 @@ from tornado.httputil import HTTPHeaders, HTTPServerRequest
 from tornado.routing import Matcher, Rule
 from tornado.web import ErrorHandler, OutputTransform, RequestHandler
 
-from runbook import sockets
+from runbook import own, sockets
 from runbook.chapter import Chapter
 from runbook.errors import COMMAND_LINE, ParameterError
 from runbook.paths import upwards
@@ -86,15 +86,16 @@ def serve(
     `parameters` are further parameters of the notebook. Raises, before it listens, ParameterError (for the parameter
     file, a missing role or notebook, or an unusable address), and what `page.examine` raises.
     """
-    site = Site.load(upwards(site_file))
+    site = Site.load(site_file)
     if problems := site.lacking(page.chapter.number, page.chapter.needs):
         raise ParameterError(problems)
     page.examine(site)
     notebook = upwards(page.notebook)
     if not notebook.is_file():
         hint = "start the command in the directory of the runbook"
-        message = f"{page.notebook} is not in this directory, nor in one above"
+        message = f"{page.notebook} is not in the working directory"
         raise ParameterError.of(COMMAND_LINE, "", message, hint)
+    own.refuse_foreign(notebook.parent, [notebook])
     sockets.check_port(bind, port, "bind", "choose another --port or --bind")
     token = token_urlsafe(32)
     values = {"site_file": str(site.file.absolute()), "mode": mode.value, "yes": False, **parameters}

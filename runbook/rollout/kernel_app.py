@@ -10,6 +10,7 @@ import sys
 from typing import Any
 
 from runbook import exit_handlers
+from runbook.paths import may_import_from_here
 
 
 def application_class() -> Any:
@@ -25,7 +26,7 @@ def application_class() -> Any:
 
         def init_path(self) -> None:
             """Let cells import from the working directory, after the standard library. Under -P, IPython does not."""
-            if os.environ.get("PYTHONSAFEPATH"):
+            if os.environ.get("PYTHONSAFEPATH") or not may_import_from_here():
                 return
             installed = (index for index, path in enumerate(sys.path) if path.endswith("-packages"))
             sys.path.insert(next(installed, 0), "")

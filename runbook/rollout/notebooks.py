@@ -18,13 +18,15 @@ from papermill.parameterize import parameterize_notebook
 from runbook import own
 from runbook.errors import COMMAND_LINE, ParameterError, Problem
 from runbook.hashing import file_sha256
-from runbook.paths import upwards
+from runbook.paths import from_notebook
 from runbook.rollout import engine, loaded, outline
 from runbook.rollout.masking import secret_references
 from runbook.site import Role, Site
 from runbook.site.values import shortened
 
 KERNEL = "python3"
+ELSEWHERE = "change to your working directory, or name the directory of the notebooks with --notebooks"
+"""The hint when there are no notebooks, as under cron."""
 APP_FILE = "app_files/"
 """The beginning of the name of an app's file among the `sources`."""
 
@@ -108,18 +110,27 @@ class Notebook:
 
 
 def notebooks_in(directory: Path) -> tuple[Notebook, ...]:
-    """Return the notebooks of all chapters in order."""
-    return tuple(Notebook(path) for path in sorted(directory.glob("[0-9][0-9]_*.ipynb")))
+    """Return the notebooks of all chapters in order. Raises ParameterError for those of another user."""
+    paths = sorted(directory.glob("[0-9][0-9]_*.ipynb"))
+    own.refuse_foreign(directory, paths)
+    return tuple(map(Notebook, paths))
 
 
 def operations_in(directory: Path) -> tuple[Notebook, ...]:
-    """Return the operation notebooks in alphabetical order, except interactive pages (`Notebook.stays_open`)."""
-    notebooks = (Notebook(path) for path in sorted((directory / "operations").glob("*.ipynb")))
-    return tuple(notebook for notebook in notebooks if not notebook.stays_open)
+    """Return the operation notebooks in alphabetical order, except interactive pages (`Notebook.stays_open`).
+
+    Raises ParameterError for those of another user.
+    """
+    paths = sorted((directory / "operations").glob("*.ipynb"))
+    own.refuse_foreign(directory, [directory / "operations", *paths])
+    return tuple(notebook for notebook in map(Notebook, paths) if not notebook.stays_open)
 
 
 def notebook_of(directory: Path, operation: str) -> Notebook:
     """Return the notebook of an operation by its name. Raises ParameterError if there is none."""
+    if not os.path.isdir(directory):
+        message = f"there is no operation {shortened(ascii(operation))}, because {directory.absolute()} does not exist"
+        raise ParameterError.of(COMMAND_LINE, "", message, ELSEWHERE)
     notebooks = {notebook.number: notebook for notebook in operations_in(directory)}
     if operation not in notebooks:
         available = f"available: {', '.join(notebooks)}" if notebooks else "name their directory with --notebooks"
@@ -143,7 +154,7 @@ def sources(
         modules = (path for path in sorted(directory.rglob("*.py")) if ".ipynb_checkpoints" not in path.parts)
         paths |= {path.relative_to(directory.parent).as_posix(): path for path in modules}
     if previous := parameters.get("previous"):
-        path = upwards(str(previous))
+        path = from_notebook(str(previous))
         paths[f"previous/{path.name}"] = path  # it may have the name of the parameter file
     return paths
 
@@ -187,7 +198,7 @@ def choose(notebooks: Sequence[Notebook], chapters: str | None) -> tuple[Noteboo
     by_number = {int(notebook.number): notebook for notebook in notebooks}
     available = f"available: {', '.join(map(str, by_number))}"
     if not notebooks:
-        available = "name the directory of the notebooks with --notebooks"
+        available = ELSEWHERE
     chosen: set[int] = set()
     problems = []
     for part in ("0" if chapters is None else chapters).split(","):

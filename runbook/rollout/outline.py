@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from runbook.errors import RunbookError
+from runbook.paths import may_import_from_here
 
 ATTRIBUTE = "section_number"
 """The attribute in which `@section` keeps the number of a method, or the function that returns it."""
@@ -106,7 +107,9 @@ def _declared(kind: ast.ClassDef) -> dict[str, Callable[[ast.Call], str | None]]
 def _methods_of(name: str) -> Methods:
     """Return the sections of the class with this dotted name, imported from where a kernel would find it."""
     path = list(sys.path)
-    sys.path += [*filter(None, os.environ.get("PYTHONPATH", "").split(os.pathsep)), os.getcwd()]
+    sys.path += filter(None, os.environ.get("PYTHONPATH", "").split(os.pathsep))
+    if may_import_from_here():
+        sys.path.append(os.getcwd())
     try:
         kind = pkgutil.resolve_name(name)
     except (ImportError, AttributeError, ValueError):

@@ -103,6 +103,7 @@ def _imported(module: str, directory: Path) -> ModuleType:
     """Import a module of the user. Raises ParameterError with the file and line of any error in it."""
     if list(own.__path__) != [str(directory)]:
         own.use(directory)
+    own.refuse_foreign(directory, directory.rglob("*"))  # the import would report it as an error of the module
     try:
         return importlib.import_module(module)
     except Exception as error:

@@ -14,7 +14,6 @@ from nbformat import NotebookNode
 
 from runbook import own
 from runbook.errors import ParameterError, Problem
-from runbook.paths import upwards
 from runbook.rollout import anchors, loaded, notebooks, own_code
 from runbook.rollout.interval import Span
 from runbook.rollout.last_plan import terminal_name
@@ -68,9 +67,9 @@ def prepare(request: RolloutRequest) -> Preparation:
     Raises ParameterError for an invalid parameter file, selection or gate, a notebook without a cell for the
     parameters, a secret that cannot be resolved, and files or routes that changed since the reviewed plan.
     """
-    site = Site.load(upwards(request.site_file))
+    site = Site.load(request.site_file)
     request.scope.validate(site)
-    own.use(own.beside(upwards(request.notebooks)))
+    own.use(own.beside(request.notebooks))
     choice = _choose(request, site)
     _validate(request, site, choice)
     register_secrets(site)
@@ -86,7 +85,7 @@ def prepare(request: RolloutRequest) -> Preparation:
 
 
 def _choose(request: RolloutRequest, site: Site) -> _NotebookChoice:
-    directory = upwards(request.notebooks)
+    directory = request.notebooks
     resumed = request.resumed
     if request.operation is not None:
         spans = {notebooks.notebook_of(directory, request.operation): Span()}
@@ -123,7 +122,7 @@ def _validate(request: RolloutRequest, site: Site, choice: _NotebookChoice) -> N
 
 def _hash_sources(request: RolloutRequest, site: Site, selected: Sequence[Notebook]) -> tuple[dict[str, str], Terms]:
     """Return the hashes for the record and the terms for the kernels. Refuse what differs from a reviewed plan."""
-    basic = notebooks.sources(upwards(request.site_file), selected, request.parameters, site.app_paths)
+    basic = notebooks.sources(request.site_file, selected, request.parameters, site.app_paths)
     paths = basic | notebooks.further_sources(site, selected)
     digests = notebooks.hashes(paths)
     plan = request.approving.plan
@@ -141,7 +140,7 @@ def _scope(request: RolloutRequest, notebook: Notebook, span: Span) -> Scope:
 
 def _inputs(request: RolloutRequest, site: Site, choice: _NotebookChoice, digests: Mapping[str, str]) -> dict[str, Any]:
     inputs: dict[str, Any] = {
-        "site_file": str(upwards(request.site_file).absolute()),
+        "site_file": str(request.site_file.absolute()),
         "options": request.recorded(),
         "sources": digests,
         "route_hashes": loaded.route_hashes(site),

@@ -73,7 +73,7 @@ class RolloutRequest:
     active_checks: bool = False
     yes: bool = False
     approving: Approving = NOTHING
-    notebooks: Path = Path("notebooks")
+    notebooks: Path = field(default_factory=lambda: upwards("notebooks"))
     outputs: Path = Path("outputs")
     cell_timeout: int = CELL_TIMEOUT
     sequential: bool = False
@@ -111,7 +111,7 @@ class RolloutRequest:
             active_checks=options.get("active_checks", cls.active_checks),
             yes=options.get("yes", cls.yes),
             approving=approving,
-            notebooks=Path(options.get("notebooks") or cls.notebooks),
+            notebooks=Path(options.get("notebooks") or upwards("notebooks")),
             outputs=options.get("outputs") or upwards(cls.outputs),
             cell_timeout=options.get("cell_timeout") or cls.cell_timeout,
             sequential=options.get("sequential", cls.sequential),
@@ -150,5 +150,5 @@ class RolloutRequest:
         if self.operation is not None:
             options["operation"] = self.operation
             options["parameters"] = dict(self.parameters)
-        options["notebooks"] = str(upwards(self.notebooks).absolute())
+        options["notebooks"] = str(self.notebooks.absolute())
         return options | self.scope.options()

@@ -30,6 +30,7 @@ from runbook import own, settings
 from runbook.errors import LockHeld, LockUnavailable, RecordError
 from runbook.outcomes import EXIT_STATUSES as EXIT_STATUSES
 from runbook.outcomes import Outcome
+from runbook.paths import from_notebook
 from runbook.records import files, journal, record
 from runbook.records.history import ChapterHistory, History
 from runbook.records.summary import Summary
@@ -93,7 +94,10 @@ def run(request: RolloutRequest) -> Finished:
 def rollout(
     site_file: Path, *, parameters: Mapping[str, Any] | None = None, verbose: bool = True, **fields: Any
 ) -> Finished:
-    """Call `run` with the `RolloutRequest` that has these fields."""
+    """Call `run` with the `RolloutRequest` that has these fields. Its paths are read as in a notebook."""
+    if "notebooks" in fields:
+        fields["notebooks"] = from_notebook(fields["notebooks"])
+    site_file = from_notebook(site_file)
     return run(RolloutRequest(site_file, parameters=parameters or {}, verbose=verbose, **fields))
 
 

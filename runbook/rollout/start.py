@@ -13,7 +13,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from runbook.errors import RecordError
-from runbook.paths import upwards
 from runbook.records import record
 from runbook.records.history import History
 from runbook.rollout import fork_server
@@ -57,8 +56,8 @@ def request_to_resume(
     history = _history(directory)
     options = {**_inherited(history), **given, "mode": history.mode, "outputs": directory.parent}
     site_file = site_file or _site_file(history)
-    notebooks = upwards(options["notebooks"])
-    resumed = Resumption.of(directory, upwards(site_file), notebooks, accept_changes=accept_changes)
+    notebooks = Path(options["notebooks"])
+    resumed = Resumption.of(directory, site_file, notebooks, accept_changes=accept_changes)
     return RolloutRequest.of_options(site_file, options, resumed)
 
 
@@ -99,7 +98,7 @@ def server_for(options: Options) -> AbstractContextManager[fork_server.ForkServe
 def _serving(request: RolloutRequest) -> AbstractContextManager[fork_server.ForkServer | None]:
     if request.server is not None:
         return nullcontext(request.server)
-    imports = _imports(upwards(request.notebooks), request.operation)
+    imports = _imports(request.notebooks, request.operation)
     return fork_server.started(imports, one_kernel=request.operation is not None)
 
 

@@ -12,6 +12,7 @@ import nbformat
 from nbformat import NotebookNode
 from nbformat.v4 import new_code_cell, new_markdown_cell, new_notebook, new_output
 
+from runbook import own
 from runbook.errors import ParameterError
 from runbook.records import files, journal, record
 from runbook.rollout.engine import has_parameters
@@ -34,12 +35,13 @@ def create(site: Site, mode: str, notebooks: Path, directory: Path) -> list[str]
     """Copy the notebooks into the directory of a record, and add the start page.
 
     Chapters about a role that no host has are left out; returns a note for each. Raises ParameterError if there is no
-    notebook, or one cannot be read.
+    notebook, or one cannot be read or belongs to another user.
     """
     paths = sorted(_notebooks(notebooks))
     if not paths:
         hint = "run `runbook init`, or name them with --notebooks"
         raise ParameterError.of(notebooks, "", "no notebooks found", hint)
+    own.refuse_foreign(notebooks, [notebooks / "operations", *paths])
     notes = []
     for path in paths:
         notebook = _read(path)

@@ -19,12 +19,13 @@ import jinja2
 from runbook import __version__
 from runbook.errors import COMMAND_LINE, ParameterError, RunbookError
 from runbook.hashing import sha256
+from runbook.paths import MANIFEST as MANIFEST
 from runbook.site import Role, Site
 from runbook.site.ssh_config import SshConfig, portable, read_config
 
 FILES = Path(__file__).parent / "files"
 """The files to install. In the repository they are symbolic links to its own notebooks and parameters."""
-MANIFEST = ".runbook.json"
+EXAMPLE = "parameters/example.yml"
 ONCE = "README.md"
 """Written only if it is missing, like `.gitignore`: both belong to the user."""
 GITIGNORE = "/outputs/*\n!/outputs/README.md\n.ipynb_checkpoints/\n__pycache__/\n"
@@ -91,6 +92,14 @@ def upgrade(directory: Path) -> list[str]:
     return notes
 
 
+def is_example(path: Path) -> bool:
+    """Return whether a file is the example of a parameter file as `init` has installed it. Raises RunbookError."""
+    if path.name != Path(EXAMPLE).name or not path.is_file():
+        return False
+    versions = (sha256(_content(FILES / EXAMPLE)), _installed(path.absolute().parent.parent).get(EXAMPLE))
+    return sha256(path.read_bytes()) in versions
+
+
 def parameters(
     name: str, hosts: Sequence[str], user: str | None, known_hosts: str | None, config: Path | None = None
 ) -> str:
@@ -108,7 +117,7 @@ def parameters(
         known_hosts=known_hosts,
         hosts=list(_hosts(hosts, openssh)),
         single=len(hosts) < MEMBERS,
-        uploads=_uploads((FILES / "parameters" / "example.yml").read_text(encoding="utf-8")),
+        uploads=_uploads((FILES / EXAMPLE).read_text(encoding="utf-8")),
     )
 
 

@@ -37,7 +37,7 @@ def serve(
     mode: Mode = Mode.PLAN,
     port: int | None = None,
     browser: bool = True,
-    notebooks: Path = Path("notebooks"),
+    notebooks: Path | None = None,
     outputs: Path | None = None,
     show: Callable[[str], None] = print,
 ) -> Path | None:
@@ -46,11 +46,11 @@ def serve(
     Returns the directory of the closed record; None if no chapter was run, in which case there is no record. `show`
     prints messages for the operator. Raises ParameterError (parameter file, notebooks, a port in use) and RecordError.
     """
-    site = Site.load(upwards(site_file))
+    site = Site.load(site_file)
     retries = 0 if port else 50
     if port is not None:
         sockets.check_port("127.0.0.1", port, "port", "choose another --port")
-    originals = upwards(notebooks)
+    originals = notebooks or upwards("notebooks")
     outputs = outputs or upwards("outputs")
     recording = Recording.open(site, mode, outputs, show, takes_lock=False)  # each chapter takes it while it is open
     directory = recording.directory

@@ -24,11 +24,13 @@ from runbook.fleet.order import FleetAccess, FleetOrder, FleetSite
 from runbook.fleet.record import FleetRecord
 from runbook.fleet.results import SiteResult
 from runbook.fleet.reviewed import FleetPlan
+from runbook.fleet.sites import files_in
 from runbook.fleet.transfer import RecordStore
 from runbook.operations.status import ClusterStatus, PartStatus
 from runbook.records import closing, files, record, verification
 from runbook.remote.modes import Mode
 from runbook.site import Site
+from runbook.workspace import layout
 
 ROOT = Path(__file__).parents[3]
 RELEASED = ROOT / "tests/payloads/fleet/format-1"
@@ -45,6 +47,15 @@ def top(tmp_path, monkeypatch):
 
 
 # input
+
+
+def test_a_directory_has_its_sites_in_any_case_and_no_example(tmp_path: Path) -> None:
+    directory = layout.create(tmp_path, "a", ["192.0.2.11"], None, None).parent
+    for name in ("b.YML", "c.Yaml", ".hidden.yml"):
+        (directory / name).touch()
+    assert [path.name for path in files_in([directory])] == ["a.yml", "b.YML", "c.Yaml"]
+    (directory / "example.yml").write_text("name: mine\n")
+    assert directory / "example.yml" in files_in([directory])
 
 
 @pytest.mark.parametrize(
