@@ -28,6 +28,7 @@ from runbook.services.overview.daemon_states import (
     slave_state,
 )
 from runbook.services.registry.client import Registry
+from runbook.services.registry.errors import MAKE_WRITABLE
 from runbook.services.zookeeper.checks import Ensemble
 from runbook.site import Role, Site
 from runbook.site.app_chapters import own_apps
@@ -173,10 +174,15 @@ def _ask_registry(site: Site) -> Iterator[PartStatus]:
     try:
         with Registry.of(site) as registry:
             registry.ping()
+            is_read_only = registry.is_read_only()
     except ServiceError as error:
         state = failure_state(error)
         severity = Severity.UNKNOWN if state == UNKNOWN else Severity.PROBLEM
         yield PartStatus("registry", severity, mask(error.message), {host: state})
+        return
+    if is_read_only:
+        summary = f"answers at {site.registry_address}, but is read-only: {MAKE_WRITABLE}"
+        yield PartStatus("registry", Severity.WARNING, summary, {host: "read-only"})
     else:
         yield PartStatus("registry", Severity.OK, f"answers at {site.registry_address}", {host: "running"})
 

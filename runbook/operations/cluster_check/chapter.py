@@ -11,7 +11,7 @@ from runbook.chapter import Chapter, section
 from runbook.concurrency import run_concurrently
 from runbook.errors import DriftFound
 from runbook.findings import Finding, Findings, Severity
-from runbook.operations.cluster_check import access, backups, baseline, hosts, scheduling, zookeeper
+from runbook.operations.cluster_check import access, backups, baseline, hosts, registry, scheduling, zookeeper
 from runbook.operations.cluster_check.baseline import Baseline
 from runbook.operations.cluster_check.scheduling import SchedulerNumbers
 from runbook.operations.cluster_check.thresholds import Thresholds
@@ -90,8 +90,9 @@ class ClusterCheck(Chapter):
             lambda: EnsembleNumbers.ask(self.site),
             lambda: SchedulerNumbers.ask(self.site),
             lambda: Inventory.ask(self.hosts()),
+            lambda: registry.findings(self.site),
         ]
-        outputs, ensemble, scheduler, inventory = run_concurrently(lambda ask: ask(), asked, name="check")
+        outputs, ensemble, scheduler, inventory, of_registry = run_concurrently(lambda ask: ask(), asked, name="check")
         earlier = Baseline.before(self.directory.absolute(), self.site.name, now - limits.baseline_hours * 3600)
         self.store(baseline.NAME, lambda: hosts.measured(outputs, now))
         judged = [item for name, output in outputs.items() for item in hosts.judge(name, output, limits, earlier, now)]
@@ -101,6 +102,7 @@ class ClusterCheck(Chapter):
         docker = {name: version for name, output in outputs.items() if (version := hosts.docker_version(output))}
         judged += scheduling.versions(ensemble.versions(), scheduler, docker, inventory.installed(Component.MARATHON))
         judged += installed_findings(inventory)
+        judged += of_registry
         for name, version in docker.items():
             self.versions(name, {"docker": version})
         return judged

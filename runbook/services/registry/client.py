@@ -66,6 +66,7 @@ PAGE = 1000
 _TIMEOUTS = Timeouts(read=30.0, whole=120.0)
 """The last pages of a large catalog are slow: the registry reads its whole disk if nothing is cached yet."""
 
+_ANSWERS_TO_OPTIONS = frozenset(range(200, 600)) - {401}  # 401 asks for the credentials
 _GROWTH = 10  # the factor by which a full page of the catalog is enlarged
 _CONFIG_SIZE = 8 << 20  # bytes; Docker accepts configurations of up to 4 MB
 _CACHE_SIZE = 20_000  # manifests, and configurations
@@ -91,6 +92,9 @@ class Registry(HttpClient):
     `url` is `http://host:port` or `https://host:port`. `auth` is user and password, which are sent only if the registry
     asks for them. `ca` is the PEM file of the CA that must have signed the registry's certificate.
     """
+
+    site: Site | None = None
+    """The site whose registry this is, if the client comes from `of`."""
 
     def __init__(
         self,
@@ -119,11 +123,14 @@ class Registry(HttpClient):
         routes.use(site)
         settings = site.registry
         if settings.security == "insecure" or settings.tls is None:
-            return cls(f"http://{address}", timeouts=timeouts)
-        auth = None
-        if settings.user is not None and settings.password is not None:
-            auth = settings.user, settings.password.resolve()
-        return cls(f"https://{address}", auth=auth, ca=settings.tls.ca, timeouts=timeouts)
+            registry = cls(f"http://{address}", timeouts=timeouts)
+        else:
+            auth = None
+            if settings.user is not None and settings.password is not None:
+                auth = settings.user, settings.password.resolve()
+            registry = cls(f"https://{address}", auth=auth, ca=settings.tls.ca, timeouts=timeouts)
+        registry.site = site
+        return registry
 
     def __repr__(self) -> str:
         return f"Registry({self.endpoint.url!r})"
@@ -145,6 +152,16 @@ class Registry(HttpClient):
         answer = self._request("GET", "/v2/")
         if "docker-distribution-api-version" not in answer.headers and not isinstance(answer.json_or_none(), dict):
             raise _not_a_registry(answer)
+
+    def is_read_only(self) -> bool:
+        """Return whether the registry reports that it allows no uploads. Nothing is written. Raises ServiceError.
+
+        It answers OPTIONS with the methods of a path, and a read-only one has no POST for uploads
+        (`blobUploadDispatcher`). The result is False if a proxy does not pass that request on.
+        """
+        answer = self._request("OPTIONS", "/v2/runbook/blobs/uploads/", expect=_ANSWERS_TO_OPTIONS)
+        allowed = {method.strip() for method in answer.headers.get("allow", "").split(",")}
+        return answer.status == 200 and "GET" in allowed and "POST" not in allowed
 
     # reading
 

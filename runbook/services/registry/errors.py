@@ -30,6 +30,12 @@ from runbook.errors import (
 from runbook.remote.presence import cause_of
 from runbook.services.common.http import Answer
 
+MAKE_WRITABLE = (
+    "unless a garbage collection is running, run `runbook rollout SITE --mode apply --chapters 7`, which recreates the "
+    "container with write access; if it finds no difference, see storage.maintenance.readonly in its configuration"
+)
+"""The hint for a registry that was left read-only."""
+
 _BY_CODE: Mapping[str, tuple[type[ServiceError], str]] = {
     "NAME_UNKNOWN": (RepositoryUnknown, "look up the repository in the catalog"),
     "MANIFEST_UNKNOWN": (

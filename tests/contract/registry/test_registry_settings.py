@@ -24,6 +24,8 @@ from runbook.errors import (
     RegistryReadOnly,
     TlsMismatch,
 )
+from runbook.operations.cluster_check import registry as daily_check
+from runbook.operations.status import ClusterStatus
 from runbook.secrets import Secret
 from runbook.services.registry import Registry, survey, tags_table
 from runbook.site import Site
@@ -60,6 +62,41 @@ def test_a_read_only_registry_is_reported(binary: Path, tmp_path: Path) -> None:
                 change()
             assert "read-only" in str(caught.value.hint)
         assert client.tags("app") == ["1.0"]
+
+
+@pytest.mark.parametrize("read_only", [False, True])
+def test_status_and_the_daily_check_notice_a_read_only_registry(binary: Path, tmp_path: Path, read_only: bool) -> None:
+    storage = {"maintenance": {"readonly": {"enabled": read_only}, "uploadpurging": {"enabled": False}}}
+    with running(binary, tmp_path, storage=storage) as registry:
+        parameters = f"""
+            name: test
+            hosts: [{{name: node1, address: 127.0.0.1, roles: [docker, registry]}}]
+            open_ports: 1-65535
+            ssh: {{tunnel: never}}
+            registry: {{port: {registry.url.rpartition(":")[2]}}}
+        """
+        site = Site.parse(parameters, tmp_path / "site.yml")
+        status, findings = ClusterStatus.ask(site), daily_check.findings(site)
+    (part,) = status.parts
+    if read_only:
+        assert (status.exit_status, part.members) == (3, {"node1": "read-only"})
+        assert [finding.cause for finding in findings] == ["the registry is read-only"]
+        assert all("--mode apply --chapters 7" in text for text in (part.summary, findings[0].hint))
+    else:
+        assert (status.exit_status, findings) == (0, [])
+    assert not registry.storage.exists()
+
+
+def test_read_only_is_noticed_behind_a_login(binary: Path, tmp_path: Path) -> None:
+    hashed = bcrypt.hashpw(PASSWORD.encode(), bcrypt.gensalt(4)).decode()
+    (tmp_path / "htpasswd").write_text(f"{OPERATOR}:{hashed}\n")
+    users = {"htpasswd": {"realm": "site", "path": str(tmp_path / "htpasswd")}}
+    storage = {"maintenance": {"readonly": {"enabled": True}}}
+    with (
+        running(binary, tmp_path, http=with_tls(tmp_path, "127.0.0.1"), auth=users, storage=storage) as registry,
+        Registry(registry.url, auth=(OPERATOR, Secret(PASSWORD)), ca=tmp_path / "ca.pem") as client,
+    ):
+        assert client.is_read_only()
 
 
 def test_the_page_size_of_the_registry_is_respected(binary: Path, is_2_3: bool, tmp_path: Path) -> None:
@@ -227,6 +264,7 @@ def test_a_token_is_requested_once_for_each_scope(binary: Path, is_2_3: bool, tm
         ]
         client.delete("app", digest)
         assert client.tags("app") == []
+        assert not client.is_read_only()
         assert all(secrets.redact(f"Bearer {token}") == f"Bearer {secrets.MASK}" for token in server.tokens)
 
 
