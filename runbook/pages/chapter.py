@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import threading
 from abc import abstractmethod
 from collections.abc import Iterable, Iterator
@@ -130,6 +131,8 @@ class PageChapter(Chapter):
             if self._finish_called:
                 super().close()
             else:
+                if self.session.busy:  # the page may be gone, and `sys.stderr` of a kernel leads there
+                    os.write(2, f"waiting for the end of: {self.session.runs[-1].step.label}\n".encode())
                 self.end()
 
     def _observe(self, event: events.Event) -> None:

@@ -34,7 +34,7 @@ from runbook.chapter import Chapter
 from runbook.errors import COMMAND_LINE, ParameterError
 from runbook.paths import upwards
 from runbook.remote.modes import Mode
-from runbook.rollout import jupyter_environment
+from runbook.rollout import jupyter_environment, signals
 from runbook.rollout.kernelspecs import OwnPython
 from runbook.secrets import redact, register
 from runbook.site import Site
@@ -45,6 +45,10 @@ IDLE_INTERVAL = 20
 """Seconds between two checks for such sessions."""
 SHUTDOWN_TIMEOUT = 7200.0
 """Seconds until a kernel that shuts down is killed. After half of them, SIGTERM cuts off a running action."""
+ENDING = (
+    "ending the sessions; a running action is completed first, so wait. To cut it off, kill this process (SIGKILL), "
+    "then look at `runbook status`.\n"
+)
 LOGS = ("tornado.access", "tornado.application", "tornado.general")
 """Loggers whose messages may contain the URL of a request, and therefore the token."""
 POLICY = (
@@ -135,6 +139,16 @@ def _create_server(notebook: Path, prepared: NotebookNode, bind: str, port: int,
             self.app.default_router.rules[:0] = _rules(bind)
             self.app.add_transform(_WithoutForeignStyles)
             super().listen()
+
+        def stop(self) -> None:
+            """Wait for the kernels. A further signal would cut off their actions, so it only repeats the message."""
+
+            def explain(*_: object) -> None:
+                os.write(2, ENDING.encode())  # print() may fail in a handler
+
+            signals.handle(explain)
+            explain()
+            super().stop()
 
     server = PageServer(config=Config(_settings(notebook, prepared, bind, port, token)), config_file_paths=[])
     server.initialize([])
