@@ -53,8 +53,8 @@ class Console:
         return self.process.wait(seconds)
 
 
-def site(port: int) -> str:
-    """Return the parameters of a site whose registry listens at this port of the loopback."""
+def site(port: int, more: str = "") -> str:
+    """Return the parameters of a site whose registry listens at this port of the loopback, and `more` of them."""
     return (
         "name: console-test\n"
         "hosts: [{name: node1, address: 127.0.0.1, roles: [zookeeper, docker, registry]}]\n"
@@ -62,6 +62,7 @@ def site(port: int) -> str:
         f"registry: {{port: {port}}}\n"
         "open_ports: 1-65535\n"
         f'images: {{registry: {{tag: "registry:2.8.2", file: registry.tar, sha256: "{"0" * 64}"}}}}\n'
+        f"{more}"
     )
 
 
@@ -73,13 +74,19 @@ def free_port() -> int:
 
 @contextmanager
 def serving(
-    directory: Path, registry: int, mode: str = "apply", *, idle_timeout: int | None = None, seconds: float = 90.0
+    directory: Path,
+    registry: int,
+    mode: str = "apply",
+    *,
+    idle_timeout: int | None = None,
+    seconds: float = 90.0,
+    more: str = "",
 ) -> Iterator[Console]:
     """Run a console for the registry at a port of the loopback, and yield it once it answers.
 
-    `idle_timeout`: seconds after which it ends the session of a page that disappeared.
+    `idle_timeout`: seconds after which it ends the session of a page that disappeared. `more` is as in `site`.
     """
-    (directory / "site.yml").write_text(site(registry))
+    (directory / "site.yml").write_text(site(registry, more))
     with serving_page("console", directory, Path("site.yml"), mode, idle_timeout=idle_timeout, seconds=seconds) as page:
         yield page
 

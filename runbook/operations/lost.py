@@ -25,11 +25,11 @@ from runbook.remote.login import Login
 from runbook.remote.presence import Presence, listening
 from runbook.remote.tunnel import still_answers
 from runbook.services.common.addresses import ip_of
-from runbook.services.marathon.apps import image_of
 from runbook.services.marathon.client import Marathon
 from runbook.services.mesos.checks import MasterEnsemble, Registrations
 from runbook.services.mesos.host_names import host_names
 from runbook.services.mesos.maintenance import is_connected
+from runbook.services.registry.usage import images_from as images_from
 from runbook.services.zookeeper.checks import Ensemble
 from runbook.site import HostParameters, Site
 from runbook.wording import plural
@@ -130,15 +130,6 @@ class LostHosts:
             rows += [(host.name, app, f"needs {image} to start on another host") for app, image in images.items()]
         question = f"give up the registry at {address}: its images are gone, and must be pushed again"
         return GateRequest(ABANDON, question, pd.DataFrame(rows, columns=["host", "subject", "consequence"]))
-
-
-def images_from(site: Site, registry: Site) -> dict[str, str]:
-    """Return the image of each app of `site` that is pulled from the registry of `registry`. Raises ServiceError."""
-    if not site.having("marathon"):
-        return {}
-    with Marathon.of(site) as marathon:
-        images = {app["id"]: image_of(app) for app in marathon.apps()}
-    return {app: image for app, image in sorted(images.items()) if image.startswith(f"{registry.registry_address}/")}
 
 
 # what this machine sees

@@ -9,6 +9,7 @@ import signal
 from collections.abc import Iterator
 from pathlib import Path
 
+import fleet
 import pytest
 import requests
 from console_server import Console, serving, serving_page, site
@@ -19,6 +20,7 @@ from page_widgets import until
 from playwright.sync_api import Browser, Locator, Page, expect
 from registry_daemon import DOCKER_MANIFEST, Pusher, Running, layer, program, running
 
+from runbook.pages import server
 from runbook.records import journal, record
 from runbook.records.verification import verify
 
@@ -50,8 +52,23 @@ def shop(registry: Running) -> Pusher:
 
 
 @pytest.fixture(scope="module")
-def console(registry: Running, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Console]:
-    with serving(tmp_path_factory.mktemp("console"), port_of(registry), idle_timeout=60) as console:
+def host(tmp_path_factory: pytest.TempPathFactory) -> Iterator[fleet.Fleet]:
+    """The host that a deletion asks for its containers. It has no Docker, and answers late while it has a file."""
+    with fleet.running(tmp_path_factory.mktemp("host"), 1) as hosts:
+        hosts["node1"].program("systemctl", "while [ -e slow ]; do touch waiting; sleep 0.1; done; exit 3")
+        yield hosts
+
+
+@pytest.fixture(scope="module")
+def ssh(host: fleet.Fleet) -> str:
+    """The parameters that lead to this host."""
+    login = {"port": host["node1"].port, "key": str(host.directory / "id"), "known_hosts": str(host.known_hosts)}
+    return f"ssh: {json.dumps(login)}\n"
+
+
+@pytest.fixture(scope="module")
+def console(registry: Running, ssh: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Console]:
+    with serving(tmp_path_factory.mktemp("console"), port_of(registry), idle_timeout=60, more=ssh) as console:
         yield console
         assert console.end() == 0
         # The next session closes the record of a killed one.
@@ -142,9 +159,9 @@ def test_a_deleted_tag_disappears_from_the_page_and_the_registry(
 
 
 def test_an_approval_waits_for_the_required_reason(
-    shop: Pusher, registry: Running, browser: Browser, tmp_path: Path
+    shop: Pusher, registry: Running, ssh: str, browser: Browser, tmp_path: Path
 ) -> None:
-    (tmp_path / "site.yml").write_text(f"{site(port_of(registry))}require_reason: true\n")
+    (tmp_path / "site.yml").write_text(f"{site(port_of(registry), ssh)}require_reason: true\n")
     with serving_page("console", tmp_path, Path("site.yml"), "apply") as console, opened_page(console, browser) as page:
         choose(page, "web/shop", "1.0")
         press(page, "Delete…")
@@ -157,6 +174,30 @@ def test_an_approval_waits_for_the_required_reason(
     assert "1.0" not in tags(registry, "web/shop")
     (gate,) = (entry for entry in journal.read(console.records[0] / journal.NAME) if entry["event"] == "gate")
     assert (gate["answer"], gate["reason"]) == ("approved", "ticket 4711")
+
+
+def test_ctrl_c_names_the_running_action_and_a_second_one_does_not_cut_it_off(
+    shop: Pusher, registry: Running, host: fleet.Fleet, ssh: str, browser: Browser, tmp_path: Path
+) -> None:
+    slow = host["node1"].home / "slow"
+    with serving(tmp_path, port_of(registry), more=ssh) as console, opened_page(console, browser) as page:
+        choose(page, "web/shop", "1.0")
+        press(page, "Delete…")
+        expect(page.get_by_role("button", name="Approve")).to_be_visible()
+        slow.touch()
+        try:
+            press(page, "Approve")
+            until(slow.with_name("waiting").exists)
+            console.process.send_signal(signal.SIGINT)
+            until(lambda: "waiting for the end of: delete web/shop:1.0\n" in console.output)
+            console.process.send_signal(signal.SIGINT)
+            until(lambda: console.output.count(server.ENDING) == 2)
+        finally:
+            slow.unlink()
+        assert console.process.wait(60) == 0
+    assert "1.0" not in tags(registry, "web/shop")
+    history = record.history_of(console.records[0])
+    assert (history.outcome, history.closed) == ("changed", True)
 
 
 def test_a_deletion_asks_again_for_a_tag_that_moved_meanwhile(shop: Pusher, registry: Running, page: Page) -> None:
@@ -281,8 +322,10 @@ def _state(process: int) -> str:
     return Path(f"/proc/{process}/stat").read_text().rpartition(")")[2].split()[0]
 
 
-def test_the_console_works_in_jupyterlab(shop: Pusher, registry: Running, browser: Browser, tmp_path: Path) -> None:
-    (tmp_path / "site.yml").write_text(site(port_of(registry)))
+def test_the_console_works_in_jupyterlab(
+    shop: Pusher, registry: Running, ssh: str, browser: Browser, tmp_path: Path
+) -> None:
+    (tmp_path / "site.yml").write_text(site(port_of(registry), ssh))
     with jupyterlab(tmp_path) as lab:
         lab.write(
             "console.ipynb",

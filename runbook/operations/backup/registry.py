@@ -21,8 +21,6 @@ from runbook.remote.checks import CheckOutcome, Precondition, require
 from runbook.remote.diff import ABSENT, before_after
 from runbook.remote.gate_request import GateRequest
 from runbook.remote.hosts import Hosts
-from runbook.services.marathon.apps import image_of
-from runbook.services.marathon.client import Marathon
 from runbook.services.registry.checks import answers
 from runbook.services.registry.client import Registry
 from runbook.services.registry.container import inspect
@@ -31,6 +29,7 @@ from runbook.services.registry.inventory import RegistryInventory
 from runbook.services.registry.manifests import stored_blobs
 from runbook.services.registry.names import ImageName
 from runbook.services.registry.steps import READ_ONLY
+from runbook.services.registry.usage import images_from
 from runbook.steps.containers import RECREATE
 from runbook.store import Backup, BackupWriter
 from runbook.wording import first, plural
@@ -203,15 +202,12 @@ class RegistryPart(RestorablePart):
 
     def _used(self, writer: BackupWriter) -> set[ImageName]:
         """Return the images that apps name. The registry's API does not list those without a tag."""
-        if not self.site.having("marathon"):
-            return set()
         try:
-            with Marathon.of(self.site) as marathon:
-                images = [image_of(app) for app in marathon.apps()]
+            images = images_from(self.site, self.site)
         except ServiceError:
             writer.uncovered.append("images without a tag that apps use: Marathon does not answer")
             return set()
-        return {ImageName.parse(image) for image in images if image.startswith(f"{self.site.registry_address}/")}
+        return {ImageName.parse(image) for image in images.values()}
 
 
 def _require_running(registry: Registry) -> None:

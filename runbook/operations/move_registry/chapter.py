@@ -9,7 +9,7 @@ import pandas as pd
 from runbook.chapter import section
 from runbook.errors import StepFailed
 from runbook.operations.arguments import PreviousFile, Validation, previous_site, with_former_hosts
-from runbook.operations.lost import CLAIM, PATIENCE, LostHosts, images_from
+from runbook.operations.lost import CLAIM, PATIENCE, LostHosts
 from runbook.operations.move_registry.steps import (
     AppImage,
     Conflicts,
@@ -38,6 +38,7 @@ from runbook.services.registry.container import inspect
 from runbook.services.registry.directory import StorageDirectory
 from runbook.services.registry.garbage import require_desired_container
 from runbook.services.registry.names import ImageName
+from runbook.services.registry.usage import images_from
 from runbook.services.registry_web.chapter import RegistryWeb
 from runbook.site.arguments import Names, OperationArguments
 from runbook.site.values import Switch

@@ -24,7 +24,7 @@ from runbook.services.registry.names import ImageName
 from runbook.site import Site
 from runbook.steps import Command
 from runbook.steps.api import ApiStep
-from runbook.wording import first, plural
+from runbook.wording import plural
 
 RETIRE = "retire-registry"
 """The gate before the containers of the former registry and its web UI are stopped."""
@@ -60,10 +60,7 @@ def all_tags(registry: Registry, directory: StorageDirectory, expected: Collecti
     if files.unavailable:
         emit(event="note", text=f"the catalog is not compared with the registry's files: {files.unavailable}")
     inventory = RegistryInventory.read(registry, files, expected)
-    if inventory.unlisted:
-        reasons = first([f"{place}: {reason}" for place, reason in sorted(inventory.unlisted.items())], 3)
-        hint = f"repair the registry's directory on {directory.host}, and run this again"
-        raise StepFailed(f"{registry.endpoint.address} cannot list all its images: {reasons}", hint)
+    inventory.require_complete(registry, directory.host)
     names = sorted(name for name in inventory.images if not name.is_pinned)
     return dict(registry.map(lambda name: (str(name), registry.digest(*name)), names))
 

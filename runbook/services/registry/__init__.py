@@ -3,6 +3,8 @@
 - `client`: `Registry`, a client of the HTTP API, with `auth`, `errors`, `names` and `manifests`.
 - `tables`: the content of a registry as tables.
 - `tags`: steps that delete and create tags; `garbage`: the step that collects garbage.
+- `inventory`: all images, also those that the catalog omits; `usage`: which ones the cluster uses; `needed`: what a
+  collection must keep.
 - `trust`: which registries Docker trusts on each host; `certificate`: validation of the registry's certificate.
 - `steps`: steps on hosts: the registry's container and files, and Docker's trust.
 - `container`: what Docker reports about a container, also used for the registry web UI.

@@ -241,7 +241,8 @@ class RegistryChapter(ChapterWithApps):
         """7.5: delete the image of a tag after approval at the gate `delete-tag`, which lists all its tags.
 
         A registry deletes by digest, so all tags of the image are deleted. Its layers remain until garbage is
-        collected. Raises DeleteDisabled, RegistryReadOnly and GateRefused.
+        collected. Raises DeleteDisabled, RegistryReadOnly and GateRefused, and StepFailed if the cluster uses the image
+        or cannot be asked.
         """
         self._surveyed = None
         with Registry.of(self.site) as registry:

@@ -5,8 +5,8 @@ during a collection could lose layers that the registry has reported as present.
 before a collection: pulls continue, pushes are refused. Recreating it afterwards also empties the registry's cache,
 which still lists the removed blobs ('push succeeds after garbage collection but pull says manifest unknown').
 
-The container is made writable again even if the collection fails. If that fails too, section 7.3 detects the read-only
-container as a difference and recreates it.
+The container is made writable again even if the collection fails or is interrupted. If that fails too, or the process
+is killed, `runbook status` and the daily check report the read-only registry, and section 7.3 recreates its container.
 
 Sources: 'Garbage collection' of Docker's documentation; `registry/storage/garbagecollect.go` of distribution 2.4 to
 3.1, whose output is parsed here.
@@ -16,15 +16,16 @@ from __future__ import annotations
 
 import html
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
-from typing import ClassVar
+from typing import ClassVar, NamedTuple
 
 import pandas as pd
 from rich.console import Console, ConsoleOptions, RenderResult
 
 from runbook.errors import ApplyFailed, RunbookError, StepFailed
+from runbook.events import emit
 from runbook.remote.checks import CheckOutcome, check
 from runbook.remote.heartbeat import BEATING
 from runbook.remote.hosts import Hosts, Output
@@ -32,15 +33,20 @@ from runbook.remote.modes import Mode
 from runbook.remote.probes import values
 from runbook.remote.shell import facts, quote
 from runbook.remote.step import Change, Step
+from runbook.rollout import signals
 from runbook.secrets import mask
 from runbook.services.registry import checks, storage
 from runbook.services.registry.client import Registry
+from runbook.services.registry.directory import StorageDirectory
+from runbook.services.registry.errors import MAKE_WRITABLE
 from runbook.services.registry.location import CONFIG_OF, RegistrySettings
 from runbook.services.registry.manifests import Descriptor
 from runbook.services.registry.names import image_reference
+from runbook.services.registry.needed import NeededContent
+from runbook.services.registry.needed import find_conflict as find_conflict
 from runbook.services.registry.steps import container
-from runbook.services.registry.tables import TaggedImage, survey
 from runbook.site import Site
+from runbook.stdio import print_note
 from runbook.steps.api import ApiStep
 from runbook.views.tables import Table
 from runbook.wording import first, plural, size
@@ -52,6 +58,7 @@ FIRST_VERSION = "2.4"
 DEADLINE = 1800.0
 """Seconds that a dry run or a collection may print nothing. Their duration has no limit: both read all manifests."""
 
+_FINISHING = "interrupted: making the registry writable again; wait a moment"
 _UNTAGGED = "--delete-untagged"
 _BLOB = re.compile(r"^blob eligible for deletion: (sha256:[0-9a-f]{64})$", re.MULTILINE)
 _MANIFEST = re.compile(r"^manifest eligible for deletion: (?:.*@|\{\S+ )?(sha256:[0-9a-f]{64})\b", re.MULTILINE)
@@ -152,9 +159,12 @@ def dry_run(hosts: Hosts, *, untagged: bool = False) -> Garbage:
     garbage = read_dry_run(host, output, site.registry.container, untagged)
     if not garbage.digests:
         return garbage
-    with Registry.of(site) as registry:
-        conflict = find_conflict(survey(registry).images, garbage.digests, untagged)
-    return replace(garbage, refused=conflict[0], hint=conflict[1]) if conflict else garbage
+    try:
+        with Registry.of(site) as registry:
+            NeededContent.read(hosts, registry, untagged).require_kept(garbage.digests)
+    except StepFailed as error:
+        return replace(garbage, refused=error.message, hint=error.hint or "")
+    return garbage
 
 
 def read_dry_run(host: str, output: Output, name: str, untagged: bool) -> Garbage:
@@ -214,25 +224,6 @@ def _fallback(message: str) -> str:
     if "invalid checksum digest" in message:
         return "look for a `link` file without a valid digest in the repository that the dry run printed last"
     return "correct what the message names"
-
-
-def find_conflict(images: Iterable[TaggedImage], garbage: frozenset[str], untagged: bool) -> tuple[str, str] | None:
-    """Return why this garbage must not be collected, and a hint; None if it may be collected.
-
-    `garbage` contains digests. It must not include content that a tag requires: before distribution 3,
-    `--delete-untagged` ignores the manifests that indexes list (distribution#3178), and a collection may remove blobs
-    of tagged images (distribution#4939).
-    """
-    images = list(images)
-    if incomplete := [f"{image.repository}:{image.tag}" for image in images if garbage & image.required.keys()]:
-        hint = "do not collect garbage with this version of the registry, or run another one"
-        if untagged:
-            hint = f"omit `untagged` (distribution#3178); if that is refused too, {hint}"
-        return f"a collection would remove parts of {first(incomplete, 5)}", hint
-    if unknown := [f"{image.repository}:{image.tag} ({image.problem})" for image in images if image.unreadable]:
-        hint = "push these images again or delete these tags, then collect garbage"
-        return f"could not determine the content of {first(unknown, 5)}", hint
-    return None
 
 
 def dry_run_script(site: Site, untagged: bool, directory: str | None = None) -> str:
@@ -297,14 +288,21 @@ Required = Mapping[tuple[str, str], Descriptor | None]
 """The content that tags require, by repository and digest: the descriptor of a blob, or None for a manifest."""
 
 
+class _ContentBefore(NamedTuple):
+    """The needed content before a collection: what the registry served, and the digests that had a file."""
+
+    served: Required
+    stored: frozenset[str]
+
+
 @dataclass(frozen=True)
 class CollectGarbage(ApiStep[Hosts, Garbage]):
     """Step that removes the garbage in the registry of a site.
 
     With `untagged`, manifests without a tag count as garbage. Removes only what was shown at the gate, and verifies
-    that all tags are still complete. Raises StepFailed if the registry cannot collect garbage safely, or if its
-    container differs from what section 7.3 requires: recreating the container would then change more than the gate has
-    shown.
+    that no image with a tag has lost content. Raises StepFailed if the collector would remove such content or an image
+    that an app, a task or a container names by digest, or if that is unknown. Also raises it if the container differs
+    from what section 7.3 requires: recreating the container would then change more than the gate has shown.
     """
 
     untagged: bool = False
@@ -342,23 +340,24 @@ class CollectGarbage(ApiStep[Hosts, Garbage]):
             evidence=state.table.frame,
         )
 
-    def apply(self, client: Hosts, change: Change) -> Required:
+    def apply(self, client: Hosts, change: Change) -> _ContentBefore:
         site, registry_host, approved = client.site, client.having("registry"), frozenset(change.actions)
         with read_only(registry_host):
             with Registry.of(site) as registry:
-                images = survey(registry).images  # again: pushes were possible until now
-                if conflict := find_conflict(images, approved, self.untagged):
-                    raise StepFailed(*conflict)
-                required = {(i.repository, digest): blob for i in images for digest, blob in i.required.items()}
+                needed = NeededContent.read(client, registry, self.untagged)  # again: pushes were possible until now
+                needed.require_kept(approved)
+                required = {(i.repository, digest): blob for i in needed.images for digest, blob in i.required.items()}
                 existing = find_existing(registry, required)
             collector = RunGarbageCollector(site.registry.container, self.untagged, approved)
             registry_host.apply([collector], name="collect garbage", deadline=DEADLINE)
-        return {place: required[place] for place in existing}
+        return _ContentBefore({place: required[place] for place in existing}, needed.stored)
 
-    def verify(self, client: Hosts, change: Change | None, applied: Required | None) -> None:
+    def verify(self, client: Hosts, change: Change | None, applied: _ContentBefore | None) -> None:
         if applied is None:
             return
-        check("all tags are complete", lambda: nothing_lost(client.site, applied), mode=client.mode, deadline=30)
+        served, stored = applied
+        check("no image has lost a file", lambda: _files_kept(client, stored), mode=client.mode, deadline=30)
+        check("images are served as before", lambda: nothing_lost(client.site, served), mode=client.mode, deadline=30)
         check("an image can be pulled", lambda: checks.pullable(client), mode=client.mode, deadline=30)
 
 
@@ -379,6 +378,18 @@ def nothing_lost(site: Site, required: Required) -> CheckOutcome:
         names = first([image_reference(*place) for place in lost], 5)
         return CheckOutcome(False, f"{len(lost)} of {len(required)} are lost: {names}", hint="push these images again")
     return CheckOutcome(True, f"{plural(len(required), 'manifest or blob', 'manifests and blobs')} found")
+
+
+def _files_kept(hosts: Hosts, digests: frozenset[str]) -> CheckOutcome:
+    """Check that the registry's directory still has the file of each digest."""
+    with Registry.of(hosts.site) as registry:
+        files = StorageDirectory(hosts).read(registry)
+    if files.unavailable:
+        return CheckOutcome(False, files.unavailable, hint="check the host and the registry's container")
+    if lost := sorted(digests - files.blobs.keys()):
+        text = f"{len(lost)} of {len(digests)} are lost: {first(lost, 5)}"
+        return CheckOutcome(False, text, hint="restore the registry from a backup, or push its images again")
+    return CheckOutcome(True, f"{plural(len(digests), 'file')} found")
 
 
 def require_desired_container(registry_host: Hosts) -> list[str]:
@@ -405,15 +416,21 @@ def require_desired_container(registry_host: Hosts) -> list[str]:
 def read_only(registry_host: Hosts) -> Iterator[None]:
     """Keep the registry read-only in the `with` block, and make it writable again afterwards, even after an error.
 
-    Raises ApplyFailed if the registry cannot be made read-only or writable.
+    An interrupt ends the block, but not the return to write access. Raises ApplyFailed if the registry cannot be made
+    read-only or writable.
     """
     site = registry_host.site
+    emit(event="note", text=f"the registry becomes read-only. If this run is killed and it stays so: {MAKE_WRITABLE}")
     try:
         registry_host.apply([container(site, read_only=True, gate=None, note="read-only")])
         yield
+    except KeyboardInterrupt:
+        print_note(_FINISHING)
+        raise
     finally:
         try:
-            registry_host.apply([container(site, gate=None, note="writable")])
+            with signals.interrupts_deferred(_FINISHING):
+                registry_host.apply([container(site, gate=None, note="writable")])
         except RunbookError as error:
             raise ApplyFailed(
                 f"the registry may still be read-only: {error.message}",

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
-from runbook.errors import NameInvalid, RegistryReadOnly, RequestMalformed, ServiceError, UnexpectedAnswer
+from runbook.errors import NameInvalid, RegistryReadOnly, RequestMalformed, ServiceError, StepFailed, UnexpectedAnswer
 from runbook.remote.checks import NOT_ANSWERING
 from runbook.secrets import mask
 from runbook.services.registry.client import Registry
@@ -54,6 +54,13 @@ class RegistryInventory:
         images |= {ImageName(repository, tag) for repository, tag in files.tags if is_repository(repository)}
         images |= {name for name in expected if name.is_pinned and _exists(registry, files, name)}
         return cls(frozenset(images), unlisted)
+
+    def require_complete(self, registry: Registry, host: str) -> None:
+        """Raise StepFailed if there may be further images. `host` is the name of the registry's host."""
+        if self.unlisted:
+            reasons = first([f"{place}: {reason}" for place, reason in sorted(self.unlisted.items())], 3)
+            hint = f"repair the registry's directory on {host}, and run this again"
+            raise StepFailed(f"{registry.endpoint.address} cannot list all its images: {reasons}", hint)
 
 
 def own_failure(registry: Registry, error: ServiceError) -> str:

@@ -30,7 +30,7 @@ def repository_name(text: str) -> str:
 
 def tag_name(text: str) -> str:
     """Return `text` if it is a valid tag (`2.3.0`). Raises NameInvalid."""
-    if not _TAG.fullmatch(text):
+    if not is_tag(text):
         raise NameInvalid(
             f"{text!r} is not a valid tag",
             "use at most 128 letters, digits, and _ . - (the last two not as the first character)",
@@ -53,6 +53,11 @@ def reference_name(text: str) -> str:
 def is_repository(text: str) -> bool:
     """Return whether `text` is a valid repository name."""
     return _REPOSITORY.fullmatch(text) is not None and len(text) <= _REPOSITORY_LENGTH
+
+
+def is_tag(text: str) -> bool:
+    """Return whether `text` is a valid tag."""
+    return _TAG.fullmatch(text) is not None
 
 
 def is_digest(text: str) -> bool:

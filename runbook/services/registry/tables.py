@@ -19,6 +19,7 @@ from runbook.errors import DigestMismatch, NotFound, UnexpectedAnswer
 from runbook.services.common.typed_table import SPAN, TIME, Schema, typed_table
 from runbook.services.registry.client import Registry
 from runbook.services.registry.manifests import Descriptor, ImageConfig, Manifest
+from runbook.services.registry.names import ImageName
 from runbook.views.tables import blank_missing
 from runbook.wording import size
 
@@ -74,6 +75,11 @@ class TaggedImage:
     unreadable: bool = False
 
     @property
+    def name(self) -> ImageName:
+        """The repository and the tag."""
+        return ImageName(self.repository, self.tag)
+
+    @property
     def blobs(self) -> dict[str, Descriptor]:
         """All configurations and layers, by digest."""
         return {blob.digest: blob for manifest in self.manifests for blob in manifest.blobs}
@@ -115,14 +121,19 @@ class Survey:
 
 
 def survey(registry: Registry, repositories: Iterable[str] | None = None) -> Survey:
-    """Read all tags of these repositories (default: all repositories), and the content to which they refer.
+    """Read all tags of these repositories (default: those in the catalog), and the content to which they refer.
 
     Lost or damaged content is recorded in `TaggedImage.problem`. Other errors of the registry are raised.
     """
     names = tuple(registry.repositories() if repositories is None else repositories)
     tags = registry.map(lambda name: registry.tags(name, missing_ok=True), names)
-    pairs = [(name, tag) for name, listed in zip(names, tags, strict=True) for tag in listed]
-    return Survey(names, tuple(registry.map(lambda pair: _read_tag(registry, *pair), pairs)), time.time())
+    images = [ImageName(name, tag) for name, listed in zip(names, tags, strict=True) for tag in listed]
+    return Survey(names, read_images(registry, images), time.time())
+
+
+def read_images(registry: Registry, names: Iterable[ImageName]) -> tuple[TaggedImage, ...]:
+    """Read the content of these images, as `survey` does. A digest takes the place of the tag."""
+    return tuple(registry.map(lambda name: _read_tag(registry, *name), names))
 
 
 def _read_tag(registry: Registry, repository: str, tag: str) -> TaggedImage:

@@ -11,10 +11,14 @@ import pandas as pd
 
 from runbook.errors import StepFailed
 from runbook.remote.diff import before_after
+from runbook.remote.hosts import Hosts
 from runbook.remote.step import Change
 from runbook.services.registry.client import Registry
 from runbook.services.registry.names import image_reference
+from runbook.services.registry.tables import read_images
+from runbook.services.registry.usage import describe_use, image_users
 from runbook.steps.api import ApiStep
+from runbook.wording import first
 
 DELETE = "delete-tag"
 """The gate before an image is deleted."""
@@ -24,19 +28,24 @@ RETAG = "retag"
 
 @dataclass(frozen=True)
 class ImageUse:
-    """An image, the tags that refer to it, and the tags of indexes that list it. `size` is in bytes."""
+    """An image, the tags that refer to it, and the tags of indexes that list it. `size` is in bytes.
+
+    `used` has each name of the image, or of an index with it, that the cluster uses, with its users.
+    """
 
     digest: str
     tags: tuple[str, ...]
     indexes: tuple[str, ...]
     size: int | None
+    used: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True)
 class DeleteImage(ApiStep[Registry, ImageUse | None]):
     """Step that deletes the image of a tag or digest, with all tags of the image.
 
-    Its layers remain until garbage is collected. Raises DeleteDisabled and RegistryReadOnly.
+    Its layers remain until garbage is collected. Raises DeleteDisabled and RegistryReadOnly. In the registry of a site
+    (`Registry.of`), raises StepFailed if an app, a task or a running container uses the image, or if that is unknown.
     """
 
     repository: str
@@ -57,11 +66,25 @@ class DeleteImage(ApiStep[Registry, ImageUse | None]):
             tuple(client.tags_of(self.repository, digest)),
             tuple(client.indexes_of(self.repository, digest)),
             client.cached_manifest(self.repository, digest).total,
+            self._used(client, digest),
         )
+
+    def _used(self, client: Registry, digest: str) -> tuple[str, ...]:
+        if client.site is None:
+            return ()
+        with Hosts.of(client.site) as hosts:
+            users = image_users(hosts)
+        images = read_images(client, sorted(name for name in users if name.repository == self.repository))
+        return tuple(describe_use(image.name, users) for image in images if digest in image.required)
 
     def plan(self, state: ImageUse | None) -> Change | None:
         if state is None:
             return None
+        if state.used:
+            raise StepFailed(
+                f"{self.label}: no host could pull {first(state.used, 5)} any more; nothing was deleted",
+                "give these apps or containers another image first",
+            )
         others = [tag for tag in state.tags if tag != self.reference]
         effects = [f"also deletes {', '.join(others)} (same image)"] if others else []
         effects += [f"breaks {', '.join(state.indexes)} (lists the image for a platform)"] if state.indexes else []

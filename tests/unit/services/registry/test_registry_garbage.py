@@ -7,6 +7,7 @@ are those of `registry/storage/garbagecollect.go` at these versions.
 from __future__ import annotations
 
 import json
+import signal
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -22,6 +23,7 @@ from runbook.remote.hosts import Output
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import StepResult
 from runbook.services.registry import Registry, garbage
+from runbook.services.registry.directory import StorageDirectory, StoredFiles
 from runbook.services.registry.garbage import (
     CollectGarbage,
     Garbage,
@@ -247,6 +249,7 @@ def registry(monkeypatch: pytest.MonkeyPatch) -> FakeRegistry:
     registry = FakeRegistry()
     registry.push("app", "1", "layer")
     monkeypatch.setattr(Registry, "of", lambda site: registry)
+    monkeypatch.setattr(StorageDirectory, "read", lambda self, registry: StoredFiles())
     monkeypatch.setattr(garbage.checks, "pullable", lambda hosts: CheckOutcome(True, "pulled"))
     return registry
 
@@ -321,6 +324,27 @@ def test_the_registry_becomes_writable_after_any_error(error: BaseException) -> 
     with pytest.raises(type(error)), read_only(hosts):  # type: ignore[arg-type]
         raise error
     assert hosts.applied == [READ_ONLY, WRITABLE]
+
+
+def test_a_second_interrupt_does_not_leave_the_registry_read_only(capfd: pytest.CaptureFixture[str]) -> None:
+    finished: list[str] = []
+
+    def interrupt_again(label: str) -> None:
+        if label == WRITABLE:
+            assert "making the registry writable again" in capfd.readouterr().err
+            signal.raise_signal(signal.SIGINT)
+            finished.append(label)
+
+    hosts = FakeHosts()
+    hosts.on_apply = interrupt_again
+    handler = signal.signal(signal.SIGINT, signal.default_int_handler)  # a background job ignores the signal
+    try:
+        with pytest.raises(KeyboardInterrupt), read_only(hosts):  # type: ignore[arg-type]
+            signal.raise_signal(signal.SIGINT)
+        assert signal.getsignal(signal.SIGINT) is signal.default_int_handler
+    finally:
+        signal.signal(signal.SIGINT, handler)
+    assert finished == [WRITABLE]
 
 
 def test_a_registry_that_stays_read_only_is_reported() -> None:

@@ -1,0 +1,91 @@
+"""Which images of the registry the cluster uses. The registry itself lists no image without a tag.
+
+A host keeps an image that it has pulled, so an app that has lost its image fails only on the next host.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Mapping
+
+from runbook.errors import ServiceError, StepFailed
+from runbook.remote.hosts import Hosts
+from runbook.secrets import mask
+from runbook.services.docker.client import daemon_states
+from runbook.services.marathon.apps import DEFINITION, image_of
+from runbook.services.marathon.client import Marathon
+from runbook.services.registry.names import ImageName, is_repository, is_tag
+from runbook.site import Site
+from runbook.wording import first
+
+ImageUsers = Mapping[ImageName, tuple[str, ...]]
+"""What uses each image, such as `app /shop` or `container cache on node2`."""
+
+
+def images_from(site: Site, registry: Site) -> dict[str, str]:
+    """Return the image of each app of `site` that is pulled from the registry of `registry`. Raises ServiceError."""
+    if not site.having("marathon"):
+        return {}
+    with Marathon.of(site) as marathon:
+        images = {app["id"]: image_of(app) for app in marathon.apps()}
+    return {app: image for app, image in sorted(images.items()) if image.startswith(f"{registry.registry_address}/")}
+
+
+def image_users(hosts: Hosts) -> ImageUsers:
+    """Return the images that the parameters, Marathon and running containers name, and that may be in the registry.
+
+    Raises StepFailed if Marathon or the Docker of a host cannot be asked.
+    """
+    site = hosts.site
+    declared = [(f"apps.{key} of the parameters", image_of(app)) for key, app in site.apps.items()]
+    users: dict[ImageName, list[str]] = defaultdict(list)
+    for user, image in (*_of_marathon(site), *declared, *_of_containers(hosts.having("docker"))):
+        if _may_be_in_registry(image, site.registry.port):
+            users[ImageName.parse(image)].append(user)
+    return {name: tuple(own) for name, own in users.items()}
+
+
+def describe_use(name: ImageName, users: ImageUsers) -> str:
+    """Return an image with its users, for a message."""
+    return f"{name} (used by {first(users[name], 3)})"
+
+
+def _may_be_in_registry(image: str, port: int) -> bool:
+    """Judge by the port, because a host has many names. A digest counts at any address, such as that of a proxy."""
+    name = ImageName.parse(image)
+    if not is_repository(name.repository):
+        return False
+    address = image.partition("/")[0]
+    return name.is_pinned or (is_tag(name.reference) and address.endswith(f":{port}"))
+
+
+def _of_marathon(site: Site) -> Iterator[tuple[str, str]]:
+    if not site.having("marathon"):
+        return
+    try:
+        with Marathon.of(site) as marathon:
+            apps = [marathon.with_task_definitions(app) for app in marathon.apps_with_tasks()]
+            pods = marathon.pods()
+    except ServiceError as error:
+        message = f"could not determine which images the apps use: {mask(error.message)}"
+        raise StepFailed(message, "run this again when Marathon answers") from error
+    for app in apps:
+        yield f"app {app['id']}", image_of(app)
+        for task in app["tasks"]:
+            if earlier := task.get(DEFINITION):
+                yield f"task {task['id']} of app {app['id']}", image_of(earlier)
+    for pod in pods:
+        for container in pod.get("containers") or ():
+            yield f"pod {pod['id']}", (container.get("image") or {}).get("id", "")
+
+
+def _of_containers(hosts: Hosts) -> Iterator[tuple[str, str]]:
+    for host, state in daemon_states(hosts).items():
+        if state.problem or (state.pid and not state.version):
+            reason = state.problem or "Docker does not answer"
+            raise StepFailed(
+                f"could not determine which images the containers on {host} use: {reason}",
+                "run this again when it answers; if it is lost for good, remove it first (change_members)",
+            )
+        for container in state.containers:
+            yield f"container {container.name} on {host}", container.image
