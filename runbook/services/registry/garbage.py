@@ -248,7 +248,7 @@ def _find_config(name: str) -> str:
 
 
 # Registry 2.3 has no subcommands: it takes the first word for the path of its configuration, and its help lists none of
-# these options.
+# these options. The makers' builds of 2.4 to 2.8 print the help to standard error, Debian's to standard output.
 _FEATURES = """\
 name={name}
 docker_exec() {{ docker exec "$name" "$@"; }}
@@ -256,7 +256,7 @@ echo "directory="{directory}
 echo "running=$(docker inspect --type container -f '{{{{.State.Running}}}}' "$name" 2>/dev/null)"
 if version=$(docker_exec registry --version 2>&1); then key=version; else key=unusable; fi
 echo "$key=$(printf '%s\\n' "$version" | head -n 1)"
-help=$(docker_exec registry garbage-collect --help 2>/dev/null)
+help=$(docker_exec registry garbage-collect --help 2>&1)
 can=
 case $help in (*--dry-run*) can=collect;; esac
 case $help in (*--delete-untagged*) can="$can untagged";; esac

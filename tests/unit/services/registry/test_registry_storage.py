@@ -27,7 +27,7 @@ case $* in
   (*.State.Running*) echo true;;
   (inspect*) printf '%s\\n' PATH=/bin $INSPECTED;;
   (*--version) echo registry github.com/distribution/distribution/v3 3.0.0;;
-  (*--help) echo --dry-run --delete-untagged;;
+  (*--help) echo --dry-run --delete-untagged >&"${HELP_TO:-1}";;
   (*" $CONFIG") [ -z "$FAILURE" ] || { echo "$FAILURE" >&2; exit 1; }; printf '%s\\n' "$PRINTED";;
   (*) echo "configuration error: open $*: no such file or directory" >&2; exit 1;;
 esac
@@ -103,3 +103,10 @@ def test_dry_run_of_registry_3(tmp_path: Path, root: Path, inspected: str, confi
     garbage = dry_run(tmp_path, INSPECTED=inspected, CONFIG=config, PRINTED=printed)
     assert garbage.manifests == (f"sha256:{HEX}",)
     assert garbage.summary == "2 blobs and 1 manifest without a tag, 2 Bytes and 1 of unknown size"
+
+
+@pytest.mark.parametrize("stream", ["1", "2"])
+def test_the_help_is_read_from_both_streams(tmp_path: Path, stream: str) -> None:
+    """2.4.1 and 2.8.3, built from their tags, print it to standard error."""
+    garbage = dry_run(tmp_path, HELP_TO=stream, PRINTED=f"blob eligible for deletion: sha256:{HEX}")
+    assert (garbage.refused, garbage.digests) == ("", {f"sha256:{HEX}"})
