@@ -23,9 +23,10 @@ def orphaned_tables(console: SqlConsole) -> set[SqlItem]:
     """Return the tables of InnoDB's dictionary that the server does not list. Raises SqlFailed."""
     if not console.rows("SHOW TABLES FROM information_schema LIKE 'INNODB_SYS_TABLES';"):
         return set()
-    stored = console.rows("SELECT name FROM information_schema.innodb_sys_tables;")
+    stored = _stored_names(console)
     listed = console.rows("SELECT table_schema, table_name FROM information_schema.tables;")
-    matches = (_STORED.fullmatch(name) for (name,) in stored)
+    stored &= _stored_names(console)  # a table that was dropped or renamed meanwhile is no orphan
+    matches = map(_STORED.fullmatch, stored)
     tables = {SqlItem("table", _sql_name(match[1]), _sql_name(match[2])) for match in matches if match}
     return tables - {SqlItem("table", *row) for row in listed}
 
@@ -35,6 +36,10 @@ def make_droppable(console: SqlConsole, orphan: SqlItem, model: SqlItem) -> None
     [[directory]] = console.rows("SELECT @@datadir;")
     source, target = (f"{directory}{_file_name(item.database)}/{_file_name(item.name)}.frm" for item in (model, orphan))
     console.server.copy_file(source, target)
+
+
+def _stored_names(console: SqlConsole) -> set[str]:
+    return {name for (name,) in console.rows("SELECT name FROM information_schema.innodb_sys_tables;")}
 
 
 def _sql_name(file_name: str) -> str:

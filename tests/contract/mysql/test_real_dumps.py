@@ -550,11 +550,21 @@ def test_ddl_just_before_the_locks_is_in_the_backup(
 ) -> None:
     empty.sql(*PRICES)
     before_request(monkeypatch, b"`d`.`a` LIMIT 0", lambda: empty.sql(*change))
-    backup, after = empty.save(), empty.contents()
+    before, backup, after = empty.contents(), empty.save(), empty.contents()
+    assert after != before
     assert backup.manifest.complete
     empty.clear()
     restored(empty.part(), backup)
     assert empty.changed_since(after) == {}
+
+
+@pytest.mark.parametrize("flavor", ["5.7"], indirect=True)
+def test_table_that_is_renamed_after_the_dump_is_no_orphan(empty: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
+    empty.sql(*PRICES)
+    listing = b"SELECT table_schema, table_name FROM information_schema.tables;"
+    before_request(monkeypatch, listing, lambda: empty.sql("RENAME TABLE d.z TO d.y"))
+    assert empty.save().manifest.uncovered == ()
+    assert empty.sql("SHOW TABLES FROM d LIKE 'y'")
 
 
 def test_snapshot_is_taken_after_the_last_lock(empty: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
