@@ -139,7 +139,7 @@ sweep: environment ## kill rollouts on the lab at many moments, and resume them
 	$(PYTEST) -m sweep tests/lab/test_resume.py
 
 .PHONY: soak
-soak: soak-simulation soak-lab ## search for violations of the three promises: the two targets below, with one SEED (half an hour)
+soak: soak-simulation soak-lab soak-bank ## search for violations of the three promises: the three targets below, with one SEED (45 minutes)
 
 .PHONY: soak-simulation
 soak-simulation: environment ## run SCENARIOS scenarios of the simulation, and check that it finds old defects
@@ -150,11 +150,18 @@ soak-simulation: environment ## run SCENARIOS scenarios of the simulation, and c
 soak-lab: lab ## random commands and faults on the lab for MINUTES, judged by an independent observer
 	$(CLEAN) $(BIN)/python -m tests.soak --seed $(SEED) --minutes $(MINUTES)
 
+.PHONY: soak-bank
+soak-bank: environment ## back up and restore real MySQL and MariaDB among clients for MINUTES, and check that this finds old defects
+	$(call need,unshare:util-linux git)
+	$(CLEAN) $(BIN)/python -m tests.soak.bank --seed $(SEED) --minutes $(MINUTES)
+	$(CLEAN) $(BIN)/python -m tests.soak.bank --defects --seed 1
+
 # The seed is fixed, so that a second run cannot pass by drawing other scenarios. Each stage gets new nodes,
 # because an interrupted or failed test can leave them in any state.
-STAGES = test test-operations sweep soak-simulation soak-lab
+STAGES = test test-operations sweep soak-simulation soak-lab soak-bank
 soak-simulation-options = SEED=$(SEED) SCENARIOS=$(SCENARIOS)
 soak-lab-options = SEED=$(SEED) MINUTES=$(MINUTES)
+soak-bank-options = SEED=$(SEED) MINUTES=$(MINUTES)
 .PHONY: test-all
 test-all: SEED = 1
 test-all: environment ## test, test-operations, sweep and soak on one commit (hours); continues where it stopped

@@ -6,6 +6,7 @@
 - `journal`: reads records as docs/record-format.md describes them
 - `observations`: everything that was seen, as data
 - `judge`: finds the violations in these data, and `report` prints them
+- `bank`: a second soak, of backups and restores of a database in use
 
 Nothing here imports `runbook`: it runs only as a command.
 """

@@ -41,7 +41,9 @@ def make(directory: Path, target: str) -> set[str]:
     )
 
 
-@pytest.mark.parametrize("target", ["quick", "test", "test-all", "test-operations", "sweep", "soak-simulation"])
+@pytest.mark.parametrize(
+    "target", ["quick", "test", "test-all", "test-operations", "sweep", "soak-simulation", "soak-bank"]
+)
 def test_tests_do_not_inherit_settings(tmp_path: Path, target: str) -> None:
     assert make(tmp_path, target) == {*KEPT}
 

@@ -38,11 +38,11 @@ def python(program: str, **variables: str) -> str:
 
 
 def test_soak_shares_no_code_with_the_product() -> None:
-    loaded = python("import sys, soak.__main__; print(*sys.modules)").split()
-    assert "soak.observer" in loaded
+    loaded = python("import sys, soak.__main__, soak.bank.__main__; print(*sys.modules)").split()
+    assert {"soak.observer", "soak.bank.clients"} <= set(loaded)
     imported = [
         name
-        for file in (TESTS / "soak").glob("*.py")
+        for file in (TESTS / "soak").rglob("*.py")
         for node in ast.walk(ast.parse(file.read_text()))
         if isinstance(node, ast.Import | ast.ImportFrom)
         for name in ([node.module or ""] if isinstance(node, ast.ImportFrom) else [alias.name for alias in node.names])
