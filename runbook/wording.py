@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 FURTHER_GATES = "the apply's own changes can lead to further gates, which need their own approval"
-"""Follows the gates of a plan. On new hosts, for instance, 7.2 stops the containers that chapters 5 and 6 start."""
+"""Follows the gates of a plan. A restart on one host, for instance, moves tasks to the host that is restarted next."""
 
 
 def plural(count: int, noun: str, nouns: str | None = None) -> str:

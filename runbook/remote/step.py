@@ -56,6 +56,8 @@ class Change:
     covered_gates: gates that also apply, and that the approval of `gate` includes (`covering`).
     consequence, evidence: shown by the gate: what the change does beyond the step itself, and a table of the affected
         containers, tags or tasks.
+    foreseen_consequence: the same consequence in the words of a plan that could not know its details. The gate is asked
+        in these words if the reviewed plan has them.
     kept: the difference is an administrator's choice. It is reported but never removed; no script runs.
     after_crash: the action `restart` ends no process, only systemd's wait before the next start of a crashed service.
     chosen: what the step resolved where its description leaves it open, such as the newest version of a package. It is
@@ -76,6 +78,7 @@ class Change:
     further_gates: tuple[str, ...] = field(default=(), kw_only=True)
     covered_gates: tuple[str, ...] = field(default=(), kw_only=True)
     chosen: str = field(default="", kw_only=True)
+    foreseen_consequence: str = field(default="", repr=False, kw_only=True)
 
     @property
     def gates(self) -> tuple[str, ...]:
@@ -85,8 +88,11 @@ class Change:
     def with_gate(self, name: str, consequence: str = "") -> Change:
         """Return the change with one more gate, which needs an approval of its own, and with its `consequence`."""
         gate, *further = dict.fromkeys((*self.gates, name))
+        foreseen = self.foreseen_consequence and "; ".join(filter(None, [self.foreseen_consequence, consequence]))
         consequence = "; ".join(filter(None, [self.consequence, consequence]))
-        return replace(self, gate=gate, further_gates=tuple(further), consequence=consequence)
+        return replace(
+            self, gate=gate, further_gates=tuple(further), consequence=consequence, foreseen_consequence=foreseen
+        )
 
     def covering(self, *names: str | None) -> Change:
         """Return the change with gates that apply too, but are not asked: `gate` needs as many approvers as they do.

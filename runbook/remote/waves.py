@@ -8,7 +8,7 @@ from __future__ import annotations
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 
 from runbook.concurrency import run_concurrently
@@ -115,8 +115,20 @@ class Waves:
         return self.targets.stop([run.host for run in selected if run.failed], len(selected))
 
     def _unapproved(self, run: HostRun) -> Iterator[_GatedChange]:
-        gated = () if run.finished else _gated(run.host, run.changes + run.ahead)
-        return (item for item in gated if item not in self._approved)
+        if run.finished:
+            return iter(())
+        changes = [(step, self._as_reviewed(run.host, step, change)) for step, change in run.changes + run.ahead]
+        return (item for item in _gated(run.host, changes) if item not in self._approved)
+
+    def _as_reviewed(self, host: str, step: Step, change: Change) -> Change:
+        """Return the change with its `foreseen_consequence` if the reviewed plan showed that at all its gates."""
+        if not change.foreseen_consequence:
+            return change
+        foreseen = replace(change, consequence=change.foreseen_consequence)
+        requests = (_request(item.gate, [item]) for item in _gated(host, [(step, foreseen)]))
+        if all(request.consequences <= self.approval.consent.consequences for request in requests):
+            return foreseen
+        return change
 
 
 @dataclass(frozen=True)

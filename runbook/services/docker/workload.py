@@ -21,12 +21,14 @@ from runbook.wording import plural
 
 # what a restart ends
 
+_APP_ID = '{{range .Config.Env}}{{if eq (printf "%.16s" .) "MARATHON_APP_ID="}}{{.}}{{end}}{{end}}'
 _RUNNING = f"""\
 if command -v docker >/dev/null 2>&1; then
   if shown=$(timeout 30 docker ps --format '{{{{.Names}}}} ({{{{.Image}}}})' 2>/dev/null); then
     echo listed=yes
     printf '%s\\n' "$shown" | sed -n 's/^./container=&/p'
-    inspect_each 'mounts={{{{.Name}}}} {{{{json .Mounts}}}}' $(printf '%s\\n' "$shown" | sed 's/[ ,].*//')
+    inspect_each 'mounts={{{{.Name}}}} {{{{json .Mounts}}}}
+task_of={{{{.Name}}}} {_APP_ID}' $(printf '%s\\n' "$shown" | sed 's/[ ,].*//')
     {DOCKER_INFO} | sed -n 's/^ *Live Restore Enabled: /live_restore=/p'
   elif activity=$(systemctl is-active docker 2>/dev/null); then
     echo silent=yes
@@ -44,6 +46,7 @@ class Workload:
     """The running containers of a host, sorted, each as `NAME (IMAGE)`.
 
     data: what they keep outside their sandboxes, by container; None for one that could not be inspected.
+    apps: the id of the app, by container, for the tasks of Marathon.
     listed: Docker answered. silent: it runs but did not answer, so its containers are unknown. Neither: it is stopped.
     """
 
@@ -52,6 +55,7 @@ class Workload:
     listed: bool = False
     silent: bool = False
     live_restore: bool = False
+    apps: Mapping[str, str] = field(default_factory=dict, kw_only=True)
 
     @classmethod
     def read(cls, output: str) -> Self:
@@ -59,14 +63,19 @@ class Workload:
         mounts = dict(line.removeprefix("/").split(" ", 1) for line in values(output, "mounts"))
         containers, listed = tuple(sorted(values(output, "container"))), bool(values(output, "listed"))
 
+        tasks = dict(line.removeprefix("/").partition(" MARATHON_APP_ID=")[::2] for line in values(output, "task_of"))
+
+        def name_of(container: str) -> str:
+            return container.partition(" ")[0].partition(",")[0]  # aliases of links follow after commas
+
         def data_of(container: str) -> tuple[str, ...] | None:
-            name = container.partition(" ")[0].partition(",")[0]  # aliases of links follow after commas
+            name = name_of(container)
             return host_data({"Mounts": json.loads(mounts[name])}) if name in mounts else None
 
         data = {container: data_of(container) for container in containers if listed}
-        return cls(
-            containers, data, listed, bool(values(output, "silent")), values(output, "live_restore") == ("true",)
-        )
+        apps = {container: app for container in containers if (app := tasks.get(name_of(container)))}
+        silent, live_restore = bool(values(output, "silent")), values(output, "live_restore") == ("true",)
+        return cls(containers, data, listed, silent, live_restore, apps=apps)
 
     @property
     def docker_runs(self) -> bool:

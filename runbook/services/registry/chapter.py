@@ -27,6 +27,7 @@ from runbook.services.registry import checks, diagnose, proxy, steps, trust
 from runbook.services.registry.certificate import Certificate
 from runbook.services.registry.client import Registry
 from runbook.services.registry.container import inspect, inspect_script
+from runbook.services.registry.expected_tasks import ExpectedTasks, due_apps
 from runbook.services.registry.garbage import CollectGarbage, DryRunFailed, Garbage, dry_run
 from runbook.services.registry.location import RegistrySettings
 from runbook.services.registry.tables import (
@@ -109,13 +110,22 @@ class RegistryChapter(ChapterWithApps):
         A restart needs approval at the gate `restart-docker`, which lists the containers that the restart stops. The
         next host follows once Docker, its containers and Marathon's tasks are running again. Raises ApplyFailed,
         CheckFailed and GateRefused.
+
+        A plan names the apps of the tasks that earlier chapters will start (`expected_tasks`).
         """
         trusts = self._trusts()
         unused = dict(trusts)  # all hosts are read at once for the first plan, and each one again for a later plan
+        due: frozenset[str] = frozenset()
+        if self.mode is Mode.PLAN and not self._is_included:
+            selected = (trusts[host.name] for host in self.dockers.selected())
+            if not all(trust.judge(self.site, current, self._ca)[0] for current in selected):
+                due = due_apps(self.site)
 
         def trust_steps(host: HostParameters) -> Sequence[Step]:
             current = unused.pop(host.name, None) or self._trusts(host.name)[host.name]
-            return steps.trust_steps(self.site, current, self.mode, self._ca)
+            # An operation that includes this section starts no app before it.
+            tasks = None if self._is_included else ExpectedTasks.on(self.site, host, due)
+            return steps.trust_steps(self.site, current, self.mode, self._ca, tasks=tasks)
 
         return one_at_a_time(self.dockers, trust_steps, trusts, "trust in the registry")
 

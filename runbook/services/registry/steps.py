@@ -26,7 +26,7 @@ from runbook.errors import ParameterError, StepFailed
 from runbook.remote.diff import before_after
 from runbook.remote.modes import Mode
 from runbook.remote.shell import Facts, facts, quote
-from runbook.remote.step import Change, Step
+from runbook.remote.step import ANYTHING, Change, Step
 from runbook.secrets import Secret
 from runbook.services.common.daemon import PackagedDaemon, started_at
 from runbook.services.common.versions import version_numbers
@@ -35,6 +35,7 @@ from runbook.services.docker import steps as docker_steps
 from runbook.services.docker.client import SETTINGS
 from runbook.services.docker.workload import REMEMBER, RUNNING, Workload
 from runbook.services.registry.certificate import Certificate
+from runbook.services.registry.expected_tasks import ExpectedTasks
 from runbook.services.registry.location import CONFIG as CONFIG
 from runbook.services.registry.location import STORAGE as STORAGE
 from runbook.services.registry.replacement import CERTIFICATE_FILE as CERTIFICATE_FILE
@@ -256,17 +257,20 @@ class RestartIfFilesNewer(Step):
 # Docker's trust
 
 
-def trust_steps(site: Site, trust: Trust, mode: Mode, ca: bytes = b"") -> Sequence[Step]:
+def trust_steps(
+    site: Site, trust: Trust, mode: Mode, ca: bytes = b"", *, tasks: ExpectedTasks | None = None
+) -> Sequence[Step]:
     """Return the steps that make Docker on a host trust the site's registry.
 
     `trust` is the current state of the host, and `ca` the content of the site's CA file, for TLS. In plan mode the
     first step is the package of Docker, so that the other steps can be shown before Docker is installed. If the current
     state is unknown, or if Docker reads another configuration file, the only step fails and nothing is changed.
+    `tasks` are those that earlier chapters may start on the host.
     """
     address = site.registry_address
     if address is None:
         return ()
-    service = docker_service(site, address, trust)
+    service = replace(docker_service(site, address, trust), tasks=tasks, foresees=mode is Mode.PLAN)
     if trust.problem or trust.settings_file != SETTINGS:
         return (service,)
     tls = site.registry.security == "tls"
@@ -337,7 +341,7 @@ def docker_service(site: Site, address: str, trust: Trust) -> DockerWithTrust:
     )
 
 
-def _stopping(workload: Workload) -> str:
+def _stopping(workload: Workload | str) -> str:
     return (
         f"the restart stops {workload}. Those with the restart policy always or unless-stopped start again with "
         "Docker; Marathon replaces its tasks"
@@ -351,11 +355,16 @@ class DockerWithTrust(PackagedDaemon):
     The daemon must list the registry as insecure; with `secure`, it must not. If the daemon does not report its
     registries (before 1.13), its command line and the change times of the configuration files are compared instead.
     The gate lists the containers that the step's own probe finds, which may be newer than those of `trust`.
+
+    With `foresees`, as in a plan, the gate also covers the `tasks` that will run by then. An apply with the same
+    `tasks` accepts that approval.
     """
 
     registry: str = field(kw_only=True)
     secure: bool = field(kw_only=True, default=False)
     trust: Trust = field(kw_only=True, default=Trust())
+    tasks: ExpectedTasks | None = field(kw_only=True, default=None)
+    foresees: bool = field(kw_only=True, default=False)
     has_guards: bool = field(default=True, kw_only=True, compare=False, repr=False)
 
     def probe(self) -> str:
@@ -368,16 +377,36 @@ class DockerWithTrust(PackagedDaemon):
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         if conflict := self._conflict():
             raise StepFailed(*conflict)
-        change = PackagedDaemon.plan(self._gated_for(Workload.read(state)), state, pending)
+        workload = Workload.read(state)
+        foreseen = _stopping(self.tasks.describe(workload)) if self.tasks else ""
+        is_configured_later = not pending.isdisjoint(self.restart_if_newer)
+        if foreseen and self.foresees and is_configured_later and not workload.docker_runs:
+            return self._after_first_start(state, pending).with_gate(docker_steps.RESTART, foreseen)
+        step = self._gated_for(workload)
+        if self.tasks and self.foresees and (self.tasks.are_due or ANYTHING in pending):  # an upgrade replaces tasks
+            step = replace(self, gate=docker_steps.RESTART, consequence=foreseen)
+        change = PackagedDaemon.plan(step, state, pending)
         is_up = facts(state)["SubState"] != "auto-restart"  # between two crashes there is no process to signal
         if change is None or "restart" not in change.actions:
             return change
         if change.actions != ("restart",) or not is_up or not self._can_reload(pending):
             docker = docker_restart.DockerRestart.read(state)
+            if foreseen and step.gate:
+                change = replace(change, foreseen_consequence=change.consequence.replace(step.consequence, foreseen))
             if DROPIN in pending:
                 return docker.rewriting(DROPIN, change, self._is_own)
             return docker.guarded(change, self._is_own)
         return replace(change, summary="reload", actions=("reload",), gate=None, further_gates=(), consequence="")
+
+    def _after_first_start(self, state: str, pending: frozenset[str]) -> Change:
+        """Return the change of a Docker that does not run yet. Only the running one shows whether it can reload."""
+        restart = "restart, unless Docker can reload its settings"
+        if ANYTHING in pending:  # the package brings the unit
+            return Change(restart)
+        start = PackagedDaemon.plan(self, state, pending)
+        if start is None:
+            return Change(restart)
+        return replace(start, summary=f"{start.summary}; or, once chapter 5 has started it, {restart}")
 
     def _is_own(self, entry: str) -> bool:
         """Return whether an insecure registry is the site's, or one that the runbook's drop-in has added."""

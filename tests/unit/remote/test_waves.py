@@ -234,6 +234,34 @@ def test_a_reviewed_plan_covers_its_hosts_one_by_one(fleet: Fleet, emitted: list
     assert restarted(fleet) == ["node2"]
 
 
+@dataclass(frozen=True)
+class RestartWithApps(Restart):
+    """A plan would name the app of the task `APP.NUMBER`."""
+
+    def plan(self, state, pending=frozenset()):
+        change = super().plan(state, pending)
+        return change and replace(change, foreseen_consequence=change.consequence.partition(".")[0])
+
+
+def test_a_gate_is_asked_in_the_words_of_a_plan_only_if_the_plan_has_them(
+    fleet: Fleet, emitted: list[events.Event]
+) -> None:
+    for name in fleet.servers:
+        tasks(fleet, name).write_text("web")
+    with fleet.hosts(Mode.PLAN) as hosts:
+        hosts.only("node1", "node2").apply([RestartWithApps()])
+    (gate,) = (event for event in emitted if event["event"] == "gate_expected")
+    approval = Approval(consent=Consent(plan="reviewed", consequences=frozenset(gate["consequences"])))
+    for name, task in {"node1": "web.1", "node2": "db.1", "node3": "web.2"}.items():
+        tasks(fleet, name).write_text(task)
+    with fleet.hosts() as hosts:
+        replace(hosts, approval=approval).only("node1").apply([RestartWithApps()])
+        for name, task in {"node2": "db.1", "node3": "web.2"}.items():
+            with pytest.raises(GateRefused, match=f"ends {task}"):
+                replace(hosts, approval=approval).only(name).apply([RestartWithApps()])
+    assert restarted(fleet) == ["node1"]
+
+
 @pytest.mark.parametrize(("reason", "approved"), [("", False), ("change 7", True)])
 def test_approve_needs_a_reason_if_the_site_requires_one(reason: str, approved: bool) -> None:
     approval = Approval(require_reason=True, consent=Consent(frozenset({"restart"}), reason=reason))
