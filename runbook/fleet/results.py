@@ -76,7 +76,7 @@ class SiteResult(msgspec.Struct, frozen=True, omit_defaults=True):
             history.opened["record"],
             sha256,
             changed=counts["changed"],
-            differing=counts["would_change"],
+            differing=counts["would_change"] + counts.get("may_change", 0),
             causes=tuple(dict.fromkeys(_causes(history, directory))),
             gates=tuple(map(describe_gate, expected_gates(history.sections))),
             limits=(*history.unknown, *Coverage.of(history).lines()),

@@ -15,6 +15,7 @@ from runbook import outcomes
 from runbook.outcomes import Outcome
 from runbook.records import lock_notes
 from runbook.records.journal import Entry
+from runbook.records.planned_changes import count_changes
 from runbook.records.section_history import SectionHistory, expected_gates, last_runs
 from runbook.remote.modes import Mode, Status, Verdict
 
@@ -217,7 +218,8 @@ class History:
     def counts(self) -> dict[str, int]:
         """The number of steps by status, and the number of checks. `failed` includes steps on unreachable hosts.
 
-        If a section was run again, only its last run counts, plus the changes made by its earlier runs.
+        If a section was run again, only its last run counts, plus the changes made by its earlier runs. Since format
+        5, a plan counts each change once, and apart from those that it cannot know (`count_changes`).
         """
         sections: list[SectionHistory] = []
         redone: list[SectionHistory] = []
@@ -231,11 +233,15 @@ class History:
         checks = Counter(outcomes.verdict(check) for section in sections for check in section.checks)
         rare = {"kept": steps[Status.KEPT], "not_evaluated": checks[Verdict.NOT_EVALUATED]}
         rare["unknown"] = sum(len(section.unknown) for section in sections)
+        differing = {"would_change": steps[Status.WOULD_CHANGE]}
+        if self.format >= 5 and self.mode is Mode.PLAN:
+            planned = count_changes(step for section in sections for step in section.steps)
+            differing = {name: count for name, count in planned.items() if count or name == "would_change"}
         return {
             "changed": steps[Status.CHANGED],
             "ok": steps[Status.OK],
             "failed": steps[Status.FAILED] + steps[Status.UNREACHABLE],
-            "would_change": steps[Status.WOULD_CHANGE],
+            **differing,
             "skipped": steps[Status.SKIPPED],
             "checks": checks.total(),
             **{name: count for name, count in rare.items() if count},

@@ -19,6 +19,7 @@ WORDS: Mapping[int, Mapping[str, str]] = {
     2: {},
     3: {},
     4: {},
+    5: {},
 }
 """The wording that each format used for today's terms. Old records must be derived with it, or they appear modified."""
 

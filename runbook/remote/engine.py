@@ -96,6 +96,8 @@ class HostRun:
     deliveries: the outcomes of relays and uploads for the next wave.
     with_guards: returns a step with the guards that it needs, given the output of its probe.
     choices: what a reviewed plan or an earlier attempt has chosen for the steps.
+    installing: in a plan, the label of a step of an earlier call that may bring any file, such as a package. The run
+        sets it if it finds the first.
     ahead: the changes of later waves whose gates are asked before the next one (`Step.plan_ahead`).
     """
 
@@ -107,6 +109,7 @@ class HostRun:
     deliveries: dict[Upload, Delivery] = field(default_factory=dict)
     with_guards: Callable[[Step, str], Step] | None = field(default=None, kw_only=True)
     choices: Choices = field(default_factory=Choices, kw_only=True)
+    installing: str = field(default="", kw_only=True)
     ahead: list[tuple[Step, Change]] = field(default_factory=list, init=False)
     _runs: list[_StepRun] = field(init=False)
     _wave: list[_StepRun] = field(default_factory=list)
@@ -381,13 +384,21 @@ class HostRun:
     def _predict(self, run: _StepRun, altered_by: Step | None, error: StepFailed | None) -> None:
         """Set the result of a step in plan or verify mode."""
         summary, diff = (run.change.summary, run.change.diff) if run.change else ("", "")
-        if altered_by is not None and (error or self.mode is Mode.PLAN):
-            summary = unknown_until(altered_by.label, error.message if error else summary)
+        awaited = altered_by.label if altered_by is not None else ""
+        if self.mode is Mode.PLAN and run.pending:
+            if not awaited and any(path.startswith("/") for path in run.step.touches):
+                awaited = self.installing
+            if ANYTHING in run.step.touches:
+                self.installing = self.installing or run.step.label
+        if awaited and (error or self.mode is Mode.PLAN):
+            summary = unknown_until(awaited, error.message if error else summary)
         if run.change and run.change.uploads and self.session.login.relay:
             run.notes.append(NOTICE)
         kept = run.change is not None and run.change.kept
         status = Status.KEPT if kept else Status.WOULD_CHANGE if summary else Status.OK
-        self._finish(run, status, summary, diff)
+        is_open = bool(awaited) or (run.change is not None and run.change.uncertain)
+        uncertain = is_open and self.mode is Mode.PLAN and status is Status.WOULD_CHANGE
+        self._finish(run, status, summary, diff, uncertain=uncertain)
 
     def _judge(self, transcript: Transcript) -> bool:
         """Set the results of the wave, and the states of the steps after it, as far as the transcript goes.
@@ -441,10 +452,12 @@ class HostRun:
         else:
             self._finish(run, Status.OK)
 
-    def _finish(self, run: _StepRun, status: Status, summary: str = "", diff: str = "") -> None:
+    def _finish(
+        self, run: _StepRun, status: Status, summary: str = "", diff: str = "", *, uncertain: bool = False
+    ) -> None:
         seconds = time.monotonic() - self._began
         summary = "; ".join(filter(None, [summary, *run.notes]))
-        run.result = StepResult(self.host, run.step.label, status, summary, diff, seconds).record()
+        run.result = StepResult(self.host, run.step.label, status, summary, diff, seconds, uncertain=uncertain).record()
 
     def _end(self, status: Status, error: RunbookError, at: _StepRun | None = None) -> None:
         """Make `error` the result of the step `at`, or of the first step without a result.

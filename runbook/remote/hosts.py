@@ -77,10 +77,14 @@ class Output:
 
 @dataclass(frozen=True)
 class _Fleet:
-    """The connections to all hosts of a site, shared by all selections of its hosts."""
+    """The connections to all hosts of a site, shared by all selections of its hosts.
+
+    `installing` has `HostRun.installing` by host, from one call of a plan to the next.
+    """
 
     sessions: Mapping[str, SshSession]
     gateways: Sequence[Gateway]
+    installing: dict[str, str] = field(default_factory=dict)
 
     @classmethod
     def of(cls, site: Site) -> _Fleet:
@@ -222,6 +226,7 @@ class Hosts:
         waves.make(runs)
         if self.mode is Mode.PLAN:
             foresee(self.approval, runs)
+            self._fleet.installing.update((run.host, run.installing) for run in runs)
         return _concluded(name, self.mode, runs, waves.stopped)
 
     def rolling(
@@ -323,7 +328,9 @@ class Hosts:
 
     def _run(self, host: HostParameters, steps: Steps, deadline: float) -> HostRun:
         session = self._fleet.sessions[host.name]
-        return HostRun(session, _steps_of(host, steps), self.mode, self.record, deadline, choices=self.choices)
+        run = HostRun(session, _steps_of(host, steps), self.mode, self.record, deadline, choices=self.choices)
+        run.installing = self._fleet.installing.get(host.name, "")
+        return run
 
     def _runs(self, steps: Steps, deadline: float) -> list[HostRun]:
         runs = [self._run(host, steps, deadline) for host in self.members]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import html
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Self, TypeVar
 
 from runbook.events import emit
@@ -26,7 +26,10 @@ BAD = frozenset({Status.FAILED, Status.UNREACHABLE})
 
 @dataclass(frozen=True)
 class StepResult:
-    """The result of one step on one host. `seconds` is the time from the probe to the result."""
+    """The result of one step on one host. `seconds` is the time from the probe to the result.
+
+    `uncertain`: in a plan, only the apply can tell whether the step changes anything.
+    """
 
     host: str
     step: str
@@ -34,6 +37,7 @@ class StepResult:
     summary: str = ""
     diff: str = ""
     seconds: float = 0.0
+    uncertain: bool = field(default=False, kw_only=True)
 
     def row(self) -> dict[str, object]:
         """Return the result as the journal stores it."""
@@ -44,6 +48,7 @@ class StepResult:
             "summary": self.summary,
             "diff": self.diff,
             "seconds": round(self.seconds, 3),
+            **({"uncertain": True} if self.uncertain else {}),
         }
 
     def record(self) -> Self:

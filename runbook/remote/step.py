@@ -58,6 +58,7 @@ class Change:
         containers, tags or tasks.
     foreseen_consequence: the same consequence in the words of a plan that could not know its details. The gate is asked
         in these words if the reviewed plan has them.
+    uncertain: the current state cannot be read yet, so the apply may find nothing to do.
     kept: the difference is an administrator's choice. It is reported but never removed; no script runs.
     after_crash: the action `restart` ends no process, only systemd's wait before the next start of a crashed service.
     chosen: what the step resolved where its description leaves it open, such as the newest version of a package. It is
@@ -78,6 +79,7 @@ class Change:
     further_gates: tuple[str, ...] = field(default=(), kw_only=True)
     covered_gates: tuple[str, ...] = field(default=(), kw_only=True)
     chosen: str = field(default="", kw_only=True)
+    uncertain: bool = field(default=False, repr=False, compare=False, kw_only=True)
     foreseen_consequence: str = field(default="", repr=False, kw_only=True)
 
     @property

@@ -126,8 +126,9 @@ def run(
     """
     began = time.monotonic()
 
-    def end(status: Status, summary: str = "", diff: str = "") -> ApplyResult:
-        result = StepResult(step.service, step.label, status, summary, diff, time.monotonic() - began)
+    def end(status: Status, summary: str = "", diff: str = "", *, uncertain: bool = False) -> ApplyResult:
+        seconds = time.monotonic() - began
+        result = StepResult(step.service, step.label, status, summary, diff, seconds, uncertain=uncertain)
         return ApplyResult(step.label, mode, (result.record(),))
 
     if Scope.in_force().hosts:
@@ -159,7 +160,8 @@ def run(
         silent = isinstance(error, SILENT)
         may_be_missing = silent and not isinstance(error, _OUT_OF_REACH)
         if may_be_missing and mode is Mode.PLAN and (expected := step.foreseen()):
-            return end(Status.WOULD_CHANGE, f"{expected.summary}, once {step.service} answers", expected.diff)
+            summary = f"{expected.summary}, once {step.service} answers"
+            return end(Status.WOULD_CHANGE, summary, expected.diff, uncertain=True)
         summary = f"{change.summary}: {error}" if change else str(error)
         result = end(Status.UNREACHABLE if silent else Status.FAILED, summary, change.diff if change else "")
         if mode is Mode.VERIFY:

@@ -54,7 +54,8 @@ def once_docker_answers(action: str, present: Facts, diff: str) -> Change | None
     """Return the change that a plan shows if Docker does not answer, or None if it does."""
     if "silent" not in present:
         return None
-    return Change(f"{action}, once Docker answers ({present['silent']})", diff)
+    may_have_it = present["silent"] != "it is not installed"
+    return Change(f"{action}, once Docker answers ({present['silent']})", diff, uncertain=may_have_it)
 
 
 def archived_id(file: Path, tag: str) -> str | None:

@@ -19,10 +19,12 @@ import yaml
 from runbook.chapter import Chapter
 from runbook.concurrency import poll
 from runbook.errors import ChapterFailed, DriftFound, ServiceError
+from runbook.remote.consent import Consent
+from runbook.rollout.supervision import Terms
 from runbook.services.marathon.checks import Instances, MarathonFramework
 from runbook.services.marathon.client import Marathon
 from runbook.services.mesos.checks import MasterEnsemble, Registrations
-from runbook.site import Site
+from runbook.site import GATES, Site
 from runbook.steps import services
 
 CHECKOUT = Path(__file__).parents[2]
@@ -119,6 +121,21 @@ def run_notebook(
             if "parameters" in cell.metadata.get("tags", []):
                 variables |= {"site_file": site_file, "mode": mode, "yes": yes, **parameters}
     return Journal.newest(directory)
+
+
+@contextmanager
+def reviewed(plan: Journal) -> Iterator[None]:
+    """Approve the gates of chapters by their `plan`, as `--plan` does, and all others as `--approve` does."""
+    gates = plan.having("gate_expected")
+    consent = Consent(
+        gates=frozenset(GATES),
+        plan="of the test",
+        consequences=frozenset(part for gate in gates for part in gate["consequences"]),
+        diffs=frozenset((step, text) for gate in gates for step, text in gate.get("diffs", ())),
+    )
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("runbook.chapter.Terms", lambda: Terms(consent))
+        yield
 
 
 @contextmanager

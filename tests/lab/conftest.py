@@ -9,11 +9,24 @@ from __future__ import annotations
 import itertools
 import os
 from collections.abc import Iterator
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
 from asking import Ask
-from chapters import BRIEFLY, NOTEBOOKS, Journal, Open, Operate, Rollouts, changed, is_settled, recording, run_notebook
+from chapters import (
+    BRIEFLY,
+    NOTEBOOKS,
+    Journal,
+    Open,
+    Operate,
+    Rollouts,
+    changed,
+    is_settled,
+    recording,
+    reviewed,
+    run_notebook,
+)
 
 import rehearsal as labs
 from rehearsal import Lab
@@ -107,9 +120,10 @@ def rolled_out(lab: Lab, ask: Ask, site_file: Path, tmp_path_factory: pytest.Tem
     for name, mode in ROLLOUTS.items():
         directory = tmp_path_factory.mktemp(name)
         for chapter in NOTEBOOKS:
-            journals[name, chapter] = run_notebook(
-                chapter, directory / str(chapter), site_file, mode, yes=mode == "apply"
-            )
+            with reviewed(journals["plan", chapter]) if name == "first" else nullcontext():
+                journals[name, chapter] = run_notebook(
+                    chapter, directory / str(chapter), site_file, mode, yes=name == "second"
+                )
         if mode == "plan":
             places = "/etc /opt /root /usr /var/lib/docker /var/lib/mesos /var/lib/runbook /var/lib/zookeeper"
             find = f"find {places} -xdev -cnewer /run/before 2>/dev/null || true"

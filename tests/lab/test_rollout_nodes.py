@@ -5,6 +5,8 @@ from __future__ import annotations
 import pytest
 from chapters import NOTEBOOKS, Rollouts
 
+from runbook.records.planned_changes import count_changes
+
 
 def test_a_plan_changes_nothing(rolled_out: Rollouts) -> None:
     assert rolled_out.changed_by_plan == {"node1": "", "node2": "", "node3": ""}
@@ -15,6 +17,24 @@ def test_a_plan_shows_what_apply_changes(rolled_out: Rollouts, chapter: int) -> 
     planned, changed = rolled_out["plan", chapter], rolled_out["first", chapter]
     assert planned.statuses.keys() <= {"ok", "would change", "skipped"}
     assert changed.steps("changed").keys() <= planned.steps("would change").keys()
+
+
+def test_a_plan_counts_what_apply_changes(rolled_out: Rollouts) -> None:
+    planned = [step for chapter in NOTEBOOKS for step in rolled_out["plan", chapter].having("step")]
+    changed = [step for chapter in NOTEBOOKS for step in rolled_out["first", chapter].having("step", status="changed")]
+    surely = count_changes(planned)["would_change"]
+    assert 0 < surely <= len(changed) <= surely + count_changes(planned)["may_change"]
+    first_listings = {(step["host"], step["step"]): step for step in reversed(planned)}
+    certain = {
+        key for key, step in first_listings.items() if step["status"] == "would change" and "uncertain" not in step
+    }
+    assert certain <= {(step["host"], step["step"]) for step in changed}
+
+
+def test_a_plan_approves_every_gate_of_its_apply(rolled_out: Rollouts) -> None:
+    asked = [gate for chapter in NOTEBOOKS for gate in rolled_out["first", chapter].having("gate")]
+    assert ("7.2", "restart-docker") in [(gate["section"], gate["name"]) for gate in asked]
+    assert [gate for gate in asked if gate["how"] != "reviewed plan of the test"] == []
 
 
 @pytest.mark.parametrize("chapter", NOTEBOOKS)

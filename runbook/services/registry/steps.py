@@ -401,11 +401,9 @@ class DockerWithTrust(PackagedDaemon):
     def _after_first_start(self, state: str, pending: frozenset[str]) -> Change:
         """Return the change of a Docker that does not run yet. Only the running one shows whether it can reload."""
         restart = "restart, unless Docker can reload its settings"
-        if ANYTHING in pending:  # the package brings the unit
-            return Change(restart)
-        start = PackagedDaemon.plan(self, state, pending)
+        start = None if ANYTHING in pending else PackagedDaemon.plan(self, state, pending)  # a package brings the unit
         if start is None:
-            return Change(restart)
+            return Change(restart, before_after({"configuration": ("that of its first start", "current")}))
         return replace(start, summary=f"{start.summary}; or, once chapter 5 has started it, {restart}")
 
     def _is_own(self, entry: str) -> bool:

@@ -499,6 +499,19 @@ def test_a_plan_names_the_step_on_which_a_state_depends(packages: Fleet) -> None
         (WOULD, "unknown until 'package rehearsal' is applied (currently: create)"),
         (WOULD, "unknown until 'package rehearsal' is applied (currently: create)"),
     ]
+    assert [row.get("uncertain") for row in result.rows()] == [None, None, True, True]
+
+
+@pytest.mark.parametrize(("mode", "uncertain"), [(Mode.PLAN, True), (Mode.VERIFY, False)])
+def test_the_package_of_an_earlier_call_may_bring_a_file(packages: Fleet, mode: Mode, uncertain: bool) -> None:
+    file = [File(f"{packages['node1'].home}/file", "a\n")]
+    with packages.hosts(mode) as hosts:
+        (before,) = hosts.only("node1").apply(file)
+        hosts.only("node1").apply([Package("rehearsal")])
+        after, elsewhere = hosts.only("node1", "node2").apply(file)
+    assert [result.uncertain for result in (before, after, elsewhere)] == [False, uncertain, False]
+    assert after.summary.startswith("unknown until 'package rehearsal' is applied") is uncertain
+    assert after.diff == before.diff
 
 
 @pytest.mark.parametrize("mode", [Mode.PLAN, Mode.VERIFY])

@@ -497,6 +497,7 @@ def test_a_plan_works_before_docker_and_images_are_there(tiny: tuple[Image, str]
     step, _ = tiny
     assert changed(step, ABSENT).summary == "load tiny.tar, once Docker answers (it is not installed)"
     assert changed(step, ABSENT).uploads == ()
+    assert (changed(step, ABSENT).uncertain, changed(step, "silent=it is stopped\n").uncertain) == (False, True)
     change = changed(registry(), ABSENT)
     assert change.summary == "create and start, once Docker answers (it is not installed)"
     assert "+volume /opt/registry: /var/lib/registry\n" in change.diff

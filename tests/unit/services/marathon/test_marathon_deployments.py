@@ -248,6 +248,7 @@ def test_without_marathon_a_plan_foresees_the_change_and_apply_fails(
     with pytest.raises(EndpointUnreachable):
         step.run(Mode.APPLY, YES)
     assert texts(recorded, "step", "status") == ["would change", "unreachable", "unreachable"]
+    assert [event.get("uncertain") for event in recorded if event["event"] == "step"] == [True, None, None]
 
 
 def test_an_existing_app_is_scaled(marathon: tuple[Site, FakeMarathon]) -> None:
