@@ -18,6 +18,7 @@ from runbook.services.marathon.listing import AppListing
 from runbook.services.mysql.steps import mysql_app, slave_hostname
 from runbook.site import HostParameters, Site
 from runbook.site.app_chapters import own_apps
+from runbook.steps.containers import TASK_PREFIX
 
 
 @dataclass(frozen=True)
@@ -63,7 +64,9 @@ class ExpectedTasks:
     def _includes(self, container: str, workload: Workload) -> bool:
         """Return whether a container is a task of one of the apps, and keeps no other data than that declares."""
         app, data = workload.apps.get(container, ""), workload.data.get(container)
-        return app in self.data and data is not None and set(data) <= set(self.data[app])
+        if not container.startswith(TASK_PREFIX) or app not in self.data:
+            return False
+        return data is not None and set(data) <= set(self.data[app])
 
 
 def due_apps(site: Site) -> frozenset[str]:

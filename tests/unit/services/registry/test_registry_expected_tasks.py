@@ -88,6 +88,7 @@ def test_no_restart_is_foreseen_if_the_settings_stay() -> None:
         (container("mesos-1", "/web"), True),
         (container("mesos-1", "/web") + container("mesos-2", "/mysql", "/opt/mysql"), True),
         (container("mesos-1", "/web") + container("by-hand"), False),
+        (container("copy-by-hand", "/web"), False),
         (container("mesos-1", "/undeclared"), False),
         (container("mesos-1", "/later"), False),
         (container("mesos-1", "/web", "/opt/uploads"), False),
