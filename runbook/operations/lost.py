@@ -7,23 +7,19 @@ enough: the leaders of ZooKeeper, Mesos and Marathon must answer, and none of th
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import closing
 from dataclasses import dataclass
 from functools import partial
 
 import pandas as pd
-import paramiko
 
 from runbook.concurrency import run_concurrently
-from runbook.errors import HostUnreachable, NoLeader, ServiceError
+from runbook.errors import HostUnreachable, NoLeader, ServiceError, TunnelFailed
 from runbook.operations.arguments import Validation
-from runbook.remote import channels
+from runbook.remote import routes
 from runbook.remote.checks import CheckOutcome
-from runbook.remote.connection import Gateway, connect
+from runbook.remote.connection import connect
 from runbook.remote.gate_request import GateRequest
 from runbook.remote.login import Login
-from runbook.remote.presence import Presence, listening
-from runbook.remote.tunnel import still_answers
 from runbook.services.common.addresses import ip_of
 from runbook.services.marathon.client import Marathon
 from runbook.services.mesos.checks import MasterEnsemble, Registrations
@@ -80,13 +76,12 @@ class LostHosts:
     def do_not_run(self) -> CheckOutcome:
         """Check that no lost host accepts a connection, and that no leader counts on one.
 
-        Raises ServiceError if a leader cannot be asked, and HostUnreachable if a gateway cannot.
+        A port to which no route works is unknown, and the check fails. Raises ServiceError if a leader cannot be asked.
         """
+        routes.use(self.survivors)
         for host in self.hosts:
-            if ports := _open_ports(host, self._ports(host)):
-                text = f"{host.name} is declared lost, but answers at port {', '.join(map(str, ports))}"
-                hint = "repair the login and remove it from `lost`, so that its daemons are stopped; or switch it off"
-                return CheckOutcome(False, text, hint=hint, final=True)
+            if not (outcome := _without_open_port(host, self._ports(host))).holds:
+                return outcome
         if signs := list(self._signs_of_life()):
             hint = "if it runs behind a firewall, switch it off; if it failed just now, run this again in two minutes"
             return CheckOutcome(False, "; ".join(signs), hint=hint)
@@ -135,19 +130,44 @@ class LostHosts:
 # what this machine sees
 
 
-def _open_ports(host: HostParameters, others: set[int]) -> list[int]:
-    """Return which of the SSH port and the `others` accept a connection. A login can fail on a host that runs."""
+def _without_open_port(host: HostParameters, others: set[int]) -> CheckOutcome:
+    """Check that the SSH port and the `others` were tried, and that none accepts a connection."""
     login = Login.of(host)
 
-    def accepts(port: int) -> bool:
-        if port == login.port and login.gateway is not None:
-            return _accepts_behind(login.gateway, login.address, port)
-        if port == login.port and (login.proxy or login.advertised) and _answers(login):
-            return True
-        return listening(host.address, port, TIMEOUT) is Presence.PRESENT
+    def attempt(port: int) -> bool | TunnelFailed:
+        try:
+            return _accepts(host, login, port)
+        except TunnelFailed as error:
+            return error
 
     ports = sorted({login.port, *others})
-    return [port for port, accepted in zip(ports, run_concurrently(accepts, ports), strict=True) if accepted]
+    answers = dict(zip(ports, run_concurrently(attempt, ports), strict=True))
+    if accepted := [str(port) for port, answer in answers.items() if answer is True]:
+        text = f"{host.name} is declared lost, but answers at port {', '.join(accepted)}"
+        hint = "repair the login and remove it from `lost`, so that its daemons are stopped; or switch it off"
+        return CheckOutcome(False, text, hint=hint, final=True)
+    for port, answer in answers.items():
+        if isinstance(answer, TunnelFailed):
+            text = f"it is unknown whether {host.name} answers at port {port}: {answer.message}"
+            return CheckOutcome(False, text, hint=answer.hint)
+    return CheckOutcome(True, f"no port of {host.name} is open")
+
+
+def _accepts(host: HostParameters, login: Login, port: int) -> bool:
+    """Return whether a port accepts a connection, even if a login fails. Raises TunnelFailed if it was not tried."""
+    is_ssh = port == login.port
+    try:
+        if is_ssh and login.gateway is not None:
+            routes.open_from_gateway(login.gateway, login.address, port, TIMEOUT).close()
+        elif is_ssh and (login.proxy or login.advertised) and _answers(login):
+            return True
+        elif is_ssh and login.proxy:  # a ProxyCommand fails alike if it is broken, and if the host is off
+            routes.open_from_neighbour(host, port, TIMEOUT).close()
+        else:
+            routes.open_from_outside(host, port, TIMEOUT).close()
+    except OSError:
+        return False
+    return True
 
 
 def _answers(login: Login) -> bool:
@@ -157,24 +177,6 @@ def _answers(login: Login) -> bool:
     except HostUnreachable as error:
         return type(error) is not HostUnreachable
     return True
-
-
-def _accepts_behind(login: Login, address: str, port: int) -> bool:
-    """Return whether a gateway can connect to a port (RFC 4254, 7.2). Raises HostUnreachable if it did not try."""
-    with closing(Gateway(login)) as gateway:
-        transport = gateway.connection(3 * TIMEOUT).transport
-        try:
-            channels.close(transport.open_channel("direct-tcpip", (address, port), ("", 0), timeout=TIMEOUT))
-        except channels.BROKEN as error:
-            prohibited = isinstance(error, paramiko.ChannelException) and error.code != _CONNECT_FAILED
-            if prohibited or not still_answers(transport):
-                hint = "check that it answers, and AllowTcpForwarding and PermitOpen in its sshd_config"
-                raise HostUnreachable(f"gateway {login} did not try to reach {address}: {error}", hint) from error
-            return False
-    return True
-
-
-_CONNECT_FAILED = paramiko.common.OPEN_FAILED_CONNECT_FAILED
 
 
 # what the leaders see; `lost` maps the IP addresses of the lost hosts that had the role to their names
@@ -201,7 +203,10 @@ def _in_ensemble(site: Site, lost: Mapping[str, str], *, observers: bool = False
 
 
 def _among_masters(site: Site, lost: Mapping[str, str]) -> Iterator[str]:
-    election = MasterEnsemble.ask(site).election
+    masters = MasterEnsemble.ask(site)
+    election = masters.election
+    if elected := masters.elected_elsewhere:
+        yield f"the master on {', '.join(elected)} leads an election that is not at mesos.zk_path"
     for name in _named([*election.replicas, *(master.address for master in election.masters)], lost):
         yield f"the master on {name} has a session in ZooKeeper"
 

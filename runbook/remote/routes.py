@@ -1,6 +1,6 @@
 """Open TCP connections to the services of a cluster: directly, or through SSH (`ssh.tunnel`).
 
-`open_connection` is the only function that does so. Clients know only addresses, and get further ones from redirects
+No other module does so. Clients call `open_connection`: they know only addresses, and get further ones from redirects
 and znodes. So the process has one table of routes, as a machine has, into which `use` enters the hosts of a site.
 
 A connection through SSH is opened by the first of these SSH servers that is able and allowed to:
@@ -70,6 +70,36 @@ def pinned() -> Opener:
 def open_on_loopback(host: HostParameters, port: int, timeout: float) -> socket.socket:
     """Return a socket to a port of a host's own loopback address, through SSH. Raises OSError and TunnelFailed."""
     return _table.tunnel(host).open("127.0.0.1", port, timeout)
+
+
+def open_from_outside(host: HostParameters, port: int, timeout: float) -> socket.socket:
+    """Like `open_connection`, for a host that may be switched off: its own SSH server is not asked.
+
+    Raises OSError if this machine, another host or the gateway tried and failed, and TunnelFailed if none tried.
+    """
+    if not is_tunnelled(host):
+        return _directly(host.address, port, timeout)
+    return open_from_neighbour(host, port, timeout)
+
+
+def open_from_neighbour(host: HostParameters, port: int, timeout: float) -> socket.socket:
+    """Return a socket that another host, or the gateway, has connected to a port. Raises OSError and TunnelFailed."""
+    failures = []
+    for tunnel in _table.detours(host, _table.sites):
+        try:
+            return tunnel.open(host.address, port, timeout)
+        except TunnelFailed as error:
+            failures.append(error)
+    if not failures:
+        hint = "name its jump host in ssh.gateway or ProxyJump, or set `ssh.tunnel: always` for another host"
+        raise TunnelFailed(f"no other host is reached through SSH, from which to try {host.address}", hint)
+    causes = "; ".join(failure.message for failure in failures)
+    raise type(failures[0])(f"no tunnel to {host.address}:{port}: {causes}", failures[0].hint)
+
+
+def open_from_gateway(gateway: Login, address: str, port: int, timeout: float) -> socket.socket:
+    """Return a socket that a jump host has connected to a port. Raises OSError and TunnelFailed."""
+    return _table.through(gateway).open(address, port, timeout)
 
 
 def is_tunnelled(host: HostParameters) -> bool:
@@ -186,9 +216,13 @@ class _Table:
         with self._changing:
             tunnels = [self.tunnel(other) for other in self.neighbours(host, sites)]
             if via is not None:
-                name = f"the gateway {via.address}"
-                tunnels.append(self._tunnels.setdefault((name, via), Tunnel(name, self._gateway(via).connection)))
+                tunnels.append(self.through(via))
             return tunnels
+
+    def through(self, gateway: Login) -> Tunnel:
+        name = f"the gateway {gateway.address}"
+        with self._changing:
+            return self._tunnels.setdefault((name, gateway), Tunnel(name, self._gateway(gateway).connection))
 
     def neighbours(self, host: HostParameters, sites: _Sites) -> list[HostParameters]:
         _, site = sites.hosts.get(host.address, (host, sites.last))

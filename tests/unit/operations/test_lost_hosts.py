@@ -3,24 +3,26 @@
 from __future__ import annotations
 
 import socket
+from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import paramiko
 import pytest
+from fleet import Fleet, running
 
 from runbook.errors import EndpointUnreachable, HostUnreachable, NoLeader, ParameterError
-from runbook.operations import lost
 from runbook.operations.lost import LostHosts
 from runbook.operations.members.transition import Transition
 from runbook.operations.move_registry import MoveRegistry
+from runbook.remote import routes
 from runbook.remote.connection import Gateway
-from runbook.remote.presence import Presence
 from runbook.services.marathon.client import InstanceView, Marathon
 from runbook.services.mesos.checks import MasterEnsemble, Registrations
-from runbook.services.mesos.election import Election, MasterRecord
+from runbook.services.mesos.election import Election, MasterRecord, MasterView
 from runbook.services.zookeeper.checks import Ensemble, EnsembleMember
 from runbook.services.zookeeper.client import parse_srvr
 from runbook.site import Site
@@ -54,7 +56,7 @@ def member(host: str, mode: str, followers: int | None = None) -> EnsembleMember
 class Cluster:
     """What the ports and the leaders answer. At first node3 is switched off, and all leaders have noticed."""
 
-    closed: Presence = Presence.UNKNOWN
+    closed: type[OSError] = TimeoutError
     open_ports: set[int] = field(default_factory=set)
     members: tuple[EnsembleMember, ...] = (member("node1", "leader", 1), member("node2", "follower"))
     election: Election = field(default_factory=Election)
@@ -62,12 +64,20 @@ class Cluster:
     marathon: str | None = "198.51.100.1:8080"
 
 
+@pytest.fixture(autouse=True)
+def _own_routes() -> Iterator[None]:
+    yield
+    routes.forget()
+
+
 @pytest.fixture
 def cluster(monkeypatch: pytest.MonkeyPatch) -> Cluster:
     cluster = Cluster()
 
-    def listening(address: str, port: int, timeout: float) -> Presence:
-        return Presence.PRESENT if address == LOST and port in cluster.open_ports else cluster.closed
+    def directly(address: str, port: int, timeout: float) -> Mock:
+        if address != LOST or port not in cluster.open_ports:
+            raise cluster.closed
+        return Mock()
 
     def registrations(site: Site) -> Registrations:
         if cluster.slaves is None:
@@ -80,7 +90,7 @@ def cluster(monkeypatch: pytest.MonkeyPatch) -> Cluster:
         images = {"/shop": f"{LOST}:8600/shop:1", "/other": "mysql:5"}
         return [{"id": app, "container": {"docker": {"image": image}}} for app, image in images.items()]
 
-    monkeypatch.setattr(lost, "listening", listening)
+    monkeypatch.setattr(routes, "_directly", directly)
     monkeypatch.setattr(Ensemble, "ask", lambda site: Ensemble(cluster.members))
     monkeypatch.setattr(MasterEnsemble, "ask", lambda site: MasterEnsemble({}, cluster.election, {}, 2))
     monkeypatch.setattr(Registrations, "ask", registrations)
@@ -92,8 +102,8 @@ def cluster(monkeypatch: pytest.MonkeyPatch) -> Cluster:
     return cluster
 
 
-@pytest.mark.parametrize("closed", [Presence.UNKNOWN, Presence.ABSENT])
-def test_host_that_is_switched_off_is_lost(cluster: Cluster, closed: Presence) -> None:
+@pytest.mark.parametrize("closed", [TimeoutError, ConnectionRefusedError])
+def test_host_that_is_switched_off_is_lost(cluster: Cluster, closed: type[OSError]) -> None:
     cluster.closed = closed
     cluster.slaves = [{"pid": f"slave(1)@{LOST}:5051", "active": False}]
     assert losses().do_not_run().holds
@@ -155,52 +165,88 @@ def test_observer_that_answers_does_not_account_for_a_voter(cluster: Cluster) ->
     assert "2 followers, of which 1 answer" in losses().do_not_run().text
 
 
-@pytest.fixture
-def forwarding(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> list[Exception]:
-    """The error with which a gateway answers the request for a connection; none if it connects."""
-    errors: list[Exception] = []
-
-    def open_channel(*_: object, timeout: float) -> SimpleNamespace:
-        if errors:
-            raise errors[0]
-        return SimpleNamespace(close=lambda: None)
-
-    session = SimpleNamespace(close=lambda: None)
-    transport = SimpleNamespace(open_channel=open_channel, open_session=lambda timeout: session)
-    monkeypatch.setattr(Gateway, "connection", lambda *_: SimpleNamespace(transport=transport))
-    return errors
-
-
-def test_ssh_port_behind_a_gateway_is_tried_from_there(forwarding: list[Exception]) -> None:
-    hosts = losses("ssh: {gateway: {address: 198.51.100.9}}")
-    assert not hosts.do_not_run().holds
-    for silence in (paramiko.ChannelException(2, "Connect failed"), paramiko.SSHException("Timeout opening channel.")):
-        forwarding[:] = [silence]
-        assert hosts.do_not_run().holds
-    forwarding[:] = [paramiko.ChannelException(1, "Administratively prohibited")]
-    with pytest.raises(HostUnreachable, match="did not try"):
-        hosts.do_not_run()
+def test_election_at_another_znode_confirms_no_loss(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    leader = MasterView("198.51.100.1:8150", "0.28.0", "198.51.100.1:8150", datetime.now(UTC), 2, True, None)
+    monkeypatch.setattr(MasterEnsemble, "ask", lambda site: MasterEnsemble({"node1": leader}, Election(), {}, 2))
+    assert "not at mesos.zk_path" in losses().do_not_run().text
 
 
 @pytest.mark.parametrize("error", [EOFError(), paramiko.SSHException("Timeout opening channel.")], ids=repr)
-def test_gateway_that_falls_silent_proves_nothing(cluster, monkeypatch, error):
-    def fail(*_, timeout):
-        raise error
+@pytest.mark.parametrize("stalled", [True, False])
+def test_silence_counts_only_if_the_gateway_still_answers(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch, error: Exception, stalled: bool
+) -> None:
+    transport = Mock(forward=Mock(side_effect=error), open_session=Mock(side_effect=error if stalled else None))
+    monkeypatch.setattr(Gateway, "connection", lambda *_: Mock(transport=transport))
+    monkeypatch.setattr(Gateway, "connect", Mock(side_effect=HostUnreachable("no answer")))
+    outcome = losses("ssh: {gateway: {address: 198.51.100.9}}").do_not_run()
+    assert (outcome.holds, "it is unknown whether node3 answers" in outcome.text) == (not stalled, stalled)
 
-    transport = SimpleNamespace(open_channel=fail, open_session=fail, is_active=lambda: True)
-    monkeypatch.setattr(Gateway, "connection", lambda *_: SimpleNamespace(transport=transport))
-    with pytest.raises(HostUnreachable, match="did not try"):
-        losses("ssh: {gateway: {address: 198.51.100.9}}").do_not_run()
+
+# through SSH servers on loopback: node1 is lost and had the registry, node2 remains, and node3 is the gateway
 
 
-def test_port_that_accepted_counts_even_if_the_gateway_then_breaks(cluster, monkeypatch):
-    def close():
-        raise EOFError
+@pytest.fixture
+def fleet(tmp_path: Path) -> Iterator[Fleet]:
+    with running(tmp_path, 3) as started:
+        yield started
 
-    channel = SimpleNamespace(close=close, get_transport=lambda: transport)
-    transport = SimpleNamespace(open_channel=lambda *_, timeout: channel, is_active=lambda: True, close=lambda: None)
-    monkeypatch.setattr(Gateway, "connection", lambda *_: SimpleNamespace(transport=transport))
-    assert not losses("ssh: {gateway: {address: 198.51.100.9}}").do_not_run().holds
+
+@pytest.fixture
+def ports() -> Iterator[list[socket.socket]]:
+    """The ports of SSH and of the registry on node1. They refuse connections until they listen."""
+    with socket.socket() as ssh, socket.socket() as registry:
+        for reserved in (ssh, registry):
+            reserved.bind(("127.0.0.1", 0))
+        yield [ssh, registry]
+
+
+def lost_registry(fleet: Fleet, ports: list[socket.socket], ssh: dict[str, Any]) -> LostHosts:
+    own, registry = (reserved.getsockname()[1] for reserved in ports)
+    first = {"name": "node1", "address": "127.0.0.1", "roles": ["docker", "registry"], "ssh": {"port": own}}
+    second = {"name": "node2", "address": "127.0.0.2", "roles": ["docker"], "ssh": {"port": fleet["node2"].port}}
+    before = fleet.site(ssh, hosts=[first, second], registry={"port": registry}, open_ports="1-65535")
+    return LostHosts(before, fleet.site(ssh, hosts=[second]), frozenset({"node1"}))
+
+
+def gateway(fleet: Fleet) -> dict[str, Any]:
+    return {"gateway": {"address": fleet["node3"].address, "port": fleet["node3"].port, "key": "id"}}
+
+
+@pytest.mark.parametrize("listening", [None, 0, 1], ids=["off", "SSH", "registry"])
+def test_ports_behind_a_gateway_are_tried_from_there(
+    fleet: Fleet, ports: list[socket.socket], listening: int | None
+) -> None:
+    if listening is not None:
+        ports[listening].listen()
+    outcome = lost_registry(fleet, ports, gateway(fleet)).do_not_run()
+    assert (outcome.holds, outcome.final) == (listening is None, listening is not None), outcome.text
+
+
+@pytest.mark.parametrize("forbidden", [0, 1], ids=["SSH", "registry"])
+def test_port_that_no_server_tries_is_unknown(fleet: Fleet, ports: list[socket.socket], forbidden: int) -> None:
+    for name in ("node2", "node3"):
+        fleet[name].refused_destinations.add(ports[forbidden].getsockname())
+    outcome = lost_registry(fleet, ports, gateway(fleet)).do_not_run()
+    assert not outcome.holds
+    assert f"unknown whether node1 answers at port {ports[forbidden].getsockname()[1]}" in outcome.text
+
+
+@pytest.mark.parametrize(
+    ("broken", "tunnel", "holds"),
+    [
+        ("127.0.0.*", "auto", False),
+        ("127.0.0.1", "auto", False),
+        ("127.0.0.1", "never", False),
+        ("127.0.0.1", "always", True),
+    ],
+)
+def test_failed_proxy_command_counts_only_if_another_host_tries(
+    fleet: Fleet, ports: list[socket.socket], broken: str, tunnel: str, holds: bool
+) -> None:
+    (fleet.directory / "config").write_text(f"Host {broken}\n  ProxyCommand false\n")
+    outcome = lost_registry(fleet, ports, {"config": "config", "tunnel": tunnel}).do_not_run()
+    assert (outcome.holds, "it is unknown" in outcome.text) == (holds, not holds), outcome.text
 
 
 def test_gate_names_the_apps_that_lose_their_image(cluster: Cluster) -> None:
