@@ -41,6 +41,7 @@ A slave is also refused if {cgroup.cause}: {cgroup.hint}.
 ## Storage drivers of Docker
 
 A change to a version of Docker that does not continue with the host's driver is refused.
+So is a change to 23 on `aufs` or `overlay`, unless `storage-driver` names it: Docker would not start.
 
 {drivers}
 """

@@ -151,7 +151,7 @@ class DockerSnapshot:
             hint = "restore Marathon (chapter 4), then rerun this for the remaining hosts"
             why = f"Marathon did not answer before the restart: {self.tasks.problem}"
             return CheckOutcome(False, f"{text}: {why}", hint=hint, final=True)
-        if before.live_restore or not self.tasks.running:
+        if not self.tasks.running:
             return CheckOutcome(True, f"Docker on {host.name} answers and runs {plural(len(names), 'container')}")
         tasks = ask()
         if tasks.problem:

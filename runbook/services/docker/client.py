@@ -24,6 +24,7 @@ from runbook.remote.shell import decoded, facts, quote
 from runbook.secrets import mask
 from runbook.services.docker.workload import READ_AWAITED, Awaited
 from runbook.services.docker.workload import RunningContainer as RunningContainer
+from runbook.steps.containers import TASK_PREFIX
 
 SETTINGS = "/etc/docker/daemon.json"
 STEADY = 10
@@ -86,8 +87,10 @@ class DaemonState:
 
     @property
     def stopped(self) -> tuple[RunningContainer, ...]:
-        """The containers that a restart of Docker would stop; none with live-restore."""
-        return () if self.live_restore else self.containers
+        """The containers that a restart of Docker would stop; with live-restore, only the tasks of Mesos."""
+        if not self.live_restore:
+            return self.containers
+        return tuple(container for container in self.containers if container.name.startswith(TASK_PREFIX))
 
 
 def _unsteady(text: str) -> Iterator[str]:

@@ -78,6 +78,27 @@ class DockerRestart:
         process = self.launch.process
         return process is not None and bool(re.fullmatch(f"(.*/)?{_PROGRAM}", process.arguments[0]))
 
+    def next_value(self, option: str) -> str | None:
+        """Return the value that the command of the next start or daemon.json is known to give an option, or None."""
+        if self.launch.next_start is None:
+            return None
+        given = dict(self._upcoming)
+        if "--config-file" not in given:
+            given = dict(_of_file(self.settings.content)) | given
+        value = given.get(option)
+        return None if value is None or UNKNOWN in value else value
+
+    @property
+    def next_restores(self) -> bool:
+        """Whether the next start is known to have live-restore."""
+        return self.next_value("--live-restore") == "true"
+
+    @property
+    def next_driver(self) -> str:
+        """The storage driver that the next start is known to be given; empty if Docker may choose it."""
+        start = self.launch.next_start
+        return self.next_value("--storage-driver") or (start.environment.get("DOCKER_DRIVER", "") if start else "")
+
     def other_options(self) -> tuple[str, str] | None:
         """Return the options of the process and of the next start, masked, if they are known to differ."""
         process, start = self.launch.process, self.launch.next_start

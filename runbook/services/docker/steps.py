@@ -1,9 +1,9 @@
 """Steps for a Docker host: package, service, unit, and the images that the host needs (document 5.1 to 5.3).
 
-A restart of Docker ends every container of the host (except with `live-restore`, available from 1.12 and off by
-default), and so does a change of the package version, because the package restarts Docker. Both therefore need the
-gate `restart-docker`, which lists the containers and their data, and hosts on which Docker runs are changed one at a
-time.
+A restart of Docker ends every container of the host, and so does a change of the package version, because the package
+restarts Docker. Both therefore need the gate `restart-docker`, which lists the containers and their data, and hosts on
+which Docker runs are changed one at a time. If the running Docker and its next start both have `live-restore`, a
+restart ends only the tasks of Mesos.
 
 Sources: docker-engine.spec of Docker 1.11 (the scriptlets); systemd.unit(5) (drop-ins).
 """
@@ -21,7 +21,7 @@ from runbook.remote.hosts import Hosts, Steps
 from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult, StepResult
 from runbook.remote.shell import Facts, facts, quote
-from runbook.remote.step import Change, Step
+from runbook.remote.step import ANYTHING, Change, Step
 from runbook.services.common.daemon import PackagedDaemon
 from runbook.services.docker import restart, settings
 from runbook.services.docker.checks import DockerSnapshot
@@ -105,8 +105,9 @@ class DockerPackage(Package):
 
     def _upgrade(self, change: Change, hop: Hop, name: str, state: str) -> Change:
         """Return the replacement of the installed package `name`, with its gates."""
-        refuse(lost_storage(hop, facts(state).get("driver", "")))
         docker, workload = DockerRestart.read(state), Workload.read(state)
+        driver = facts(state).get("driver", "")
+        refuse(lost_storage(hop, driver, is_set=docker.next_driver == driver))
         is_running = workload.docker_runs or docker.launch.process is not None
         is_unknown = bool(docker.launch.problem) or (is_running and not docker.is_read)
         notes = [] if is_unknown else docker.upgrade_notes(hop, renamed=name != self.name)
@@ -168,19 +169,26 @@ class DockerService(PackagedDaemon):
         return {"process, options": (options[0], f"{options[1]} (its unit)")}
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        change, docker, ended = super().plan(state, pending), DockerRestart.read(state), Workload.read(state)
+        change, docker = super().plan(state, pending), DockerRestart.read(state)
         if change is None:
             if not docker.is_read or not (obstacles := docker.obstacles()):
                 return None
             summary = f"at its next start Docker would {'; '.join(obstacles)}: the runbook leaves it as is"
             return Change(summary, kept=True)
-        if {"restart", "stop"} & set(change.actions) and ended.at_stake and not ended.live_restore:
+        is_rewritten = any(_is_setting(path) for path in pending)
+        ended = Workload.read(state).ended(docker.next_restores and not is_rewritten)
+        if {"restart", "stop"} & set(change.actions) and ended.at_stake:
             change = change.with_gate(RESTART, f"the restart ends {ended}")
         starts_another = "start" in change.actions and docker.is_read
         return docker.guarded(change) if "restart" in change.actions or starts_another else change
 
     def script(self, change: Change) -> str:
         return (REMEMBER if "restart" in change.actions else "") + super().script(change)
+
+
+def _is_setting(path: str) -> bool:
+    """Return whether a pending change of a path may alter the options of Docker's next start."""
+    return path == ANYTHING or path.startswith((*PATHS, f"/etc/systemd/system/{UNIT}.service"))
 
 
 def install(site: Site, host: HostParameters | None = None) -> Step:

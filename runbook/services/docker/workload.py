@@ -3,20 +3,22 @@
 Just before a restart, its script lists the running containers in the file `AWAITED` on the host. The file stays until
 they are back, so that a later run still knows that the host is not well, although it has no difference left.
 
-Sources: `docker inspect` and `docker ps` of Docker's CLI reference; Marathon, 'Task Environment Variables'.
+Sources: `docker inspect` and `docker ps` of Docker's CLI reference; Marathon, 'Task Environment Variables'; Mesos,
+`src/docker/executor.cpp`; moby 1.13.1, `libcontainerd/client_linux.go`.
 """
 
 from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Self
 
 from runbook.remote.probes import DOCKER_INFO, INSPECT_EACH, values
 from runbook.remote.shell import shared
 from runbook.remote.step import state_path
 from runbook.services.common.host_data import host_data
+from runbook.steps.containers import TASK_PREFIX
 from runbook.wording import plural
 
 # what a restart ends
@@ -86,6 +88,17 @@ class Workload:
     def at_stake(self) -> bool:
         """Whether containers run, or may run."""
         return self.silent or bool(self.containers)
+
+    def ended(self, next_restores: bool) -> Self:
+        """Return the part that a restart of Docker ends. `next_restores`: the next daemon has live-restore.
+
+        A daemon without live-restore kills the containers that it finds. A task of Mesos ends in any case: its executor
+        stays attached with `docker run`, which exits with the daemon.
+        """
+        if not (self.live_restore and next_restores):
+            return self
+        tasks = tuple(container for container in self.containers if container.startswith(TASK_PREFIX))
+        return replace(self, containers=tasks, data={name: data for name, data in self.data.items() if name in tasks})
 
     def __str__(self) -> str:
         """Describe the containers and their data for a gate. The text changes only if they do."""

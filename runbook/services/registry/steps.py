@@ -377,7 +377,8 @@ class DockerWithTrust(PackagedDaemon):
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         if conflict := self._conflict():
             raise StepFailed(*conflict)
-        workload = Workload.read(state)
+        docker = docker_restart.DockerRestart.read(state)
+        workload = Workload.read(state).ended(docker.next_restores)
         foreseen = _stopping(self.tasks.describe(workload)) if self.tasks else ""
         is_configured_later = not pending.isdisjoint(self.restart_if_newer)
         if foreseen and self.foresees and is_configured_later and not workload.docker_runs:
@@ -390,7 +391,6 @@ class DockerWithTrust(PackagedDaemon):
         if change is None or "restart" not in change.actions:
             return change
         if change.actions != ("restart",) or not is_up or not self._can_reload(pending):
-            docker = docker_restart.DockerRestart.read(state)
             if foreseen and step.gate:
                 change = replace(change, foreseen_consequence=change.consequence.replace(step.consequence, foreseen))
             if DROPIN in pending:
@@ -411,10 +411,10 @@ class DockerWithTrust(PackagedDaemon):
         return covers(entry, self.registry) or same_host(entry, self.registry) or entry in (self.trust.added or ())
 
     def _gated_for(self, workload: Workload) -> DockerWithTrust:
-        """Return this step with the gate that a restart needs while `workload` runs."""
+        """Return this step with the gate that a restart needs if it ends `workload`."""
         if not workload.docker_runs:
             return self
-        if workload.at_stake and not (workload.live_restore or self.trust.live_restore):
+        if workload.at_stake:
             return replace(self, gate=docker_steps.RESTART, consequence=_stopping(workload))
         return replace(self, gate=None, consequence="")
 

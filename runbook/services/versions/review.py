@@ -110,7 +110,8 @@ def _refusals(site: Site, host: HostParameters, output: str, own: Inventory) -> 
             refusals += filter(None, [_unfit(site, host, component, target)])
         if component is Component.DOCKER and installed:
             hop = Hop(component, installed, target)
-            refusals += filter(None, [lost_storage(hop, facts(output).get("driver", ""))])
+            # Only the step of the package reads the settings of Docker. It refuses a driver that they must name.
+            refusals += filter(None, [lost_storage(hop, facts(output).get("driver", ""), is_set=True)])
         yield from ((component, refusal) for refusal in refusals)
     if lacks_cgroups(site, host.roles, versions):
         yield Component.MESOS, CGROUP_V2

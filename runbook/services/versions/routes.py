@@ -69,6 +69,9 @@ STORAGE_DRIVERS = {
 }
 """The versions of Docker that go on using the data of a storage driver."""
 
+_ONLY_IF_SET = {"aufs": VersionRange((23,), (23,)), "overlay": VersionRange((23,), (23,))}
+"""The versions that exit on the data of a driver unless it is configured (moby 23.0.0, graphdriver/driver.go)."""
+
 
 def line(version: str) -> tuple[int, ...]:
     """Return the major and the minor number of a version."""
@@ -170,18 +173,24 @@ class Hop:
         return Refusal(f"{self} is a downgrade over newer data: {reason}", hint)
 
 
-def lost_storage(hop: Hop, driver: str) -> Refusal | None:
+def lost_storage(hop: Hop, driver: str, *, is_set: bool = False) -> Refusal | None:
     """Return why a hop of Docker would hide the images and containers of a storage driver; None if it would not.
 
-    An empty `driver` is unknown: it may be any.
+    An empty `driver` is unknown: it may be any. `is_set`: the settings of the next start name that driver.
     """
     lost = [name for name, span in STORAGE_DRIVERS.items() if hop.current in span and hop.desired not in span]
-    if lost and not driver:
-        cause = f"{hop} drops the storage driver {', '.join(lost)}, and Docker does not report which one it uses"
+    unchosen = [name for name, span in _ONLY_IF_SET.items() if hop.desired in span and hop.current not in span]
+    if (lost or unchosen) and not driver:
+        cause = (
+            f"{hop} drops the storage driver {', '.join(lost + unchosen)}, and Docker does not report which one it uses"
+        )
         return Refusal(cause, "start Docker, then run this again")
     if driver in lost:
         cause = f"{hop} drops the storage driver {driver}, which hides all images and containers"
         return Refusal(cause, f"drain the host, and change the storage driver by hand first ({GUIDE})")
+    if driver in unchosen and not is_set:
+        cause = f"{hop}: the new version does not start on the storage driver {driver} unless that is configured"
+        return Refusal(cause, f'set "storage-driver": "{driver}" in /etc/docker/daemon.json, then run this again')
     return None
 
 

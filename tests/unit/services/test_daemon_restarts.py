@@ -17,7 +17,9 @@ from runbook.errors import StepFailed
 from runbook.remote import step as step_module
 from runbook.remote.step import Change
 from runbook.services.docker.restart import DockerRestart
-from runbook.services.docker.steps import REGISTRY_DROP_IN, DockerPackage
+from runbook.services.docker.steps import REGISTRY_DROP_IN, DockerPackage, DockerService
+from runbook.services.registry.steps import docker_service
+from runbook.services.registry.trust import Trust
 from runbook.services.versions.docker_package import docker_probe, installed_docker
 from runbook.services.zookeeper import report
 from runbook.services.zookeeper.config import member_differences, server_lines
@@ -245,6 +247,65 @@ def test_an_upgrade_of_an_unread_docker_is_planned_but_not_applied(launch: str) 
 def test_a_refusal_shows_no_secret(state: str) -> None:
     (obstacle,) = DockerRestart.read(state).obstacles()
     assert "hush-8231" not in obstacle
+
+
+def dockerd(options: str = "", settings: str = "{}", live: str = "true") -> str:
+    """A Docker whose process and unit have these options, and whose package is newer than the process."""
+    active = "LoadState=loaded\nActiveState=active\nSubState=running\nUnitFileState=enabled\nMainPID=7\n"
+    age = "ticks=100\nhertz=100\nnow=1800000100.0\nuptime=100.0\ninstalled=1800000050\n"
+    launch = unit(f"ExecStart=/usr/bin/dockerd {options}") + runs(f"/usr/bin/dockerd {options}")
+    return f"{active}{age}{launch}daemon_json={encoded(settings)}\nlisted=yes\nlive_restore={live}\n"
+
+
+LIVE = '{"live-restore": true}'
+DATABASE, TASK = "db (mysql:5.7)", "mesos-S0.1 (mysql:5.7)"
+
+
+@pytest.mark.parametrize(
+    "step",
+    [DockerService(package="docker-ce"), docker_service(site(), "a:1", Trust(True, 7, "1.13.1", live_restore=True))],
+    ids=["chapter 5", "chapter 7"],
+)
+@pytest.mark.parametrize(
+    ("state", "containers", "ended"),
+    [
+        (dockerd(settings=LIVE), [DATABASE], []),
+        (dockerd("--live-restore"), [DATABASE], []),
+        (dockerd(settings=LIVE), [DATABASE, TASK], [TASK]),
+        (dockerd(), [DATABASE], [DATABASE]),
+        (dockerd(settings='{"live-restore": false}'), [DATABASE], [DATABASE]),
+        (dockerd("--live-restore=false"), [DATABASE], [DATABASE]),
+        (dockerd("--config-file /etc/other.json", LIVE), [DATABASE], [DATABASE]),
+        (dockerd(settings=LIVE, live="false"), [DATABASE], [DATABASE]),
+        (dockerd(settings=LIVE, live=""), [DATABASE], [DATABASE]),
+    ],
+    ids=["file", "option", "task", "removed", "off", "option off", "other file", "not yet", "not reported"],
+)
+def test_live_restore_spares_only_containers_that_both_daemons_keep(
+    step: DockerService, state: str, containers: list[str], ended: list[str]
+) -> None:
+    change = step.plan(state + "".join(f"container={container}\n" for container in containers))
+    assert change is not None
+    assert (change.actions, change.gates) == (("restart",), ("restart-docker",) if ended else ())
+    assert [container for container in containers if container in change.consequence] == ended
+
+
+def test_live_restore_is_not_counted_on_if_the_settings_are_rewritten() -> None:
+    state = dockerd(settings=LIVE) + f"container={DATABASE}\n"
+    change = DockerService(package="docker-ce").plan(state, frozenset({"/etc/docker/daemon.json"}))
+    assert change is not None
+    assert change.gates == ("restart-docker",)
+
+
+def test_the_package_of_docker_23_needs_overlay_in_the_next_start() -> None:
+    def upgrade(state: str) -> Change | None:
+        installed = "installed=20.10.24-3\ndocker_rpm=docker-ce 20.10.24-3\ndriver=overlay\n"
+        return DockerPackage("docker-ce", "23.0.6-1").plan(state + installed)
+
+    with pytest.raises(StepFailed, match="overlay unless that is configured"):
+        upgrade(dockerd())
+    for state in (dockerd("-s overlay"), dockerd(settings='{"storage-driver": "overlay"}')):
+        assert upgrade(state).gates == ("upgrade",)
 
 
 def test_an_upgrade_by_rename_has_both_gates_and_names_the_hop() -> None:

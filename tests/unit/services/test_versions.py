@@ -169,6 +169,14 @@ def test_docker_must_keep_its_storage_driver(desired: str, driver: str, refused:
     assert (lost_storage(Hop(DOCKER, "19.03.15", desired), driver) is not None) is refused
 
 
+@pytest.mark.parametrize("driver", ["overlay", "aufs"])
+def test_docker_23_needs_a_deprecated_driver_in_its_settings(driver: str) -> None:
+    hop = Hop(DOCKER, "20.10.24", "23.0.6")
+    assert "unless that is configured" in lost_storage(hop, driver).cause
+    assert lost_storage(hop, driver, is_set=True) is None
+    assert lost_storage(Hop(DOCKER, "20.10.24", "24.0.9"), driver, is_set=True) is not None
+
+
 def test_the_route_crosses_components(cluster: Cluster) -> None:
     cluster(*[host("0.28.0-1")] * 4)
     assert list(route(pending(Inventory.ask(Hosts.of(site("1.11.0-2.0.1", "1.8.2-1")))))) == [

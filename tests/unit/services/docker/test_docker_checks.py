@@ -57,7 +57,7 @@ def test_host_has_recovered_with_docker_its_containers_and_all_tasks(
     ("before", "holds"),
     [
         (BEFORE, False),
-        (replace(BEFORE, live_restore=True), True),
+        (replace(BEFORE, live_restore=True), False),
         (replace(BEFORE, containers=(REGISTRY,)), True),  # no container of a task
     ],
 )
@@ -67,9 +67,10 @@ def test_unknown_number_of_tasks_stops_after_the_first_host(before: DaemonState,
     assert holds or "mesos-S1.1 ended on node2, and it is unknown how many tasks should run" in message
 
 
-def test_live_restore_ends_no_task() -> None:
-    recovered, _ = compare(RESTARTED, TASKS, before=replace(BEFORE, live_restore=True))
-    assert recovered
+def test_tasks_are_awaited_despite_live_restore() -> None:
+    before = replace(BEFORE, live_restore=True)
+    assert not compare(replace(before, pid=20), TASKS, before)[0]  # the slave has not destroyed the container yet
+    assert compare(RESTARTED, REPLACED, before)[0]
 
 
 def test_only_running_docker_tasks_count() -> None:

@@ -90,7 +90,6 @@ def test_restart_of_the_service_is_gated_if_it_ends_containers() -> None:
     change = planned(service, newer + RUNNING)
     assert (change.summary, change.gate) == ("restart", RESTART)
     assert change.consequence.startswith("the restart ends 2 containers: mysql")
-    assert planned(service, newer + RUNNING + "live_restore=true\n").gate is None
     assert planned(service, newer).gate is None
     stopped = planned(
         service, STATE.replace(LAUNCH, "").replace("=active", "=inactive").replace("=enabled", "=disabled")

@@ -506,9 +506,8 @@ def test_a_changed_command_line_needs_a_restart(current: dict[str, object]) -> N
     assert (change.actions, change.gate) == (("restart",), "restart-docker")
 
 
-@pytest.mark.parametrize("current", [{"live_restore": True}, {"containers": ()}])
-def test_a_restart_without_containers_needs_no_gate(current: dict[str, object]) -> None:
-    change = docker(version="1.13.0", **current).plan(service(77, ()), frozenset({SETTINGS}))
+def test_a_restart_without_containers_needs_no_gate() -> None:
+    change = docker(version="1.13.0", containers=()).plan(service(77, ()), frozenset({SETTINGS}))
     assert change is not None
     assert (change.summary, change.gate) == ("restart", None)
 
