@@ -147,6 +147,15 @@ def test_no_setting_is_written_if_the_own_gate_is_refused(own: Own) -> None:
     assert not run.judge.changes
 
 
+def test_no_setting_is_written_if_the_plan_of_the_restart_refuses(own: Own, monkeypatch: pytest.MonkeyPatch) -> None:
+    flags = shell._flags
+    monkeypatch.setattr(shell, "_flags", lambda host, name: f"{flags(host, name)}launch_unit=other\n")
+    path = "/etc/mesos-master/offer_timeout"
+    run = own([File(path, "1mins\n"), Service(MASTER, restart_if_newer=(path,))])
+    assert "under other.service" in str(run.error)
+    assert not run.judge.changes
+
+
 @pytest.mark.parametrize(("unit", "flag"), [(MASTER, "offer_timeout"), (SLAVE, "gc_delay")])
 def test_the_plan_of_an_own_flag_approves_its_apply(own: Own, unit: str, flag: str) -> None:
     path = f"/etc/{unit}/{flag}"

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
 from runbook.errors import StepFailed
@@ -93,13 +92,14 @@ class JudgedStep(Step):
         return change.covering(*judged.covered_gates)
 
     def plan_ahead(self, state: str, pending: frozenset[str]) -> Change | None:
-        # A setting that is left behind by a refused gate would take effect at the daemon's next crash.
+        # A setting that is left behind by a refusal would take effect at the daemon's next crash.
         if ANYTHING in pending or pending.isdisjoint(self.activates):
             return None
-        for step, output in ((self, state), (self.step, state.partition(SEPARATOR)[0])):
-            with suppress(StepFailed):  # the pending change may remove the cause; if not, `plan` reports it
-                return step.plan(output, pending)
-        return None
+        try:
+            self.step.plan(state.partition(SEPARATOR)[0], pending)
+        except StepFailed:  # the pending change may remove the cause, such as a missing unit; if not, `plan` reports it
+            return None
+        return self.plan(state, pending)
 
     def preconditions(self, host: str, change: Change) -> Sequence[Precondition]:
         of_daemon = self.judge.preconditions(host, self._judged) if self._judged else ()
