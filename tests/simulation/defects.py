@@ -18,6 +18,7 @@ from runbook.remote.engine import HostRun
 from runbook.remote.hosts import Hosts
 from runbook.remote.presence import Presence
 from runbook.rollout.scope import Scope
+from runbook.services.common import fitting, znodes
 from runbook.services.marathon.deployments import AppStep
 from runbook.services.mesos.checks import MasterEnsemble
 from runbook.services.mesos.workload import MesosWorkload
@@ -108,6 +109,18 @@ def _any_master_answers(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(mesos, "_require_recovered", lambda leader: None)
 
 
+def _any_znode(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(znodes, "same_znode", lambda host, url, other: True)
+
+
+def _only_the_own_process(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(znodes, "_judged", lambda site, flags, moves=False: None)
+
+
+def _no_exclusion(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(fitting, "_is_excluded", lambda desired, flags: False)
+
+
 def _runs(answers: bool) -> Presence:
     return Presence.PRESENT if answers else Presence.ABSENT
 
@@ -124,6 +137,9 @@ DEFECTS = {
     "a worse gate replaces one that needs two persons": Defect(approvers.only_the_worst_gate, "6", "approvers"),
     "a silent member counts as stopped": Defect(_silent_member, "1", "quorum"),
     "a silent master counts as stopped": Defect(_silent_master, "2", "quorum", rare=True),
+    "another zk_path is written like any setting": Defect(_any_znode, "2", "settings"),
+    "only a daemon's own process guards its znode": Defect(_only_the_own_process, "123", "settings"),
+    "--ip is written beside --ip_discovery_command": Defect(_no_exclusion, "2", "settings"),
     "a rerun does not look at earlier hosts": Defect(_no_earlier_hosts, "3", "rolling"),
     "a slave is upgraded before the masters": Defect(_no_order, "23", "order"),
     "a forbidden tunnel is replaced by a direct connection": Defect(bastion.falls_back, "routes", "route"),

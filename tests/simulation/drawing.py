@@ -86,6 +86,8 @@ def turn(choose: Choose, simulation: Simulation) -> Iterator[Move]:
     if subject == "backup":
         yield from _backup_and_restore(choose, simulation)
         return
+    if subject in ("2", "3", "123") and _rarely(choose, 12):
+        yield Edit("zk_path", "/other" if simulation.parameters.zk_path == "/mesos" else "/mesos")
     if subject == "members" and not simulation.moves:
         yield from _transition(choose, simulation.parameters)
     elif subject in _EDITS and (not simulation.moves or _rarely(choose, 3)):
@@ -196,13 +198,14 @@ def incident(choose: Choose, simulation: Simulation) -> Incident:
     kinds += [] if subject == "1" else ["failover"]
     kinds += ["scale", "scale", "scale", "batch", "replace"] if simulation.setup.web else []
     kinds += ["cancel"] * 12 if subject == "4" else []
+    kinds += ["discover"] if subject == "2" else []
     kinds += ["copy"] * 6 if subject == "6" else []
     kind, daemon = choose(kinds), choose(_DAEMONS.get(subject, [SLAVE, MASTER, ZOOKEEPER]))
     if kind in ("repair", "failover", "scale", "cancel"):
         return Incident(kind, number=choose([1, 2, 4, 6]) if kind == "scale" else 0)
     holders = {ZOOKEEPER: parameters.zookeepers, MASTER: parameters.masters, SLAVE: parameters.slaves}
     host = choose(nodes(holders[daemon]))
-    if kind in ("slow", "firewall", "batch", "replace", "copy"):
+    if kind in ("slow", "firewall", "batch", "replace", "copy", "discover"):
         return Incident(kind, host, number=choose([25, 100]) if kind == "slow" else 0)
     return Incident(kind, host, daemon)
 

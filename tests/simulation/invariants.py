@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from itertools import permutations
 from typing import Any
 
-from .model import FIRST_MESOS, MASTER, SLAVE, ZOOKEEPER, Cluster, Process, Task
+from .model import FIRST_MESOS, IP, IP_COMMAND, MASTER, SLAVE, URL, ZOOKEEPER, Cluster, Process, Task, znode_in
 from .parameters import Parameters, nodes
 
 Entry = dict[str, Any]
@@ -91,6 +91,7 @@ class Judge:
             yield
         finally:
             self._judge_upgrade(action, host, what, slaves.get(host))
+            self._judge_settings(action, host, what)
             self._judge_zookeeper(action, bool(quorums))
             self._judge_masters(action, len(voting), needed, set(masters))
             if host in slaves and cluster.running(SLAVE).get(host) is not slaves[host]:
@@ -117,6 +118,13 @@ class Judge:
         if slave is not None and slave is not slave_before and slave.mesos != FIRST_MESOS:
             older = [name for name, master in self.cluster.running(MASTER).items() if master.mesos == FIRST_MESOS]
             require(not older, "order", f"{action} starts a slave that is newer than the masters {older}")
+
+    def _judge_settings(self, action: str, host: str, what: str) -> None:
+        """No daemon runs on another znode than the others, and none would be lost to them after its next crash."""
+        files = self.cluster.hosts[host].files if host in self.cluster.hosts else {}
+        znodes = self.cluster.znodes_in_use() | ({znode_in(files)} if URL in what else set())
+        require(len(znodes) <= 1, "settings", f"{action} divides the cluster between {sorted(znodes)}")
+        require(not (IP in files and IP_COMMAND in files), "settings", f"{action} keeps its master from starting")
 
     def _judge_zookeeper(self, action: str, had_quorum: bool) -> None:
         quorums = list(self.cluster.quorums().values())

@@ -6,6 +6,7 @@ is due. It follows ZooKeeper 3.4.6, Mesos 0.28 and Marathon 1.1, as recorded in 
 - A daemon reads its files when it starts, answers at once, and takes part some seconds later.
 - The znodes of a master outlive its process by the session time-out. A new master votes after it has copied the log.
 - A new leader lists no slave until that slave has registered again.
+- There is one election of masters: the invariants forbid daemons on two znodes.
 - Tasks outlive their slave's process. After a reset they keep running, unknown to Mesos and Marathon.
 - Marathon places tasks without regard to maintenance windows.
 - Marathon reads its znodes when it starts, and kills the tasks that they do not list.
@@ -24,6 +25,7 @@ ZOOKEEPER, MASTER, SLAVE = "zookeeper", "mesos-master", "mesos-slave"
 ZOO_CFG, MYID, SNAPSHOTS = "/etc/zookeeper/conf/zoo.cfg", "/var/lib/zookeeper/myid", "/var/lib/zookeeper/version-2"
 QUORUM, LOG = "/etc/mesos-master/quorum", "/var/lib/mesos/replicated_log"
 RESOURCES = "/etc/mesos-slave/resources"
+URL, IP, IP_COMMAND = "/etc/mesos/zk", "/etc/mesos-master/ip", "/etc/mesos-master/ip_discovery_command"
 PACKAGE, FIRST_MESOS = "/var/lib/rpm/mesos", "0.28.0-2.0.16.centos701406"
 """The file in which the model keeps the installed version of Mesos, and the version of a host without that file."""
 SESSION = 10.0
@@ -40,6 +42,11 @@ STATE, FRAMEWORK = "/marathon", "00000000-0000-0000-0000-000000000000-0000"
 def address_of(name: str) -> str:
     """Return the address of `nodeN`. Nothing is sent there: the simulation cannot open a socket."""
     return f"127.0.9.{name.removeprefix('node')}"
+
+
+def znode_in(files: dict[str, str]) -> str:
+    """Return the znode of the masters that the files of a host name; empty if they name none."""
+    return re.sub("^zk://[^/]*", "", files.get(URL, "").strip())
 
 
 @dataclass
@@ -298,6 +305,10 @@ class Cluster:
     def running(self, daemon: str) -> dict[str, Process]:
         """Return the processes of a daemon by host."""
         return {name: host.processes[daemon] for name, host in self.hosts.items() if daemon in host.processes}
+
+    def znodes_in_use(self) -> set[str]:
+        """Return the znodes on which masters and slaves run."""
+        return {znode_in(process.files) for daemon in (MASTER, SLAVE) for process in self.running(daemon).values()}
 
     def ready(self, daemon: str) -> dict[str, Process]:
         """Return the processes of a daemon that can take part, by host."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 from dataclasses import dataclass
 
-from .model import MASTER, SLAVE, ZOO_CFG, Cluster, Refused
+from .model import IP, IP_COMMAND, MASTER, SLAVE, ZOO_CFG, Cluster, Refused
 from .parameters import Parameters, sparse_repr
 
 FORWARDING = "forwarding"
@@ -67,6 +67,7 @@ class Incident:
     | `redefine`, `delete` | somebody gives more memory to, or deletes, /web (`number` 0) or /files (1) |
     | `schedule`, `quota` | somebody sets a window for the host, or a quota, of size `number`; 0 removes it |
     | `edit`, `erase` | somebody adds a comment to zoo.cfg on the host, or removes a flag of its master |
+    | `discover` | the master on the host turns out to have `--ip_discovery_command` in place of `--ip` |
     | `stop`, `wipe`, `start` | Marathon is stopped; is stopped and loses its znodes; is started |
     | `repair` | the faults end, but what was killed stays down |
     """
@@ -121,6 +122,11 @@ class Incident:
                 cluster.write(host, ZOO_CFG, f"{host.files[ZOO_CFG]}# edited\n")
             case "erase" if "/etc/mesos-master/cluster" in host.files:
                 cluster.remove(host, "/etc/mesos-master/cluster")
+            case "discover" if IP in host.files:
+                for files in (host.files, *(process.files for process in host.processes.values())):
+                    files.pop(IP, None)
+                    files[IP_COMMAND] = "/opt/detect_ip\n"
+                host.modified[IP_COMMAND] = host.modified.pop(IP)
             case "stop" | "wipe":
                 cluster.stored = cluster.znodes() if self.kind == "stop" else {}
             case "start":

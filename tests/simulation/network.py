@@ -74,10 +74,12 @@ def opens_session(cluster: Cluster, members: str) -> bool:
 def znodes(cluster: Cluster, path: str) -> dict[str, bytes]:
     """Return the children of a znode with their data."""
     addresses = [cluster.hosts[name].address for name, _ in cluster.candidates.values()]
-    if path == "/mesos":
+    if path.removesuffix("/log_replicas") in {"/mesos", "/other"} - (cluster.znodes_in_use() or {"/mesos"}):
+        return {}
+    if path in ("/mesos", "/other"):
         infos = (json.dumps({"address": {"ip": ip, "hostname": ip, "port": 5050}}) for ip in addresses)
         return {f"json.info_{number:010}": info.encode() for number, info in enumerate(infos)}
-    if path == "/mesos/log_replicas":
+    if path in ("/mesos/log_replicas", "/other/log_replicas"):
         return {f"{number:010}": f"log-replica(1)@{ip}:5050".encode() for number, ip in enumerate(addresses)}
     if path == "/marathon/leader-curator":
         return {}

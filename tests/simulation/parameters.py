@@ -51,6 +51,7 @@ class Parameters:
     release: str = "v1"
     bastion: bool = False
     two_persons: str = ""
+    zk_path: str = "/mesos"
 
     __repr__ = sparse_repr
 
@@ -85,12 +86,13 @@ class Parameters:
             roles = [role for role, digits in holders.items() if name[-1] in digits]
             myid = f", myid: {name[-1]}" if "zookeeper" in roles else ""
             lines.append(f"- {{name: {name}, address: {address_of(name)}, roles: [{', '.join(roles)}]{myid}}}")
+        znode = "" if self.zk_path == "/mesos" else f"zk_path: {self.zk_path}, "
         lines += [
             f"zookeeper: {{sync_limit: {self.sync_limit}, conf_dir: /etc/zookeeper/conf, "
             "data_dir: /var/lib/zookeeper}",
             "open_ports: 1-65535",
             "marathon: {http_port: 8080}",
-            f"mesos: {{version: {self.mesos}, cluster: {self.cluster}, "
+            f"mesos: {{version: {self.mesos}, cluster: {self.cluster}, {znode}"
             f"master: {{port: 5050, work_dir: /var/lib/mesos}}, slave: {{port: 5051, "
             f"cpus: {self.cpus}, mem: 16000, executor_registration_timeout: {self.timeout}, "
             f"containerizers: '{'docker,mesos' if self.mysql else 'mesos'}'}}}}",

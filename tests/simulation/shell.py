@@ -41,6 +41,7 @@ from .model import (
     QUORUM,
     SLAVE,
     SNAPSHOTS,
+    URL,
     ZOO_CFG,
     ZOOKEEPER,
     Cluster,
@@ -169,18 +170,25 @@ def _unit(cluster: Cluster, host: Host, name: str, watched: tuple[str, ...] = ()
 
 
 def _flags(host: Host, name: str) -> str:
-    """Return the flags in the files of a daemon. Of its process, only the quorum of a master is modelled."""
+    """Return the flags in the files of a daemon, and those of its process."""
     files = {path.rpartition("/")[2]: text for path, text in host.files.items() if path.startswith(f"/etc/{name}/")}
     lines = [
         "launch=read",
         *(f"given={flag} {text.strip()}" for flag, text in ({"work_dir": _WORK_DIR} | files).items()),
     ]
+    url = host.files.get(URL, "").strip()
     if name == SLAVE and "/etc/default/mesos-slave" in host.files:
-        url = host.files.get("/etc/mesos/zk", "").strip()
         for place, value in {"/etc/default/mesos LOGS": "/var/log/mesos", f"/etc/default/{name} MASTER": url}.items():
             lines += [f"assigned={place}", f"variable={place} {value}", "sourced=yes"]
-    if name == MASTER and (process := host.processes.get(name)):
-        lines += [f"launch_pid={process.pid}", f"runs=--quorum={process.quorum}"]
+    if name == MASTER and "/etc/default/mesos-master" in host.files:
+        lines += [f"assigned=/etc/default/{name} ZK", f"variable=/etc/default/{name} ZK {url}", "sourced=yes"]
+    if process := host.processes.get(name):
+        given = {path.rpartition("/")[2]: text for path, text in process.files.items() if f"/etc/{name}/" in path}
+        if name == MASTER:
+            given["zk"] = process.files[URL]
+        else:
+            given |= {"master": process.files[URL], "log_dir": "/var/log/mesos"}
+        lines += [f"launch_pid={process.pid}", *(f"runs=--{flag}={text.strip()}" for flag, text in given.items())]
     return "\n".join([*lines, ""])
 
 

@@ -277,6 +277,7 @@ class Simulation:
             for name in cluster.running(MASTER).keys() - set(nodes(parameters.masters)):
                 cluster.stop(cluster.hosts[name], MASTER)
             parameters = replace(parameters, zookeepers=self.setup.parameters.zookeepers)
+            parameters = replace(parameters, zk_path=next(iter(cluster.znodes_in_use()), parameters.zk_path))
             if parameters.release == NEVER_STARTS:
                 parameters = replace(parameters, release="v3")
             Incident("cancel").happen(cluster)

@@ -127,6 +127,7 @@ from runbook.services.zookeeper import boot as zookeeper_boot
 from runbook.services.zookeeper import report as zookeeper_report
 from runbook.services.zookeeper import steps as zookeeper
 from runbook.services.zookeeper.chapter import ZooKeeper
+from runbook.services.zookeeper.connection import READ_URL
 from runbook.services.zookeeper.install import Installation, installation
 from runbook.site import Site
 from runbook.steps import Command, CommandService, Package, Rpm, Service
@@ -517,6 +518,7 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
             web_ui, 8400, ("10.0.0.1", 8600)
         ),
         "services.syslog.steps.delivered.deliver": ask(lambda hosts: syslog.delivered(site, hosts)),
+        "services.zookeeper.connection.connection_steps": lambda: READ_URL,
         "services.zookeeper.running.running_members": ask_in(ZooKeeper, "_running_members"),
         "services.zookeeper.chapter.ZooKeeper._member_files": ask_in(ZooKeeper, "_member_files"),
         "services.zookeeper.chapter.ZooKeeper.logs": ask_in(ZooKeeper, "logs"),

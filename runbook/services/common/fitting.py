@@ -5,6 +5,8 @@
 | has the desired value from another place, or in another spelling | is left out, so that nothing restarts |
 | differs, and the runbook's own place takes precedence | stays |
 | differs in any other place, or the start reads none of the runbook's files | is refused, with that place |
+| excludes a flag of the next start | is left out if the daemon finds the value by itself; otherwise it is refused |
+| names another znode | is refused as `znodes.py` describes |
 
 Sources: stout's `flags.hpp` (the command line overrides the environment; a flag that it has twice is fatal).
 """
@@ -13,7 +15,7 @@ from __future__ import annotations
 
 import re
 from abc import abstractmethod
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from runbook.errors import StepFailed
@@ -25,7 +27,8 @@ from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.common.protection import without_digest
 from runbook.services.common.spellings import same_machines
 from runbook.services.common.start_script import UNKNOWN
-from runbook.site import HostParameters
+from runbook.services.common.znodes import ZnodeFlag, refusal_of_cluster
+from runbook.site import HostParameters, Role
 from runbook.steps import Directory, File, Lines
 from runbook.steps.units import ReportOnlyStep, shown, split_words
 
@@ -42,6 +45,11 @@ class RefusedSettings(ReportOnlyStep):
     unit: str
     message: str
     hint: str
+
+    @classmethod
+    def because(cls, unit: str, error: StepFailed) -> RefusedSettings:
+        """Return the step that fails with `error`."""
+        return cls(unit, error.message, error.hint or "")
 
     @property
     def label(self) -> str:
@@ -78,10 +86,14 @@ class DesiredFlag:
         return f"{self.variable} in {self.path}" if self.variable else self.path
 
 
-def fitting(source: FlagSource, hosts: Hosts) -> Fit:
-    """Read a daemon on these hosts once. Return the function that gives `fitted` steps for one of them."""
+def fitting(source: FlagSource, hosts: Hosts, others: Mapping[Role, FlagSource] | None = None) -> Fit:
+    """Read a daemon on these hosts once. Return the function that gives `fitted` steps for one of them.
+
+    `others`: the daemons of other roles that share a znode with it.
+    """
     flags = Flags.ask(source, hosts)
-    return lambda host, steps: fitted(steps, seen_from(host, flags[host.name]))
+    refusal = refusal_of_cluster(hosts, flags, others or {})
+    return lambda host, steps: fitted(steps, seen_from(host, flags[host.name]), refusal)
 
 
 def seen_from(host: HostParameters, flags: Flags, registered: str | None = None) -> Flags:
@@ -99,16 +111,21 @@ def seen_from(host: HostParameters, flags: Flags, registered: str | None = None)
     implied = dict(flags.source.implied)
     if registered and "hostname" not in flags.effective:  # the slave found this name by itself
         implied["hostname"] = registered
-    return replace(flags, source=replace(flags.source, same=same, implied=implied))
+    return replace(flags, source=replace(flags.source, same=same, implied=implied), host=host)
 
 
-def fitted(steps: Sequence[Step], flags: Flags) -> tuple[Step, ...]:
-    """Return `steps` without what the daemon already has, or only `RefusedSettings`. Steps about no flag stay."""
+def fitted(steps: Sequence[Step], flags: Flags, refusal: StepFailed | None = None) -> tuple[Step, ...]:
+    """Return `steps` without what the daemon already has, or only `RefusedSettings`. Steps about no flag stay.
+
+    `refusal`: the result of `refusal_of_cluster`. It concerns only a daemon that does not run.
+    """
     try:
         flags.require_known()
+        if refusal and flags.launch.process is None:
+            raise refusal
         return tuple(_fitted(steps, flags))
     except StepFailed as error:
-        return (RefusedSettings(flags.source.unit, error.message, error.hint or ""),)
+        return (RefusedSettings.because(flags.source.unit, error),)
 
 
 def desired_flags(steps: Sequence[Step], source: FlagSource) -> dict[str, str | None]:
@@ -120,7 +137,11 @@ def desired_flags(steps: Sequence[Step], source: FlagSource) -> dict[str, str | 
 def _fitted(steps: Sequence[Step], flags: Flags) -> Iterator[Step]:
     url, source = _url(steps), flags.source
     written = [list(_written(step, source, url)) for step in steps]
-    needed = [flag for group in written for flag in group if _is_needed(flag, flags)]
+    desired = [flag for group in written for flag in group]
+    for flag in desired:
+        if flag.name in source.znodes and not _is_excluded(flag, flags):
+            _require_same_znode(flag, flags)
+    needed = [flag for flag in desired if _is_needed(flag, flags)]
     needs_url = flags.names(ZK_FILE) or any(ZK_FILE in flag.line for flag in needed)
     files = [flag for flag in needed if not flag.variable and flag.value is not None]
     lacks_directory = flags.lacks_directory and source.directory not in map(_path, steps)
@@ -144,8 +165,30 @@ def _fitted(steps: Sequence[Step], flags: Flags) -> Iterator[Step]:
             yield step.given(flags) if isinstance(step, DependsOnFlags) else step
 
 
+def _require_same_znode(desired: DesiredFlag, flags: Flags) -> None:
+    url, upcoming = desired.value or "", flags.next_value(desired.name) or ""
+    is_written = without_digest(upcoming) != without_digest(url) and not flags.source.same(desired.name, upcoming, url)
+    ZnodeFlag(flags, desired.name, url).require_same(changes=is_written)
+
+
+def _is_excluded(desired: DesiredFlag, flags: Flags) -> bool:
+    """Return whether the next start has a flag in place of this one. Raises StepFailed if that cannot stay so."""
+    names = flags.source.exclusive.get(desired.name, ())
+    other = next((flags.upcoming[name] for name in names if name in flags.upcoming), None)
+    if other is None:
+        return False
+    conflict = f"{flags.source.unit} does not start with both --{desired.name} and --{other.name} ({other.source})"
+    if current := flags.upcoming.get(desired.name):
+        raise StepFailed(f"{current.source}: {conflict}", "remove one of them, then run this again")
+    if desired.name not in _DETECTED:
+        raise StepFailed(conflict, f"remove --{other.name}, or manage this daemon without the runbook")
+    return True
+
+
 def _is_needed(desired: DesiredFlag, flags: Flags) -> bool:
     """Return whether a flag belongs in the runbook's own place. Raises StepFailed if it cannot be put in force."""
+    if _is_excluded(desired, flags):
+        return False
     source, name = flags.source, desired.name
     current = flags.upcoming.get(name) or flags.upcoming_variables.get(name)
     writable = flags.uses_script and not flags.elsewhere

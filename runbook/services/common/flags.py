@@ -28,6 +28,7 @@ from runbook.remote.shell import facts, quote, shared
 from runbook.remote.step import Change
 from runbook.services.common.launch import Launch, LaunchQuery, hidden
 from runbook.services.common.start_script import UNKNOWN, Shell
+from runbook.site import HostParameters
 from runbook.steps.units import ReportOnlyStep, shown, split_words
 
 ACTIVATE = "activate-foreign-flags"
@@ -90,6 +91,10 @@ class FlagSource:
     """The program's defaults for flags that the runbook writes."""
     same: Callable[[str, str, str], bool] = field(default=lambda _, value, other: value == other, repr=False)
     """Returns whether the program treats two values of the named flag as equal."""
+    znodes: Mapping[str, str] = field(default_factory=dict)
+    """The flags that name a znode, each with the parameter that has its path."""
+    exclusive: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    """For a flag that the runbook writes, the flags beside which the program does not start."""
 
     @property
     def query(self) -> LaunchQuery:
@@ -236,17 +241,21 @@ class Flags:
     """Whether the daemon is installed, and the directory of flags was removed."""
     mesos_url: str = field(default="", repr=False)
     """The content of `ZK_FILE`."""
+    host: HostParameters | None = field(default=None, repr=False, compare=False)
+    """The host of the daemon, if the reader knows it."""
 
     @classmethod
     def ask(cls, source: FlagSource, hosts: Hosts) -> dict[str, Flags]:
         """Read the daemon on these hosts, by host name. For a host that does not answer, `launch` has a problem."""
-        unknown = cls.read(source, "")
         return {
-            host: cls.read(source, output.stdout)
-            if output.ok
-            else replace(unknown, launch=Launch(source.unit, output.failure()))
+            host: cls.read(source, output.stdout) if output.ok else cls.unread(source, output.failure())
             for host, output in hosts.run(source.probe).items()
         }
+
+    @classmethod
+    def unread(cls, source: FlagSource, problem: str) -> Flags:
+        """Return the flags of a daemon that could not be read because of `problem`."""
+        return replace(cls.read(source, ""), launch=Launch(source.unit, problem))
 
     @classmethod
     def read(cls, source: FlagSource, state: str) -> Flags:
@@ -329,6 +338,11 @@ class Flags:
         if is_open and start:
             message = f"could not determine --{name} of {self.source.unit} without running {start.place}"
             raise StepFailed(message, "write the value there as plain text, or start the daemon by hand")
+        return flag.value if flag else None
+
+    def running_value(self, name: str) -> str | None:
+        """Return the value of a flag in the process; None if none runs, or it does not show that flag."""
+        flag = self._of_process.get(name)
         return flag.value if flag else None
 
     @cached_property
@@ -424,14 +438,14 @@ class Flags:
 
     def _is_lost(self, flag: ConfiguredFlag) -> bool:
         """Return whether the next start lacks a flag. Another value is no loss, unless it leaves the state behind."""
-        upcoming = self._next_value(flag.name)
+        upcoming = self.next_value(flag.name)
         if upcoming is None:
             return True
         if flag.name not in _VITAL or self.source.same(flag.name, flag.value, upcoming):
             return False
         return _znodes(flag.value).isdisjoint(_znodes(upcoming))  # members may join and leave
 
-    def _next_value(self, name: str) -> str | None:
+    def next_value(self, name: str) -> str | None:
         """Return the value of a flag at the next start; None if it has none, or an unknown one."""
         if flag := self.upcoming.get(name):
             return None if UNKNOWN in flag.word else flag.value
@@ -442,7 +456,7 @@ class Flags:
     def require_vital(self, managed: frozenset[str]) -> None:
         """Raise StepFailed if the next start lacks the work_dir, quorum or a URL of the process, unless `managed`."""
         vital = (flag for name, flag in self._of_process.items() if name in _VITAL and name not in managed)
-        if missing := [flag.masked_word for flag in vital if self._next_value(flag.name) is None]:
+        if missing := [flag.masked_word for flag in vital if self.next_value(flag.name) is None]:
             place = self.launch.next_start.place if self.launch.next_start else "its unit"
             message = f"a restart of {self.source.unit} would lose {', '.join(missing)}"
             raise StepFailed(message, f"write that as plain text in {place}, then run this again")
@@ -450,7 +464,7 @@ class Flags:
     def require_same_znode(self, name: str, desired: str) -> None:
         """Raise StepFailed if a restart would replace the URL in a flag by an unrelated one that is not `desired`."""
         flag = self._of_process.get(name)
-        if flag and self._is_lost(flag) and _znodes(self._next_value(name) or "").isdisjoint(_znodes(desired)):
+        if flag and self._is_lost(flag) and _znodes(self.next_value(name) or "").isdisjoint(_znodes(desired)):
             message = f"a restart of {self.source.unit} would lose {flag.masked_word}"
             raise StepFailed(message, "apply its chapter first, which writes that flag")
 

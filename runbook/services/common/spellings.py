@@ -25,6 +25,36 @@ def same_machines(host: HostParameters, flag: str, value: str, other: str) -> bo
     return _members(host, first[1]) == _members(host, second[1])
 
 
+def znode_path(url: str) -> str | None:
+    """Return the path in a `zk://` URL; None for any other text."""
+    if not url.startswith("zk://"):
+        return None
+    match = _URL.fullmatch(url)
+    return f"/{match[2].strip('/')}" if match else "/"
+
+
+def same_znode(host: HostParameters | None, url: str, other: str) -> bool:
+    """Return whether two `zk://` URLs have the same path and a member of ZooKeeper in common, at any port.
+
+    `host` resolves their names. Without it, a name equals only itself.
+    """
+    if znode_path(url) != znode_path(other):
+        return False
+    names, others = _names(url), _names(other)
+    if not set(names).isdisjoint(others):
+        return True
+    return host is not None and not _machines(host, names).isdisjoint(_machines(host, others))
+
+
+def _names(url: str) -> list[str]:
+    match = _URL.fullmatch(f"{url}/")
+    return [member.partition(":")[0] for member in match[1].split(",")] if match else []
+
+
+def _machines(host: HostParameters, names: Sequence[str]) -> set[str]:
+    return {_resolved(host, host.address) if is_relative(name) else _resolved(host, name, names) for name in names}
+
+
 def _members(host: HostParameters, members: str) -> set[tuple[str, str]]:
     parts = [member.partition(":") for member in members.split(",")]
     names = [name for name, _, _ in parts]

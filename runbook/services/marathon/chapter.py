@@ -40,6 +40,8 @@ from runbook.services.marathon.own_apps import NAMED, undeclared
 from runbook.services.marathon.recovery import CrashDrill, HostLosses, as_reviewed
 from runbook.services.marathon.tables import apps_table, tasks_of, tasks_table
 from runbook.services.mesos.checks import Registrations
+from runbook.services.mesos.flags import MASTER
+from runbook.services.mesos.flags import flag_source as mesos_flags
 from runbook.services.mesos.host_names import host_names
 from runbook.services.versions import inventory
 from runbook.services.versions.inventory import Inventory
@@ -172,7 +174,7 @@ class MarathonChapter(ChapterWithApps):
 
     def _roll(self, upgrade: bool = False) -> ApplyResult:
         source = steps.flag_source(self.site)
-        fit = fitting(source, self.members)
+        fit = fitting(source, self.members, {"mesos_master": mesos_flags(MASTER, self.site)})
         first = [OwnUnit(source)] if upgrade else []
         awaiting = awaiting_mesos(self.members)
         if self.mode is Mode.APPLY and (stalled := stalls.stalled_hosts(self.members)):

@@ -181,8 +181,12 @@ class Instances:
 
         A restart is allowed if another instance answers, if this is the only instance, or if it does not serve: it
         refuses connections, or reports a failure. One that is silent, or rejects the credentials, may serve others.
+        None is started beside instances that elect their leader in another znode.
         """
         view, others = self.views[host], sorted(self.answering.keys() - {host})
+        if view.problem is not None and not self.members and any(other.leader for other in self.answering.values()):
+            text = f"{', '.join(others)} name a leader, but no instance has a znode in {self.path}"
+            return CheckOutcome(False, text, self._frame, "compare marathon.zk_path with their flag --zk")
         if len(self.views) == 1 or (view.problem is not None and not view.silent):
             return CheckOutcome(True, f"no other instance depends on {host}")
         if others:

@@ -32,6 +32,7 @@ from runbook.services.common.deployments import before_interruption
 from runbook.services.common.flag_directory import FlagDirectory
 from runbook.services.common.flags import Flags, FlagSource, ForeignFlags
 from runbook.services.common.protection import AsksForCredentials, UrlVariables, url_file, with_digest
+from runbook.services.common.znodes import MARATHON, MESOS, ZnodeFlag
 from runbook.services.marathon import restore_guard, stalls
 from runbook.services.marathon.apps import minor_version
 from runbook.services.versions.order import UpgradeOrder
@@ -140,6 +141,7 @@ def flag_source(site: Site) -> FlagSource:
         programs=".*/marathon[^/]*/bin/(start|marathon)",
         options="" if directory else OPTIONS,
         implied={"http_port": str(PORT)},
+        znodes={"master": MESOS, "zk": MARATHON},
     )
 
 
@@ -169,6 +171,8 @@ class MarathonService(ConfiguredDaemon):
     awaits_mesos: bool = field(default=False, kw_only=True)
     urls: tuple[tuple[str, str], ...] = field(default=(), kw_only=True)
     """The desired value of `master` and `zk`. With another `zk`, Marathon would come back without its apps."""
+    host: HostParameters | None = field(default=None, kw_only=True, compare=False, repr=False)
+    """Resolves the names in these URLs."""
 
     def compare(self, state: str, pending: frozenset[str]) -> Differences:
         differences = super().compare(state, pending)
@@ -189,10 +193,16 @@ class MarathonService(ConfiguredDaemon):
         if change and starts(change) and "restoring" in facts(state):
             message = f"a restore of Marathon's znodes has not finished: {restore_guard.DROP_IN} blocks its start"
             raise StepFailed(message, restore_guard.HINT)
-        for name, url in self.urls if change and "restart" in change.actions else ():
-            if (f"{CONF}/{name}" if self.flags.directory else DEFAULTS) not in pending:
-                Flags.read(self.flags, state).require_same_znode(name, url)
+        if change and "restart" in change.actions:
+            self._require_same_znodes(replace(Flags.read(self.flags, state), host=self.host), pending)
         return change
+
+    def _require_same_znodes(self, flags: Flags, pending: frozenset[str]) -> None:
+        for name, url in self.urls:
+            ZnodeFlag(flags, name, url).require_same(changes=True)
+            place = f"{CONF}/{name}" if self.flags.directory else DEFAULTS
+            if place not in pending:
+                flags.require_same_znode(name, url)
 
     def _runs_differently(self, present: Facts, state: str) -> dict[str, tuple[str, str]]:
         stall = {"election": ("stalled since its ZooKeeper session expired", "can be elected")}
@@ -233,6 +243,7 @@ def service(site: Site, host: HostParameters, hosts: Hosts | None = None) -> Mar
         allowed_drop_ins=site.marathon.allowed_drop_ins,
         flags=flag_source(site),
         urls=(("master", site.mesos_zk), ("zk", site.marathon_zk)),
+        host=host,
         allowed=frozenset(site.marathon.allowed_flags),
     )
 

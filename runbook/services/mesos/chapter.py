@@ -185,7 +185,7 @@ class MesosMasters(MesosChapter):
         return self.members.apply(lambda host: fit(host, settings(host)), name=name)
 
     def _fitting(self) -> Fit:
-        return fitting(flag_source(MASTER, self.site), self.members)
+        return fitting(flag_source(MASTER, self.site), self.members, {"mesos_slave": flag_source(SLAVE, self.site)})
 
     @section("2.2.6", "Start, one master at a time")
     def start(self) -> ApplyResult:
@@ -406,7 +406,7 @@ class MesosSlaves(MesosChapter):
             try:
                 work_dirs = (*work_dir.of(flags[host.name]), self.site.mesos.slave.work_dir, DEFAULT_WORK_DIR)
             except StepFailed as error:
-                return [RefusedSettings(SLAVE, error.message, error.hint or "")]
+                return [RefusedSettings.because(SLAVE, error)]
             return [EndLeftoverTasks(tuple(dict.fromkeys(work_dirs)))]
 
         return self.members.apply(end, name="executors of earlier slaves")

@@ -168,7 +168,13 @@ class MasterEnsemble:
     @property
     def leaderless(self) -> bool:
         """Whether it is certain that no master works as the leader, not even one that this machine cannot ask."""
-        return self.leader is None and not self.unknown and not self.strangers
+        return self.leader is None and not (self.unknown or self.strangers or self.elected_elsewhere)
+
+    @property
+    def elected_elsewhere(self) -> list[str]:
+        """The hosts whose master reports itself elected, but has no znode in this election: it may use another."""
+        listed = {record.address for record in self.election.masters}
+        return [name for name, view in self.answering.items() if view.elected and view.address not in listed]
 
     @property
     def may_be_electing(self) -> bool:
@@ -221,6 +227,8 @@ class MasterEnsemble:
         if no more than 2 * quorum - 1 masters then run, for the smallest quorum among them: more can corrupt the log.
         `leaderless`: there was no leader before the rollout, so a missing leader does not prevent a restart.
         """
+        if elected := self.elected_elsewhere:
+            return self._in_other_election(elected)
         view = self.views[host]
         if not isinstance(view, MasterView):
             return self._can_start(host) if self.presence(host) is Presence.ABSENT else self._undecided([host])
@@ -255,15 +263,21 @@ class MasterEnsemble:
 
     def can_stop(self, host: str) -> CheckOutcome:
         """Check that the master on `host` may be stopped for good: the others have the quorum with which they run."""
+        if self.election.leader is None and (others := self.elected_elsewhere) and len(self.answering) > 1:
+            return self._in_other_election(others)
         if _ip(self.addresses[host]) not in map(_ip, self.replicas):
             return self._outcome(True, f"{host} has no replica of this cluster's log")
         elected = self.election.leader
         if elected is not None and elected.address not in (view.address for view in self.answering.values()):
             return self._outcome(False, f"the elected master at {elected.address} does not answer", _UNKNOWN)
-        others = [view.quorum or self.quorum for name, view in self.answering.items() if name != host]
-        remaining, needed = self._replicas_besides(host), max(others, default=self.quorum)
+        quorums = [view.quorum or self.quorum for name, view in self.answering.items() if name != host]
+        remaining, needed = self._replicas_besides(host), max(quorums, default=self.quorum)
         text = f"{remaining} log replicas remain without {host}, quorum needs {needed}"
         return self._outcome(remaining >= needed, text, _START_OTHERS)
+
+    def _in_other_election(self, hosts: Sequence[str]) -> CheckOutcome:
+        text = f"the master on {', '.join(hosts)} reports itself elected, but has no znode below mesos.zk_path"
+        return self._outcome(False, text, "compare mesos.zk_path and the members of ZooKeeper with its flag --zk")
 
     def _replicas_besides(self, host: str) -> int:
         """Count the replicas of the other masters that answer and vote. The znode of a dead master stays for 10 s."""

@@ -1,7 +1,7 @@
 """The flags of mesos-master and mesos-slave: where they are set, their desired values, and how to compare them.
 
 Sources: Mesosphere's mesos-deb-packaging, mesos-init-wrapper; `flags` of master and slave, recorded from Mesos 0.28.0;
-`src/master/http.cpp`, `src/slave/http.cpp`.
+`http.cpp` and, for the flags that exclude each other, `main.cpp` in `src/master` and `src/slave` of 0.28.0 and 1.11.0.
 """
 
 from __future__ import annotations
@@ -21,6 +21,7 @@ from runbook.services.common.directories import DaemonDirectories
 from runbook.services.common.flags import FlagSource
 from runbook.services.common.protection import without_digest
 from runbook.services.common.spellings import same_machines
+from runbook.services.common.znodes import MESOS
 from runbook.services.mesos.resources import parse_attributes, parse_resources, show
 from runbook.site import HostParameters, Site
 from runbook.steps import Absent, File
@@ -43,6 +44,13 @@ _SLAVE_DEFAULTS = {  # src/slave/flags.cpp and constants.cpp of 0.28.0
 
 PROTECTING = ("authenticate_http_readwrite", "authenticate_http_readonly", "authenticate_http")
 """The flags that make a daemon ask HTTP clients for credentials: from 1.0 on, and the one of 0.28."""
+
+_EXCLUSIVE = {
+    "ip": ("ip_discovery_command",),
+    "zk": ("master_contender", "master_detector"),
+    "master": ("master_detector",),
+}
+"""The flags beside which a daemon exits. `hostname_lookup` and `advertise_ip` exclude none."""
 
 LISTS = ("attributes", "resources")
 """Flags of a slave that may also be set by a directory: each file in it is one entry, `file name:content`."""
@@ -85,6 +93,8 @@ def flag_source(program: str, site: Site | None = None) -> FlagSource:
         programs=".*/sbin/mesos-(master|slave|agent)",
         implied={"port": "5050"} if program == MASTER else _SLAVE_DEFAULTS,
         same=same_value,
+        znodes={"zk" if program == MASTER else "master": MESOS},
+        exclusive=_EXCLUSIVE,
     )
 
 

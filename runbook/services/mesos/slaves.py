@@ -9,6 +9,7 @@ from functools import partial
 import pandas as pd
 
 from runbook._released import released_names
+from runbook.errors import StepFailed
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
@@ -19,13 +20,22 @@ from runbook.services.common import logs
 from runbook.services.common.addresses import ip_of
 from runbook.services.common.daemon import AllowUnitStart
 from runbook.services.common.fitting import RefusedSettings, fitted
-from runbook.services.common.flags import OwnUnit
+from runbook.services.common.flags import Flags, OwnUnit
 from runbook.services.common.versions import version_numbers
+from runbook.services.common.znodes import refusal_of_cluster
 from runbook.services.mesos import guards, steps
 from runbook.services.mesos.checks import Registrations
 from runbook.services.mesos.client import State
 from runbook.services.mesos.diagnose import DESTROYED, REGISTRATION, slave_warnings
-from runbook.services.mesos.flags import SLAVE, directories, flag_differences, running_slave_flags, runs_docker
+from runbook.services.mesos.flags import (
+    MASTER,
+    SLAVE,
+    directories,
+    flag_differences,
+    flag_source,
+    running_slave_flags,
+    runs_docker,
+)
 from runbook.services.mesos.forecast import ENDED_TASKS, Forecast, forecasts, probe_of, slave_states
 from runbook.services.mesos.guards import INTERRUPT
 from runbook.services.mesos.packaging import SlavePackaging
@@ -53,7 +63,10 @@ def roll_out(
     Raises ApplyFailed, CheckFailed and GateRefused, each with the results of all hosts.
     """
     first = dict(recent) if recent and hosts.mode is Mode.VERIFY else forecasts(site, hosts)
-    rollout = RollingSlaves(site, hosts, first, destroying(first), upgrade=upgrade)
+    source = flag_source(SLAVE, site)
+    daemons = {name: forecast.flags or Flags.unread(source, forecast.problem) for name, forecast in first.items()}
+    refusal = refusal_of_cluster(hosts, daemons, {"mesos_master": flag_source(MASTER, site)})
+    rollout = RollingSlaves(site, hosts, first, destroying(first), upgrade=upgrade, refusal=refusal)
     return hosts.rolling(
         rollout.steps,
         until=rollout.is_back,
@@ -82,7 +95,7 @@ class RollingSlaves:
 
     `unused`: the forecasts that were made for all hosts at once; each serves for the first plan of its host.
     `destructive`: whether restarts are known to end tasks. `restarted`: the forecast of each slave just before its
-    restart, and the ids of the tasks that its gate named.
+    restart, and the ids of the tasks that its gate named. `refusal`: that of `fitted`.
     """
 
     site: Site
@@ -91,6 +104,7 @@ class RollingSlaves:
     destructive: bool
     restarted: dict[str, tuple[Forecast, set[str]]] = field(default_factory=dict)
     upgrade: bool = False
+    refusal: StepFailed | None = None
 
     def steps(self, host: HostParameters) -> Sequence[Step]:
         """Return the steps of a host, according to its current state."""
@@ -108,6 +122,7 @@ class RollingSlaves:
             observe=lambda last: self.restarted.update({last.host: (last, named)}),
             destructive=self.destructive,
             upgrade=self.upgrade,
+            refusal=self.refusal,
         )
 
     def is_back(self, host: HostParameters) -> CheckOutcome:
@@ -165,6 +180,7 @@ def start_steps(
     observe: guards.Observer | None = None,
     destructive: bool = False,
     upgrade: bool = False,
+    refusal: StepFailed | None = None,
 ) -> Sequence[Step]:
     """Return the steps that configure and start the slave of a host.
 
@@ -172,6 +188,7 @@ def start_steps(
     tasks on the host end before the slave gets a new id. Without a forecast nothing is changed. `hosts` and
     `observe` are those of `SlaveGuard`. `destructive`: restarts are known to end tasks (`destroying`).
     `upgrade`: the package comes first. A plan always includes it, because it may not be installed yet.
+    `refusal`: that of `fitted`.
     """
     order = UpgradeOrder(site, "mesos_slave", hosts, lambda *_: [guards.led(site)])
     reset: tuple[Step, ...] = ()
@@ -201,7 +218,7 @@ def start_steps(
         service,
         *steps.without_master(host, site),
     )
-    return fitted(planned, flags) if flags else planned
+    return fitted(planned, flags, refusal) if flags else planned
 
 
 def registration(hosts: Hosts, *, or_deactivated: bool = False) -> CheckOutcome:

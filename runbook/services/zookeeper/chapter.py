@@ -20,6 +20,7 @@ from runbook.services.common.typed_table import whole_numbers
 from runbook.services.zookeeper import files, install, report
 from runbook.services.zookeeper.checks import Ensemble, read_alike, written_and_read
 from runbook.services.zookeeper.config import foreign_properties, foreign_settings, server_lines, zoo_cfg_path
+from runbook.services.zookeeper.connection import READ_URL, connection_steps
 from runbook.services.zookeeper.diagnose import diagnose
 from runbook.services.zookeeper.marathon import WORKS, before_restart, canary, without_restart
 from runbook.services.zookeeper.running import RunningMember, ensemble_of, refuse_split, running_members
@@ -55,6 +56,7 @@ class ZooKeeper(Chapter):
     def expected_reads(self, host: HostParameters) -> Reads:
         site = self.site
         if CONNECTION_ROLES.intersection(host.roles):
+            yield READ_URL
             yield from connection_file(site)
         if "zookeeper" in host.roles:
             yield from (*identity(site, host), *settings(site, host), *with_unit(site, service(site)))
@@ -63,9 +65,13 @@ class ZooKeeper(Chapter):
 
     @section("1.1", "Address of the ensemble")
     def connection_string(self) -> ApplyResult:
-        """Write /etc/mesos/zk on every host that is a member or looks up a leader."""
+        """Write /etc/mesos/zk on every host that is a member or looks up a leader.
+
+        Another znode is refused on all hosts while a daemon runs on the former one.
+        """
         names = [host.name for host in self.site.hosts if CONNECTION_ROLES.intersection(host.roles)]
-        return self.hosts().only(*names).apply(connection_file(self.site), name="/etc/mesos/zk")
+        hosts = self.hosts().only(*names)
+        return hosts.apply(connection_steps(hosts), name="/etc/mesos/zk")
 
     @section("2.2.1", "Ids of the members")
     def identities(self) -> ApplyResult:

@@ -14,6 +14,7 @@ from runbook.findings import Severity
 from runbook.operations.adopt.apps import omitted_pods
 from runbook.operations.backup.znode_summary import StoredTasks
 from runbook.operations.backup.znode_tree import parsed
+from runbook.remote.hosts import Hosts
 from runbook.remote.step import Change
 from runbook.services.common.flags import Flags, ForeignFlags
 from runbook.services.marathon import steps as marathon
@@ -33,8 +34,8 @@ def recorded(name: str) -> str:
 def test_the_limit_of_open_files_in_apaches_package_is_no_drift(monkeypatch: pytest.MonkeyPatch) -> None:
     state = recorded("master-flags.txt")
     monkeypatch.setattr(Flags, "ask", lambda source, hosts: {"node1": Flags.read(source, state)})
-    monkeypatch.setattr(MesosMasters, "members", None)
     later = site(more="mesos: {version: 1.11.0-1.el7}")
+    monkeypatch.setattr(MesosMasters, "members", Hosts(later, ()))
     fit = MesosMasters(later)._fitting()
     (step,) = fit(later.hosts[0], [ForeignFlags(flag_source(MASTER, later))])
     assert step.plan(state) is None

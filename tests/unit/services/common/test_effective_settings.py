@@ -233,7 +233,8 @@ def test_another_name_of_the_host_stays_if_it_is_in_force(
     running: str, is_written: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(addresses, "machine_of", lambda *_: Mock(resolve=lambda _: (NODE.address,)))
-    flags = Flags.read(SOURCE, f"launch=read\ngiven=hostname n1.test\nruns=--hostname={running}\n")
+    process = f"runs=--hostname={running}\nruns=--master={SITE.mesos_zk}\n"
+    flags = Flags.read(SOURCE, f"launch=read\ngiven=hostname n1.test\n{process}")
     assert ("hostname" in written(seen_from(NODE, flags))) is is_written
 
 
@@ -325,13 +326,14 @@ def test_marathon_falls_back_only_on_the_url_of_mesos(host: ForeignHost, path: s
         assert Flags.read(source, host.output(source.probe)).lost() == lost
 
 
-def test_marathon_is_not_restarted_on_another_znode_unless_its_file_is_written(host: ForeignHost) -> None:
+def test_marathon_is_not_restarted_on_its_fallback_unless_its_file_is_written(host: ForeignHost) -> None:
     host.unit("ExecStart=/usr/bin/marathon", name="marathon")
-    host.write("/etc/mesos/zk", "zk://a/mesos\n")
-    step = marathon.service(SITE, NODE)
-    with host.running("--zk", "zk://a/shop"):
+    shop = site(more="marathon: {zk_path: /shop}")
+    host.write("/etc/mesos/zk", f"{shop.mesos_zk}\n")
+    step = marathon.service(shop, NODE)
+    with host.running("--master", shop.mesos_zk, "--zk", shop.marathon_zk):
         state = host.state(step)
-    with pytest.raises(StepFailed, match="would lose --zk=zk://a/shop"):
+    with pytest.raises(StepFailed, match=f"would lose --zk={shop.marathon_zk}"):
         step.plan(state)
     assert step.plan(state, frozenset({"/etc/marathon/conf/zk"})) is not None
 

@@ -107,6 +107,15 @@ def test_an_extra_master_is_not_started() -> None:
     assert outcome.hint == "stop the other masters at 198.51.100.200:8150"
 
 
+@pytest.mark.parametrize("down", [{}, {"node3": DOWN}], ids=["all run", "one is down"])
+def test_a_master_that_is_elected_on_another_znode_rules_out_every_start_and_stop(down: dict) -> None:
+    masters = replace(ensemble(down), election=Election())
+    assert not masters.leaderless
+    for host in ("node2", "node3"):
+        for outcome in (masters.can_spare(host, leaderless=True), masters.can_stop(host)):
+            assert (outcome.holds, "node1 reports itself elected" in outcome.text) == (False, True)
+
+
 def test_during_an_election_no_master_is_stopped_unless_none_led_before() -> None:
     electing = ensemble({name: replace(master, elected=None) for name, master in HEALTHY.items()})
     assert not electing.can_spare("node2").holds

@@ -1,0 +1,31 @@
+"""The steps for /etc/mesos/zk (1.1). Masters, slaves and Marathon read that file at their next start, or crash."""
+
+from __future__ import annotations
+
+from runbook.remote.hosts import Hosts
+from runbook.remote.step import Step
+from runbook.services.common.addresses import connection_file
+from runbook.services.common.fitting import RefusedSettings
+from runbook.services.common.flags import ZK_FILE, FlagSource
+from runbook.services.common.znodes import is_other, refusal_of_move
+from runbook.services.marathon import steps as marathon
+from runbook.services.mesos.flags import MASTER, SLAVE, flag_source
+from runbook.site import Role
+
+READ_URL = f"[ ! -e {ZK_FILE} ] || cat {ZK_FILE}"
+"""The sh text that prints the current URL."""
+
+
+def connection_steps(hosts: Hosts) -> tuple[Step, ...]:
+    """Return the steps that write the file on these hosts, or a step that fails if the cluster uses another znode."""
+    site, outputs = hosts.site, hosts.run(READ_URL)
+    if not any(is_other(outputs[host.name].stdout.strip(), site.mesos_zk, host) for host in hosts):
+        return connection_file(site)
+    sources: dict[Role, FlagSource] = {
+        "mesos_master": flag_source(MASTER, site),
+        "mesos_slave": flag_source(SLAVE, site),
+        "marathon": marathon.flag_source(site),
+    }
+    if refusal := refusal_of_move(hosts, sources):
+        return (RefusedSettings.because(ZK_FILE, refusal),)
+    return connection_file(site)

@@ -1,0 +1,269 @@
+"""Daemons stay on the znode of their cluster, and get no flag that excludes one which they have."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import nullcontext
+from unittest.mock import Mock
+
+import pytest
+from local_host import encoded
+from mesos_site import site
+
+from runbook.errors import HostUnreachable, NotReady, StepFailed
+from runbook.remote import routes
+from runbook.remote.hosts import Hosts, Output
+from runbook.remote.step import Step
+from runbook.services.common import addresses, znodes
+from runbook.services.common.fitting import RefusedSettings, desired_flags, fitted, fitting
+from runbook.services.common.flags import Flags, FlagSource
+from runbook.services.common.spellings import same_znode
+from runbook.services.marathon import steps as marathon
+from runbook.services.marathon.checks import Instances
+from runbook.services.marathon.client import InstanceView
+from runbook.services.mesos import steps as mesos
+from runbook.services.mesos.flags import MASTER, SLAVE, flag_source
+from runbook.services.zookeeper.connection import READ_URL, connection_steps
+from runbook.site import HostParameters
+
+_PLAIN = site()
+SITE = _PLAIN.model_copy(
+    update={"hosts": tuple(host.model_copy(update={"roles": (*host.roles, "marathon")}) for host in _PLAIN.hosts)}
+)
+NODE = SITE.hosts[0]
+ENSEMBLE = f"zk://{SITE.zookeeper_hosts}"
+FORMER, SHIPPED = f"{ENSEMBLE}/former", "zk://localhost:2181/mesos"
+SOURCES = {MASTER: flag_source(MASTER, SITE), SLAVE: flag_source(SLAVE, SITE), "marathon": marathon.flag_source(SITE)}
+NEW = "launch=read\n"
+
+
+def settings(unit: str, host: HostParameters = NODE) -> Sequence[Step]:
+    if unit == MASTER:
+        return (*mesos.identity(SITE, host), *mesos.master_settings(SITE))
+    return mesos.slave_settings(SITE, host, docker=True) if unit == SLAVE else marathon.settings(SITE, host)
+
+
+def stopped(unit: str, url: str) -> str:
+    """The output of the probe for a daemon whose files have this URL: for Marathon, that of its state."""
+    if unit == "marathon":
+        return f"{NEW}given=master {SITE.mesos_zk}\ngiven=zk {url}\n"
+    place = f"/etc/default/{unit} {'ZK' if unit == MASTER else 'MASTER'}"
+    return f"{NEW}assigned={place}\nvariable={place} {url}\nsourced=yes\n"
+
+
+def running(unit: str, url: str, files: str = "") -> str:
+    words = {MASTER: [f"--zk={url}"], SLAVE: [f"--master={url}"], "marathon": ["--master", SITE.mesos_zk, "--zk", url]}
+    return stopped(unit, files or url) + "".join(f"runs={word}\n" for word in words[unit])
+
+
+def desired(unit: str) -> str:
+    return SITE.marathon_zk if unit == "marathon" else SITE.mesos_zk
+
+
+def refusal(steps: Sequence[Step]) -> str:
+    """Return why the steps are refused; empty if they are not."""
+    if not any(isinstance(step, RefusedSettings) for step in steps):
+        return ""
+    (step,) = steps  # nothing is written before it
+    return step.message
+
+
+def alone(unit: str, state: str) -> tuple[Step, ...]:
+    return fitted(settings(unit), Flags.read(SOURCES[unit], state))
+
+
+Cluster = Callable[..., Hosts]
+
+
+@pytest.fixture
+def cluster(monkeypatch: pytest.MonkeyPatch) -> Iterator[Cluster]:
+    """Return hosts with this /etc/mesos/zk, and these states of daemons on node1 to node3; None: no answer."""
+
+    def hosts(states: dict[str, list[str | None]], url: str = "") -> Hosts:
+        def run(asked: Hosts, script: str) -> dict[str, Output]:
+            if script == READ_URL:
+                return {host.name: Output(url, status=0) for host in asked}
+            unit = next(unit for unit, source in SOURCES.items() if source.probe == script)
+            by_name = dict(zip(("node1", "node2", "node3"), states.get(unit, []), strict=False))
+            answers = {host.name: by_name.get(host.name, NEW) for host in asked}
+            silent = Output(error=HostUnreachable("no route"))
+            return {name: Output(state, status=0) if state else silent for name, state in answers.items()}
+
+        monkeypatch.setattr(Hosts, "run", run)
+        return Hosts.of(SITE)
+
+    yield hosts
+    routes.forget()
+
+
+def of_first(hosts: Hosts, unit: str, **others: FlagSource) -> str:
+    return refusal(fitting(SOURCES[unit], hosts, others)(NODE, settings(unit)))
+
+
+# one daemon
+
+
+@pytest.mark.parametrize("unit", SOURCES)
+@pytest.mark.parametrize("url", [FORMER, f"{ENSEMBLE}/chroot{{}}", f"{ENSEMBLE}{{}}/below", "zk://192.0.2.1:2181{}"])
+@pytest.mark.parametrize("is_written", [False, True])
+def test_a_running_daemon_keeps_its_znode(unit: str, url: str, is_written: bool) -> None:
+    url = url.format(desired(unit).removeprefix(ENSEMBLE))
+    message = refusal(alone(unit, running(unit, url, desired(unit) if is_written else "")))
+    assert f"={url}, expected {desired(unit)}" in message
+
+
+@pytest.mark.parametrize("unit", SOURCES)
+@pytest.mark.parametrize("members", [f"{NODE.address}:2181,192.0.2.1:2181", f"{NODE.address}:2182"])
+def test_members_of_zookeeper_may_change(unit: str, members: str) -> None:
+    assert not refusal(alone(unit, running(unit, desired(unit).replace(SITE.zookeeper_hosts, members))))
+
+
+@pytest.mark.parametrize("unit", SOURCES)
+def test_a_file_with_another_znode_than_its_process_is_repaired(unit: str) -> None:
+    assert desired(unit) in desired_flags(alone(unit, running(unit, desired(unit), FORMER)), SOURCES[unit]).values()
+
+
+def test_names_are_compared_as_the_host_resolves_them(monkeypatch: pytest.MonkeyPatch) -> None:
+    known = {"zk.test": (SITE.hosts[1].address,)}
+    monkeypatch.setattr(addresses, "machine_of", lambda *_: Mock(resolve=lambda name: known.get(name, ())))
+    same = [same_znode(NODE, f"zk://{name}:2181/mesos/", SITE.mesos_zk) for name in ("zk.test", "localhost", "x.test")]
+    assert same == [True, True, False]
+
+
+def test_a_refusal_shows_no_digest() -> None:
+    message = refusal(alone(MASTER, running(MASTER, FORMER.replace("//", "//ann:hush-4412@"))))
+    assert (FORMER in message, "hush-4412" in message) == (True, False)
+
+
+UNREAD = f"runs=mesosphere.marathon.Main\nenviron=MARATHON_CMD_ZK {FORMER}\n"
+"""A process that shows no flags."""
+
+
+@pytest.mark.parametrize("unit", SOURCES)
+def test_no_url_is_written_for_a_process_whose_znode_is_unknown(unit: str) -> None:
+    assert "could not determine the znode" in refusal(alone(unit, NEW + UNREAD))
+    assert FORMER in refusal(alone(unit, stopped(unit, FORMER) + UNREAD))
+    assert not refusal(alone(unit, stopped(unit, desired(unit)) + UNREAD))
+
+
+@pytest.mark.parametrize(
+    ("state", "message"),
+    [(running("marathon", FORMER), "none of its apps"), (stopped("marathon", SITE.marathon_zk) + UNREAD, "determine")],
+    ids=["another", "unknown"],
+)
+def test_marathon_is_restarted_only_on_the_znode_of_its_process(state: str, message: str) -> None:
+    active = "LoadState=loaded\nActiveState=active\nSubState=running\nUnitFileState=enabled\nMainPID=7\n"
+    active += "ticks=100\nhertz=100\nnow=1800000100.0\nuptime=100.0\n"
+    with pytest.raises(StepFailed, match=message):
+        marathon.service(SITE, NODE).plan(active + state, frozenset({f"{marathon.CONF}/zk"}))
+
+
+# the cluster
+
+
+@pytest.mark.parametrize("unit", SOURCES)
+@pytest.mark.parametrize("own", ["new", "former", "desired"])
+def test_a_daemon_that_does_not_run_follows_those_that_do(cluster: Cluster, unit: str, own: str) -> None:
+    state = {"new": NEW, "former": stopped(unit, FORMER), "desired": stopped(unit, desired(unit))}[own]
+    assert f"{unit} on node2 runs with" in of_first(cluster({unit: [state, running(unit, FORMER)]}), unit)
+
+
+def test_one_stray_slave_does_not_hold_up_those_on_the_right_znode(cluster: Cluster) -> None:
+    assert not of_first(cluster({SLAVE: [running(SLAVE, SITE.mesos_zk), running(SLAVE, FORMER)]}), SLAVE)
+
+
+@pytest.mark.parametrize(
+    ("slave", "message"),
+    [
+        (running(SLAVE, FORMER), "mesos-slave on node1 runs with"),
+        (None, "unknown whether"),
+        (stopped(SLAVE, FORMER), ""),
+    ],
+    ids=["runs", "silent", "stopped"],
+)
+def test_mesos_moves_only_if_all_its_daemons_are_known_to_be_stopped(
+    cluster: Cluster, slave: str | None, message: str
+) -> None:
+    hosts = cluster({MASTER: [stopped(MASTER, FORMER)] * 3, SLAVE: [slave]}, FORMER)
+    for text in (of_first(hosts, MASTER, mesos_slave=SOURCES[SLAVE]), refusal(connection_steps(hosts))):
+        assert (message in text, bool(text)) == (True, bool(message))
+
+
+def test_the_shared_file_stays_while_marathon_runs_on_it(cluster: Cluster) -> None:
+    state = running("marathon", SITE.marathon_zk).replace(SITE.mesos_zk, FORMER)
+    assert f"--master={FORMER}" in refusal(connection_steps(cluster({"marathon": [state]}, FORMER)))
+
+
+def test_the_shared_file_is_repaired_while_a_host_is_down(cluster: Cluster) -> None:
+    hosts = cluster({MASTER: [stopped(MASTER, FORMER), running(MASTER, SITE.mesos_zk), None]}, FORMER)
+    assert not refusal(connection_steps(hosts))
+    assert not of_first(hosts, MASTER)
+
+
+def test_the_url_of_the_package_is_no_former_znode(cluster: Cluster) -> None:
+    assert not of_first(cluster({SLAVE: [stopped(SLAVE, SHIPPED), running(SLAVE, SHIPPED), None]}), SLAVE)
+
+
+@pytest.mark.parametrize("first", [NEW, stopped("marathon", FORMER)], ids=["new", "former"])
+def test_a_stopped_marathon_does_not_leave_its_state(cluster: Cluster, first: str) -> None:
+    message = of_first(cluster({"marathon": [first, stopped("marathon", FORMER)]}), "marathon")
+    assert f"is configured with --zk={FORMER}" in message
+
+
+@pytest.mark.parametrize(
+    ("existing", "is_refused"),
+    [({"/a/marathon/state"}, True), (set(), False), ({"/a/marathon/state", "/marathon/state"}, False), (None, True)],
+    ids=["state", "new cluster", "moved", "no answer"],
+)
+def test_zookeeper_decides_about_the_fallback_of_marathon(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch, existing: set[str] | None, is_refused: bool
+) -> None:
+    exists = Mock(side_effect=NotReady("no member listens") if existing is None else existing.__contains__)
+    monkeypatch.setattr(znodes, "session_of", lambda _: nullcontext(Mock(exists=exists)))
+    state = f"{NEW}given=master {SITE.mesos_zk}\nlaunch_url={ENSEMBLE}/a/mesos\n"
+    assert bool(of_first(cluster({"marathon": [state]}), "marathon")) is is_refused
+
+
+def test_no_instance_starts_beside_those_that_elect_elsewhere() -> None:
+    views = {
+        "node1": InstanceView("node1", "a:8080", problem="connection refused"),
+        "node2": InstanceView("node2", "b:8080", leader="b:8080"),
+    }
+    outcome = Instances(views, ()).can_spare("node1")
+    assert (outcome.holds, "no instance has a znode" in outcome.text) == (False, True)
+
+
+# flags that exclude each other
+
+
+def with_flag(unit: str, place: str, name: str) -> str:
+    """The output of the probe for a stopped daemon that has the flag `name` in a place."""
+    variable, path = f"MESOS_{name.upper()}", f"/usr/lib/systemd/system/{unit}.service"
+    if place == "file":
+        return f"{NEW}given={name} x\n"
+    if place == "variable":
+        return f"{NEW}assigned=/etc/default/mesos {variable}\nvariable=/etc/default/mesos {variable} x\nsourced=yes\n"
+    text = f"[Service]\nEnvironment={variable}=x\nExecStart=/usr/bin/mesos-init-wrapper x\n"
+    return f"{NEW}launch_fragment={path}\nlaunch_file=1 {encoded(text)} {path}\n"
+
+
+@pytest.mark.parametrize("unit", [MASTER, SLAVE])
+@pytest.mark.parametrize("place", ["file", "variable", "unit"])
+def test_no_flag_is_written_beside_one_that_excludes_it(unit: str, place: str) -> None:
+    discovering = with_flag(unit, place, "ip_discovery_command")
+    written = desired_flags(alone(unit, discovering), SOURCES[unit])
+    assert ("ip" in written, "hostname" in written) == (False, True)
+    both = refusal(alone(unit, f"{discovering}given=ip {NODE.address}\n"))
+    assert both.startswith(f"/etc/{unit}/ip: {unit} does not start with both --ip and --ip_discovery_command")
+    assert "--master_detector" in refusal(alone(unit, with_flag(unit, place, "master_detector")))
+
+
+@pytest.mark.parametrize("name", ["hostname_lookup", "advertise_ip"])
+def test_other_flags_about_the_address_exclude_nothing(name: str) -> None:
+    assert {"ip", "hostname"} <= desired_flags(alone(MASTER, with_flag(MASTER, "file", name)), SOURCES[MASTER]).keys()
+
+
+def test_ip_replaces_a_command_that_only_the_process_has() -> None:
+    state = running(MASTER, SITE.mesos_zk) + "runs=--ip_discovery_command=x\n"
+    assert "ip" in desired_flags(alone(MASTER, state), SOURCES[MASTER])
+    assert Flags.read(SOURCES[MASTER], state).lost() == ["--ip_discovery_command=x"]
