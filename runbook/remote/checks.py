@@ -197,8 +197,14 @@ def check(
         table=None if outcome.table is None else text_rows(outcome.table),
     )
     if mode is Mode.APPLY and result.verdict is Verdict.FAILS:
-        raise CheckFailed(f"{name}: does not hold after {result.seconds:.0f} s: {outcome.text}", outcome.hint)
+        raise unmet(name, outcome, result.seconds)
     return result
+
+
+def unmet(claim: str, outcome: CheckOutcome, seconds: float = 0.0) -> CheckFailed:
+    """Return the error for a claim that does not hold. It begins with the fact, not with the claim."""
+    waited = f" after {seconds:.0f} s" if seconds >= 1 else ""
+    return CheckFailed(f"{outcome.text}; this does not hold{waited}: {claim}", outcome.hint)
 
 
 def require(preconditions: Iterable[Precondition]) -> bool:

@@ -19,7 +19,7 @@ from runbook.operations.drain.settings import survive_restart
 from runbook.operations.drain.steps import MovedTasks, ScaledBack, started_slave
 from runbook.operations.drain.surplus import SIZES, OriginalSizes, Scaling, Surplus
 from runbook.operations.operation import Operation
-from runbook.remote.checks import CheckOutcome, Precondition
+from runbook.remote.checks import CheckOutcome, Precondition, unmet
 from runbook.remote.gate_request import GateRequest
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import StepResult
@@ -112,7 +112,7 @@ class SlaveOperation(Operation):
         if self.mode is not Mode.VERIFY:
             result = self.check(precondition.claim, precondition.probe, precondition.patience)
             if not result.holds:
-                raise CheckFailed(f"{result.name}: does not hold: {result.outcome.text}", result.outcome.hint)
+                raise unmet(result.name, result.outcome)
 
     def _move(self, site: Site, host: HostParameters, plan: DrainPlan) -> None:
         """Move the tasks that can be moved, and remove every surplus that is left."""

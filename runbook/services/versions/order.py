@@ -11,8 +11,7 @@ from functools import partial
 
 import pandas as pd
 
-from runbook.errors import CheckFailed
-from runbook.remote.checks import CheckOutcome, Precondition, check
+from runbook.remote.checks import CheckOutcome, Precondition, check, unmet
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.step import Change
@@ -205,7 +204,7 @@ def review_route(hosts: Hosts, role: Role) -> Inventory:
         claim = f"{component} can go to {desired} in one hop"
         check(claim, lambda: outcome, mode=hosts.mode, deadline=0)
         if hosts.mode is Mode.PLAN and not outcome.holds:  # unlike most checks, no apply makes this one hold
-            raise CheckFailed(f"{claim}: does not hold: {outcome.text}", outcome.hint)
+            raise unmet(claim, outcome)
     return selected
 
 
