@@ -207,7 +207,10 @@ def test_a_whole_restore_is_killed_twice_finished_and_undone(scene: Scene, opera
     assert scene.read() == before
 
     with database.in_use():
-        killed = operator.killed_restore("--yes", part="database", when=database.waits_for_a_table)
+        assert operator.restore("--yes").refused("damage.places could not be locked")
+    assert scene.read() == before
+
+    killed = operator.killed_restore("--yes", part="database", when=database.has_switched_a_table)
     check_rerun(killed, operator.restore("--yes"))
     assert scene.read() == scene.saved
 

@@ -1,259 +1,175 @@
-"""Carry out a plan for MySQL: load the tables aside, check them, and only then put them in place.
-
-A present table is dropped, not renamed: foreign keys of other tables would follow it, its triggers forbid a move to
-another database, and a corrupt table may not be renamed at all. For the same reasons a table is loaded without foreign
-keys and triggers, and gets them in its place.
-"""
+"""Carry out a plan for MySQL: load the tables aside, lock the present ones, switch them, and create all else."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager, suppress
-from dataclasses import replace
-from itertools import chain
 
-from runbook.errors import RunbookError, StepFailed
-from runbook.operations.backup.database_plan import DatabasePlan, row_difference
+from runbook.errors import RunbookError
+from runbook.operations.backup.database_holding import HeldTables
+from runbook.operations.backup.database_plan import DatabasePlan
 from runbook.operations.backup.database_saved import SavedDatabase
+from runbook.operations.backup.database_staging import Staging
+from runbook.operations.backup.database_switch import TableSwitch
 from runbook.services.mysql.accounts import grant, grants_on, read_accounts
-from runbook.services.mysql.catalog import ReferringKey, list_items, referring_keys
-from runbook.services.mysql.console import LOCKED, SqlConsole, SqlFailed
-from runbook.services.mysql.definitions import float_defaults
+from runbook.services.mysql.catalog import list_items
+from runbook.services.mysql.console import SqlConsole, SqlFailed
 from runbook.services.mysql.dumps import ContainedServer
-from runbook.services.mysql.items import (
-    SEQUENCE,
-    UNFINISHED,
-    ItemState,
-    SqlItem,
-    creation_order,
-    dependency_order,
-    encoded,
-    identifier,
-)
+from runbook.services.mysql.items import UNFINISHED, ItemState, SqlItem, creation_order, identifier
 from runbook.services.mysql.leftovers import drop_staging, mark_unfinished, staged
-from runbook.services.mysql.orphans import make_droppable, orphaned_tables
-from runbook.services.mysql.rows import LARGEST_PACKET, row_sum
+from runbook.services.mysql.locks import lock_tables
+from runbook.services.mysql.rows import LARGEST_PACKET
 
 
 class DatabaseRestore:
-    """One restore. After a failure or a kill, the next plan finds what is left to do."""
+    """One restore, as a context manager: `stage`, then `finish` within `holding`. Methods raise what `SqlConsole` does.
 
-    def __init__(self, find: Callable[[], ContainedServer], saved: SavedDatabase, plan: DatabasePlan) -> None:
+    After a failure or a kill, the next plan finds what is left to do.
+    """
+
+    def __init__(self, find: Callable[[], ContainedServer], saved: SavedDatabase) -> None:
         self._find = find
         self._saved = saved
-        self._plan = plan
         self._console = SqlConsole(find, changes=True, whole_requests=True)
-        self._tables = {item: state for item, state in plan.created.items() if state.has_rows}
+        self._staging = Staging(find, saved)
+        self.plan = DatabasePlan()  # without what is left as it is
         self._failures: dict[SqlItem, str] = {}
-        self._placed: set[SqlItem] = set()
-        self._stranded: set[SqlItem] = set()  # dropped, while the loaded table is still aside
-        self._extra = [item for item in plan.dropped if item.kind in ("table", "view")]  # not dropped so far
         self._ungranted: set[SqlItem] = set()  # accounts that were created, and lack a grant
+        self._has_begun = False
+        self.placed: set[SqlItem] = set()
 
-    def carry_out(self) -> dict[SqlItem, str]:
-        """Return the reason for each item that failed. Raises what `SqlConsole` does."""
-        plan = self._plan
-        with self._console as console, self._lifted_limits():
+    def __enter__(self) -> DatabaseRestore:
+        with self._console as console:
             drop_staging(console)
-            self._create_missing_containers()
-            console.close()  # only one script at a time changes a host
-            with SqlConsole(self._find, changes=True) as loader:
-                for state in self._tables.values():
-                    self._note(state.item, self._load(loader, state))
-            self._try_tables_without_rows()
-            pending = {state.owner for state in plan.created.values() if state.item.kind != "database"}
-            pending |= {SqlItem("account", "", name) for name in plan.accounts}
-            mark_unfinished(console, plan.marked | (pending - self._failures.keys()))
-            self._switch_tables()
+        return self
+
+    def __exit__(self, *error: object) -> None:
+        with self._console as console:
+            if not self._has_begun:
+                with suppress(RunbookError):  # the first error is the cause, and the next restore tidies up too
+                    drop_staging(console)
+
+    def stage(self, plan: DatabasePlan) -> None:
+        """Load the tables of a plan aside. A database with a table that fails is left out as a whole.
+
+        One that has no table yet gets the others, because nothing is lost by that. It stays marked.
+        """
+        longest = max(map(self._saved.longest, plan.loaded), default=0)
+        # A row is longer as SQL. Statements of mariadb-dump have 1 MB before their longest line.
+        with self._lifted("max_allowed_packet", min(longest + (2 << 20), LARGEST_PACKET)):
+            self._console.close()  # only one script at a time changes a host
+            self._failures = self._staging.prepare(plan)
+        self._console.close()
+        in_use = {item.database for item, state in plan.current.items() if state.has_rows}
+        causes = {item.database: item for item in sorted(self._failures, reverse=True) if item.database in in_use}
+        for item in plan.touched - self._failures.keys():
+            if cause := causes.get(item.database):
+                self._failures[item] = f"it is left as it is, like all of its database, because of {cause}"
+        self.plan = plan.without(self._failures.keys(), causes.keys())
+
+    @contextmanager
+    def holding(self) -> Iterator[HeldTables]:
+        """Keep all clients away from the tables until `finish` has switched them. Raises SqlFailed if it cannot."""
+        plan = self.plan
+        with self._console as console, SqlConsole(self._find, whole_requests=True) as side:
+            if plan.switches:
+                lock_tables(console, [*plan.held, *map(staged, plan.loaded)])
+                console.is_pinned = True
+            try:
+                yield HeldTables(console, side, plan)
+            finally:
+                console.is_pinned = False
+
+    def finish(self, held: HeldTables) -> dict[SqlItem, str]:
+        """Switch the tables and create all else. Return the reason for each item that failed."""
+        plan, console = self.plan, self._console
+        left_out = self._failures.keys() - plan.touched
+        switch = TableSwitch(console, plan)
+        switch.prepare(held.side)
+        pending = {state.owner for state in plan.created.values() if state.item.kind != "database"}
+        pending |= {item for item in plan.dropped if item.kind == "table"}
+        begun = _databases(pending)
+        lacking = {item for item in left_out if item.kind == "table" and item.database in begun}
+        pending |= {SqlItem("account", "", name) for name in plan.accounts}
+        mark_unfinished(held.side, plan.marked | pending | lacking)
+        self._has_begun = True
+        if plan.switches:
+            self._switch(switch)
+        [[is_logged]] = console.rows("SELECT @@log_bin + 0;")  # a binary log makes the server refuse most functions
+        needs_trust = is_logged == "1" and any(item.kind == "function" for item in plan.created)
+        with self._lifted("log_bin_trust_function_creators", int(needs_trust)):
             self._create_accounts()
-            self._create_programs()
+            self._create_programs(switch.triggers)
             self._finish_accounts()
-            if not self._stranded:
-                drop_staging(console)
-            still_half = plan.marked & self._failures.keys() & self._tables.keys()
-            mark_unfinished(console, plan.unfinished | self._stranded | self._ungranted | still_half)
+        if not switch.unplaced:
+            drop_staging(console)
+        incomplete = _databases(left_out)
+        still_half = {item for item in plan.marked if item.database in incomplete}
+        mark_unfinished(console, plan.unfinished | switch.unplaced | lacking | still_half | self._ungranted)
         return self._failures
+
+    def _switch(self, switch: TableSwitch) -> None:
+        plan, console = self.plan, self._console
+        try:
+            switch.run()
+        except SqlFailed:
+            was_first_step = console.is_pinned
+            console.is_pinned = False
+            if was_first_step and plan.held <= list_items(console).keys():
+                mark_unfinished(console, plan.marked)
+                self._has_begun = False
+            raise
+        self._failures |= switch.failures
+        self.placed = switch.placed
 
     def _note(self, item: SqlItem, reason: str) -> None:
         if reason:
             self._failures[item] = reason
 
     @contextmanager
-    def _lifted_limits(self) -> Iterator[None]:
-        """Lift two global limits: a row is longer as SQL, and with a binary log most functions are refused."""
-        query = "SELECT @@GLOBAL.max_allowed_packet, @@log_bin > @@log_bin_trust_function_creators;"
-        [[packet, refuses]] = self._console.rows(query)
-        longest = max(map(self._saved.longest, self._tables), default=0)
-        needed = min(longest + (2 << 20), LARGEST_PACKET)  # statements of mariadb-dump have 1 MB before that line
-        values = {"max_allowed_packet": (needed, int(packet))} if needed > int(packet) else {}
-        if refuses == "1" and any(item.kind == "function" for item in self._plan.created):
-            values["log_bin_trust_function_creators"] = (1, 0)
-        reset = "".join(f"SET GLOBAL {name} = {usual};\n" for name, (_, usual) in values.items())
+    def _lifted(self, name: str, needed: int) -> Iterator[None]:
+        """Raise a global variable to `needed` for a while, unless it is that high."""
+        [[usual]] = self._console.rows(f"SELECT @@GLOBAL.{name} + 0;")
+        if int(usual) >= needed:
+            yield
+            return
+        reset = f"SET GLOBAL {name} = {usual};"
         try:
-            self._console.rows("".join(f"SET GLOBAL {name} = {lifted};\n" for name, (lifted, _) in values.items()))
+            self._console.rows(f"SET GLOBAL {name} = {needed};")
             yield
         except BaseException:
-            if reset:
-                with suppress(RunbookError):  # the first error is the cause; a restart of the server resets them too
-                    self._console.rows(reset)
+            with suppress(RunbookError):  # the first error is the cause; a restart of the server resets it too
+                self._console.rows(reset)
             raise
         self._console.rows(reset)
 
-    # tables
-
-    def _create_missing_containers(self) -> None:
-        """Create the databases and sequences that are missing: the default of a column may name a sequence."""
-        for state in creation_order(self._plan.created.values()):
-            if state.item in self._plan.current:
-                continue
-            if state.item.kind == "database":
-                self._note(state.item, self._console.attempt(f"{state.statement};"))
-            elif state.engine == SEQUENCE:
-                self._note(state.item, self._console.attempt(state.script("")))
-
-    def _load(self, loader: SqlConsole, state: ItemState) -> str:
-        """Load a table aside, and return what is wrong with it; empty if it is as saved."""
-        aside = staged(state.item)
-        database = identifier(aside.database)
-        head = f"CREATE DATABASE IF NOT EXISTS {database};\nUSE {database};\n{state.without_foreign_keys};\n"
-        assert state.total is not None
-        try:
-            loader.announce(f"load {state.item}")
-            list(loader.output(chain([encoded(head)], self._saved.rows(state.item))))
-            loader.announce(f"check {state.item}")
-            reason = row_difference(state.total, row_sum(loader, aside, state.columns), values=self._saved.is_exact)
-        except SqlFailed as error:
-            reason = error.reason
-        if not reason:
-            return ""
-        loader.attempt(aside.drop)
-        return f"it does not load as it was saved, and is left as it is: {reason}"
-
-    def _try_tables_without_rows(self) -> None:
-        """Create aside those that replace a table with rows: the server may lack their engine."""
-        for item, state in self._plan.created.items():
-            if not state.has_rows and self._plan.current.get(item, state).has_rows:
-                aside = replace(state, item=staged(item))
-                script = f"CREATE DATABASE IF NOT EXISTS {identifier(aside.item.database)};\n{aside.script('')}"
-                if reason := self._console.attempt(script):
-                    self._note(item, f"it cannot be created, and the present one is kept: {reason}")
-
-    def _switch_tables(self) -> None:
-        console = self._console
-        keys = referring_keys(console)
-        loaded = [item for item in self._tables if item not in self._failures]
-        # Children come first: a server refuses a table that does not fit the foreign keys that refer to it.
-        waiting = dependency_order({item: [key.child for key in keys[item]] for item in loaded})
-        while waiting:
-            item = waiting.pop(0)
-            console.announce(f"replace {item}")
-            replaced = {item, *waiting, *self._placed, *self._stranded} if keys[item] else set()
-            self._note(item, self._place(item, [key for key in keys[item] if key.child not in replaced]))
-        for item in sorted(self._stranded):  # such as in a cycle of foreign keys
-            del self._failures[item]
-            self._note(item, self._switch(item))
-        self._drop_extra_tables()  # they may hold the names of foreign keys
-        for item in sorted(self._placed):
-            console.announce(f"add the foreign keys of {item}")
-            for clause in self._tables[item].foreign_keys:
-                clauses = ", ".join([f"ADD {clause}", *float_defaults(self._tables[item])])
-                if reason := console.attempt(f"USE {identifier(item.database)};\nALTER TABLE {item.sql} {clauses};"):
-                    self._note(item, f"its rows are restored, but a foreign key is not: {reason}")
-
-    def _drop_extra_tables(self) -> None:
-        is_restored = not self._failures
-        kept = "it is kept, because a table of the backup is not restored, whose rows it may have"
-        for item in self._extra:
-            self._note(item, self._console.attempt(item.drop) if is_restored else kept)
-
-    def _place(self, table: SqlItem, keys: list[ReferringKey]) -> str:
-        """Switch a table unless another one is in its way and has to stay. Return why it was not switched."""
-        misfits = [key.child for key in keys if not self._fits(table, *key)]
-        if staying := [child for child in misfits if child not in self._extra]:
-            return f"it is left as it is, because a foreign key of {staying[0]} would not fit: restore both together"
-        checks = self._tables[table].check_names
-        obstacles = [
-            item
-            for item in self._extra
-            if item in misfits or (item.database == table.database and checks & self._plan.current[item].check_names)
-        ]
-        if obstacles and self._failures.keys() - self._stranded:
-            return f"it is left as it is, because it conflicts with a constraint of {obstacles[0]}, which is kept"
-        return self._switch(table, obstacles)
-
-    def _fits(self, table: SqlItem, child: SqlItem, columns: str, referenced: str) -> bool:
-        """Try a foreign key of another table on an empty copy of that table."""
-        copy = staged(table)._replace(name="runbook_child")
-        if self._console.attempt(f"CREATE TABLE {copy.sql} LIKE {child.sql};"):
-            return True  # an unreadable child must not keep its parent from being restored
-        key = f"FOREIGN KEY ({columns}) REFERENCES {staged(table).sql} ({referenced})"
-        reason = self._console.attempt(f"ALTER TABLE {copy.sql} ADD {key};")
-        self._console.rows(copy.drop)
-        return not reason
-
-    def _switch(self, table: SqlItem, obstacles: Collection[SqlItem] = ()) -> str:
-        """Put a loaded table in place, and drop the extra tables in its way, in one request. Return why that failed."""
-        aside, view = staged(table), table._replace(kind="view")
-        present = self._plan.current.get(table)
-        dropped = [table, *obstacles] if present else obstacles
-        drop = f"DROP TABLE IF EXISTS {', '.join(item.sql for item in dropped)};\n" if dropped else ""
-        if view in self._extra:
-            drop += view.drop
-        try:
-            if present and present.problem and (reason := self._drop_unreadable(table)):
-                self._stranded.add(table)
-                return f"its saved rows are in {aside.path}, because InnoDB keeps its name: {reason}"
-            self._console.rows(f"{drop}RENAME TABLE {aside.sql} TO {table.sql};")
-        except SqlFailed as error:
-            if not present or table in list_items(self._console):
-                hint = "; end the transactions that use it, and restore again" if error.number in LOCKED else ""
-                return f"it is left as it is: {error.reason}{hint}"
-            self._stranded.add(table)
-            return f"it is dropped, and its saved rows are in {aside.path}, which cannot be renamed: {error.reason}"
-        self._stranded.discard(table)
-        self._placed.add(table)
-        self._extra = [item for item in self._extra if item != view and item not in obstacles]
-        return ""
-
-    def _drop_unreadable(self, table: SqlItem) -> str:
-        """Drop a table. If InnoDB keeps it, prepare a second DROP, and return why that failed. Raises SqlFailed."""
-        console, model = self._console, staged(table)
-        console.rows(table.drop)
-        if table not in orphaned_tables(console):
-            return ""
-        if self._tables[table].engine != "InnoDB":
-            model = model._replace(name="runbook_model")
-            console.rows(f"CREATE TABLE IF NOT EXISTS {model.sql} (a INT) ENGINE = InnoDB;")
-        try:
-            make_droppable(console, table, model)
-        except StepFailed as error:
-            return error.message
-        return ""
-
-    # all else
-
     def _create_accounts(self) -> None:
         """Views need their definers, with the grants on what exists so far."""
-        if not self._plan.accounts:
+        if not (self.plan.accounts or self.plan.grants):
             return
         existing, _ = read_accounts(self._console)
-        missing = [SqlItem("account", "", name) for name in self._plan.accounts if name not in existing]
-        self._in_any_order(missing, lambda item: self._console.attempt(f"{self._plan.accounts[item.name][0]};"))
+        missing = [SqlItem("account", "", name) for name in self.plan.accounts if name not in existing]
+        self._in_any_order(missing, lambda item: self._console.attempt(f"{self.plan.accounts[item.name][0]};"))
         self._grant()
 
     def _grant(self) -> dict[SqlItem, str]:
         # Up to 5.7, a grant would create an account that is missing, without a password.
-        accounts = {SqlItem("account", "", name): lines[1:] for name, lines in self._plan.accounts.items()}
-        failed = self._failures.keys() - self._placed
+        accounts = {SqlItem("account", "", name): lines[1:] for name, lines in self.plan.accounts.items()}
+        for name, privileges in self.plan.grants.items():
+            accounts[SqlItem("account", "", name)] = [privilege.statement(name) for privilege in privileges]
+        failed = self._failures.keys() - self.placed
         return {item: grant(self._console, lines, failed) for item, lines in accounts.items() if item not in failed}
 
-    def _create_programs(self) -> None:
-        plan, console = self._plan, self._console
-        unchanged = self._failures.keys() - self._placed
+    def _create_programs(self, done: Collection[SqlItem]) -> None:
+        """Create and drop all but the tables with rows, and the triggers that are `done`."""
+        plan, console = self.plan, self._console
+        unchanged = self._failures.keys() - self.placed
         for item in plan.dropped:
-            if item.kind not in ("table", "view") and plan.current[item].owner not in unchanged:
+            is_gone = item.kind == "table" or item in done or (item.kind == "view" and plan.switches)
+            if not is_gone and plan.current[item].owner not in unchanged:
                 self._note(item, console.attempt(item.drop))
         states = [state for state in creation_order(plan.created.values()) if not state.has_rows]
+        states = [state for state in states if state.item not in done]
         for state in states:
             if state.item.kind == "database" and state.item in plan.current:
                 self._note(state.item, console.attempt(f"ALTER{state.statement.removeprefix('CREATE')};"))
@@ -279,7 +195,9 @@ class DatabaseRestore:
     def _finish_accounts(self) -> None:
         """Give the remaining grants. An account that lacks one stays marked, so that the next restore continues."""
         for item, reason in self._grant().items():
-            if reason:
+            if item.name in self.plan.grants:  # the next comparison finds what it still lacks
+                self._note(item, reason)
+            elif reason:
                 self._ungranted.add(item)
                 self._note(item, f"{reason}; restore again, or accept that with DROP DATABASE {UNFINISHED}")
 
@@ -291,8 +209,8 @@ class DatabaseRestore:
             [[collation]] = console.rows(f"USE {database};\nSELECT @@collation_database;")
         except SqlFailed as error:
             return error.reason
-        reason = self._execute(self._plan.created[item], collation)
-        present = self._plan.current.get(item)
+        reason = self._execute(self.plan.created[item], collation)
+        present = self.plan.current.get(item)
         if reason and present and present.statement and not present.has_rows and not self._execute(present, collation):
             return f"it cannot be created, and the present one is kept: {reason}"
         return reason and f"it cannot be created: {reason}"
@@ -311,3 +229,7 @@ class DatabaseRestore:
         failed = [item for item in items if item in self._failures]
         if 0 < len(failed) < len(items):
             self._in_any_order(failed, create)
+
+
+def _databases(items: Collection[SqlItem]) -> set[str]:
+    return {item.database for item in items}

@@ -105,6 +105,10 @@ class SavedDatabase:
         """Return the sum of a table in a server, comparable with the saved one. Raises SqlFailed."""
         return row_sum(console, state.item, state.columns)
 
+    def server_sum(self, state: ItemState) -> RowSum | None:
+        """Return the `row_sum` of a table at its last `measure`."""
+        return state.total
+
     def limits(self, states: list[ItemState]) -> list[str]:
         """Describe what a comparison of these items leaves out."""
         limits = []
@@ -130,6 +134,7 @@ class _SavedDump(SavedDatabase):
         self._chunks: Iterator[bytes] | None = None
         self._chunk = b""
         self._offset = 0  # of `_chunk`
+        self._server_sums: dict[SqlItem, RowSum] = {}
 
     def entry(self, table: SqlItem) -> str:
         return DUMP
@@ -154,7 +159,8 @@ class _SavedDump(SavedDatabase):
         return self._dump.longest
 
     def measure(self, console: SqlConsole, state: ItemState) -> RowSum:
-        row_sum(console, state.item, ())  # raises the server's own error for a corrupt table
+        # This also raises the server's own error for a corrupt table.
+        self._server_sums[state.item] = row_sum(console, state.item, state.columns)
         try:
             dumped = DumpContents(console.server.dump(state.item), state.item.database).items.get(state.item)
         except StepFailed as error:
@@ -162,6 +168,9 @@ class _SavedDump(SavedDatabase):
         if dumped is None or dumped.total is None:
             raise SqlFailed(str(state.item), 0, "mysqldump did not print it")
         return dumped.total
+
+    def server_sum(self, state: ItemState) -> RowSum | None:
+        return self._server_sums.get(state.item)
 
     def limits(self, states: list[ItemState]) -> list[str]:
         limits = [

@@ -82,6 +82,7 @@ class DatabaseSaver:
         self._scope = scope
         self._problems: dict[SqlItem, str] = {}
         self._retries = _RETRIES
+        self.saved: ItemStates = {}
 
     def save(self, *, may_lock: bool) -> dict[str, Any]:
         """Add the entries, and return the summary (`Part.save`)."""
@@ -191,7 +192,7 @@ class DatabaseSaver:
             for outer in (SqlItem("database", item.database), state.owner):
                 if not state.problem and (outer not in states or states[outer].problem) and self._is_wanted(outer):
                     state.problem = f"{outer} is not saved"
-        saved = {item: state for item, state in states.items() if not state.problem}
+        self.saved = saved = {item: state for item, state in states.items() if not state.problem}
         problems = {str(item): state.problem for item, state in states.items() if state.problem}
         uncovered = [f"{item}: {text}" for item, text in problems.items() if text == INVALID]
         uncovered += [f"{item}: {text}" for item, state in saved.items() for text in state.uncovered]

@@ -7,7 +7,7 @@ The operations run the parts. They take the lock, check the backup, ask at the g
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, ClassVar
 
@@ -57,6 +57,18 @@ class RestorePlan:
     def feasible(self) -> list[Difference]:
         """The differences that have no obstacle."""
         return [item for item in self.differences if not item.obstacle]
+
+
+@dataclass(frozen=True)
+class Clearance:
+    """What the run does for a part whose clients go on writing after the plan. Both raise what the run does.
+
+    renew: returns a new plan that is approved and saved, and whose conditions hold. It may wait for an answer.
+    save: saves again what a plan overwrites, in place of the part's earlier copies. It asks nothing.
+    """
+
+    renew: Callable[[], RestorePlan]
+    save: Callable[[RestorePlan], None]
 
 
 class Part(ABC):
@@ -111,6 +123,8 @@ class RestorablePart(Part):
     """Whether it is restored only if the selection names it."""
     summarizes_state: ClassVar[bool] = False
     """Whether the summary of a `Difference` is what was found (`missing`) instead of what is done (`create`)."""
+    accumulates_copies: ClassVar[bool] = False
+    """Whether `save_overwritten` also saves what earlier plans of the run overwrite, so its last copy suffices."""
     coming: frozenset[str] = frozenset()
     """The items that earlier parts of the run have yet to restore. The run sets it before each comparison."""
 
@@ -123,7 +137,7 @@ class RestorablePart(Part):
         """Compare what is selected with the backup. Changes nothing. Called again after each gate."""
 
     def preconditions(self, backup: Backup, plan: RestorePlan) -> Sequence[Precondition]:
-        """Return the claims that must hold for `restore`. They only read, and do not depend on earlier parts.
+        """Return the claims that must hold for `restore`. They change nothing, and do not depend on earlier parts.
 
         They are evaluated in a plan, before the first change of any part, and again just before `restore`.
         """
@@ -144,6 +158,10 @@ class RestorablePart(Part):
         Return the reason for each item that failed alone, by its subject; later parts are then still restored.
         Raises a RunbookError if they must not be.
         """
+
+    def restore_in_use(self, backup: Backup, plan: RestorePlan, clearance: Clearance) -> Mapping[str, str] | None:
+        """Like `restore`, which it calls by default. For a part that finds out under its own locks what has changed."""
+        return self.restore(backup, plan)
 
     def compare(self, backup: Backup) -> Sequence[Difference]:
         """Return the differences from the backup.

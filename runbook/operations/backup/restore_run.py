@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 
 from runbook.errors import RunbookError, StepFailed
-from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
+from runbook.operations.backup.part import Clearance, Difference, RestorablePart, RestorePlan
 from runbook.operations.backup.saving import FATAL, announce, note, record_failure
 from runbook.operations.backup.undo import Plans, Undo
 from runbook.operations.operation import Operation
@@ -181,8 +181,17 @@ class RestoreRun:
         begin_change("restore", part.name)
         self.undo.begin(part.name)
         announce(f"restore {part.name}")
+
+        def renew() -> RestorePlan:
+            nonlocal plan
+            renewed = self._cleared([part], " again, for the changes of its clients")[part]
+            known = {(item.host, item.subject): item for item in (*plan.differences, *renewed.differences)}
+            plan = replace(renewed, differences=tuple(known.values()))  # the record needs all that was changed
+            return renewed
+
+        clearance = Clearance(renew, partial(self.undo.save_again, part, record=self.operation.directory.name))
         try:
-            reasons = part.restore(self.backup, plan) or {}
+            reasons = part.restore_in_use(self.backup, plan, clearance) or {}
         except FATAL:
             raise
         except RunbookError as error:

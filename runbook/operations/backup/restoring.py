@@ -148,7 +148,7 @@ class Restore(Operation):
 
     @section("1", "The backup")
     def contents(self) -> Table:
-        """Read every file that the restore needs, and return the selected parts of the backup. Raises BackupError."""
+        """Read every file that the restore needs, and return the parts of the backup. Raises BackupError."""
         manifest, chosen = self._backup.manifest, {part.name for part in self._parts()}
         note(f"backup {manifest.id}, from {manifest.started:%Y-%m-%d %H:%M} UTC: the needed files are intact")
         for name in sorted(chosen & manifest.shortcomings.keys()):
@@ -156,12 +156,15 @@ class Restore(Operation):
         for name in self._absent:
             note(f"the backup has no {name}, which is left as it is")
         proofs = proofs_of(self._backup)
+        provable = {name for name, kind in RESTORABLE.items() if kind.prove is not Part.prove}
         rows = []
-        for kind in self._kinds:
-            proof = proofs.get(kind.name, "none for this part" if kind.prove is Part.prove else "not proved yet")
-            selected = ", ".join(self._selection.within.get(kind.name, ["all"]))
-            rows.append((kind.name, manifest.parts[kind.name].get("text", ""), str(proof), selected))
-        return Table(pd.DataFrame(rows, columns=["part", "content", "proof", "selected"]), manifest.id)
+        for name in dict.fromkeys([*(kind.name for kind in self._kinds), *manifest.parts]):
+            proof = proofs.get(name, "not proved yet" if name in provable else "none for this part")
+            restored, selected = "no", ""
+            if name in chosen:
+                restored, selected = "yes", ", ".join(self._selection.within.get(name, ["all"]))
+            rows.append((name, manifest.parts[name].get("text", ""), restored, str(proof), selected))
+        return Table(pd.DataFrame(rows, columns=["part", "content", "restored", "proof", "selected"]), manifest.id)
 
     def _parts(self) -> list[RestorablePart]:
         """Return the parts to restore. Raises BackupError unless all that they need is intact, which is read once."""

@@ -52,10 +52,10 @@ def applicable(site: Site, selection: BackupSelection) -> list[type[Part]]:
         return [kind for kind in PARTS if kind(hosts, selection).applies()]
 
 
-def record_failure(host: str, step: str, error: RunbookError, status: Status | None = None) -> None:
-    """Record that a part failed; with `status`, as something else than a failure."""
+def record_failure(host: str, step: str, error: RunbookError) -> None:
+    """Record that a part failed."""
     failed = Status.UNREACHABLE if isinstance(error, SILENT) else Status.FAILED
-    StepResult(host, step, status or failed, str(error)).record()
+    StepResult(host, step, failed, str(error)).record()
 
 
 def announce(step: str, done: int = 0, total: int = 0) -> None:
@@ -64,11 +64,11 @@ def announce(step: str, done: int = 0, total: int = 0) -> None:
 
 
 def save_parts(
-    writer: BackupWriter, site: Site, savers: Mapping[str, Saver], record: str, *, unsaved: Status | None = None
+    writer: BackupWriter, site: Site, savers: Mapping[str, Saver], record: str, *, for_undoing: bool = False
 ) -> Backup:
     """Save parts by their names, record a result for each, and finish the backup. It is partial if one is not whole.
 
-    `unsaved`: the status of what cannot be saved, if that is not a failure of the run.
+    `for_undoing`: what cannot be saved is only noted. It is no failure of the restore, which asks at a gate.
     Raises BackupError if the backup cannot be finished; nothing is then recorded as saved.
     """
     save_addresses(writer, site)
@@ -82,14 +82,20 @@ def save_parts(
             raise
         except RunbookError as error:
             writer.failures[name] = mask(error.message)
-            record_failure("backup", f"save {name}", error, unsaved)
+            if for_undoing:
+                note(f"the copy for undoing lacks the part {name}: {writer.failures[name]}")
+            else:
+                record_failure("backup", f"save {name}", error)
         seconds[name] = time.monotonic() - began
     backup = writer.finish(record, note)
     for name, summary in writer.parts.items():
         StepResult("backup", f"save {name}", Status.CHANGED, summary["text"], seconds=seconds[name]).record()
         health = backup.manifest.health(name)
         for item, reason in health.lacks.items():
-            StepResult("backup", f"save {name}: {item}", unsaved or Status.FAILED, reason).record()
+            if for_undoing:
+                note(f"the copy for undoing lacks {item}: {reason}")
+            else:
+                StepResult("backup", f"save {name}: {item}", Status.FAILED, reason).record()
         if health.unfinished:
             note(f"{name} is saved as an interrupted restore has left it, and cannot serve as the last backup")
     return backup

@@ -15,10 +15,10 @@ from runbook.operations.backup.part import Difference, RestorablePart, RestorePl
 from runbook.operations.backup.saving import note, save_parts
 from runbook.operations.backup.selection import BackupSelection
 from runbook.remote.gate_request import GateRequest
-from runbook.remote.modes import Status
 from runbook.site import Site
 from runbook.store import Backup, Recipients, Store
 from runbook.store.attempts import RestoreAttempt, unfinished_restores
+from runbook.wording import first
 
 RESTORE_UNSAVED = "restore-unsaved"
 """The gate before something is overwritten of which no copy could be made."""
@@ -55,6 +55,7 @@ class Undo:
         self._attempt = RestoreAttempt(site.name, backup.id, datetime.now(UTC), {})
         self._tried: set[tuple[str, str, str, str]] = set()
         self._unsaved: dict[str, dict[str, str]] = {}  # by part, the reason for each item
+        self._copied: dict[str, set[str]] = {}  # the parts in each copy
         self._unwritable: set[Path] = set()
 
     def name_earlier_state(self) -> None:
@@ -102,12 +103,36 @@ class Undo:
                 unsaved |= saved.manifest.health(part.name).lacks
         if not saved.manifest.parts:
             return True
-        self._attempt = replace(self._attempt, saved=(*self._attempt.saved, saved.id))
-        self._name_copies(saved)
+        self._add_copy(saved, lost)
         return True
 
-    def _name_copies(self, saved: Backup) -> None:
+    def save_again(self, part: RestorablePart, plan: RestorePlan, record: str) -> None:
+        """Save what a plan overwrites in place of the part's earlier copies, which clients have outdated.
+
+        Raises BackupError if an item fails that was saved before, because no gate has covered its loss.
+        """
+        saved = self._write({part: plan}, record)
+        unsaved = self._unsaved.get(part.name, {})
+        covered = {*unsaved, *(item.subject for item in plan.differences if item.unreadable)}
+        failure = saved.manifest.failures.get(part.name, "")
+        if failure and failure in unsaved.values():
+            return
+        lacks = {} if failure else saved.manifest.health(part.name).lacks
+        if causes := failure or first([f"{item}: {why}" for item, why in lacks.items() if item not in covered], 5):
+            message = f"what clients have written to {part.name} meanwhile cannot be saved, so it is not restored"
+            raise BackupError(f"{message}: {causes}", "fix the cause, stop those clients, and restore again")
+        note(f"{part.name} is saved again, with all that its clients had written when they were locked out")
+        self._add_copy(saved, [part])
+
+    def _add_copy(self, saved: Backup, parts: Collection[RestorablePart]) -> None:
         """Record the order of undoing. A copy has only what was about to change, and the first run's must win."""
+        whole = (part for part in parts if part.name not in saved.manifest.failures)
+        superseded = {part.name for part in whole if part.accumulates_copies}
+        kept = [name for name in self._attempt.saved if not self._copied[name] <= superseded]
+        self._copied[saved.id] = set(saved.manifest.parts)
+        self._attempt = replace(self._attempt, saved=(*kept, saved.id))
+        if self._attempt.parts:
+            self._keep(self._root, self._attempt)
         attempts = (self._attempt, *reversed(self._earlier))
         order = ", then ".join(name for attempt in attempts for name in attempt.saved)
         if self._earlier:
@@ -154,7 +179,7 @@ class Undo:
                 writer.before_restore = self._backup.id
                 if self._earlier:
                     writer.during_restore = next(iter(self._earlier[0].saved), "")
-                return save_parts(writer, self._site, savers, record, unsaved=Status.SKIPPED)
+                return save_parts(writer, self._site, savers, record, for_undoing=True)
         except BackupError as error:
             message = f"what the restore overwrites cannot be saved: {error.message}"
             hint = f"name another directory with --save-to, or {error.hint or 'fix the cause'}"

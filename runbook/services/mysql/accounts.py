@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from typing import NamedTuple
 
 from runbook.services.mysql.catalog import SYSTEM
 from runbook.services.mysql.console import SqlConsole, SqlFailed
-from runbook.services.mysql.items import NAME, SqlItem, identifier, unquoted
+from runbook.services.mysql.items import NAME, ItemStates, SqlItem, identifier, unquoted
 
 Accounts = Mapping[str, Sequence[str]]
 """For `'user'@'host'`: the statement that creates it, with the hash of its password, then its grants."""
@@ -22,7 +23,37 @@ _ON_ITEM = re.compile(
     rf"(?P<database>{NAME})\.(?P<name>{NAME}) TO .*)",
     re.DOTALL,
 )
-_PRIVILEGE = re.compile(rf"([A-Z][A-Z ]*?)(?: \(((?:{NAME}|[^`])+?)\))?(?:, |$)")
+_ON_ANYTHING = re.compile(
+    rf"GRANT (?P<privileges>(?:{NAME}|[^`])+?) ON (?P<on>(?:[A-Z]+ )*(?:{NAME}|\*)\.(?:{NAME}|\*)) TO (?P<rest>.*)",
+    re.DOTALL,
+)
+_OF_ROLES = re.compile(rf"GRANT (?P<roles>(?:{NAME}|[@,])+) TO (?P<rest>.*)", re.DOTALL)
+_ALL = "ALL PRIVILEGES"
+_PASSING_ON = "GRANT OPTION"
+_PRIVILEGE = re.compile(rf"([A-Z][A-Z_ ]*?)(?: \(((?:{NAME}|[^`])+?)\))?(?:, ?|$)")
+
+
+class Privilege(NamedTuple):
+    """One privilege `on` something, such as `SELECT` on `` `shop`.* ``; without `on`, a role. Names are quoted."""
+
+    name: str
+    on: str = ""
+    column: str = ""
+    with_admin: bool = False
+
+    def __str__(self) -> str:
+        if not self.on:
+            return f"role {self.name}"
+        return self._words
+
+    @property
+    def _words(self) -> str:
+        return " ".join(filter(None, (self.name, self.column and f"({self.column})", self.on and f"ON {self.on}")))
+
+    def statement(self, account: str) -> str:
+        """Return the grant. Unlike a line of MariaDB's SHOW GRANTS, it sets neither a password nor a limit."""
+        text = f"GRANT {self._words} TO {account}"
+        return f"{text} WITH ADMIN OPTION" if self.with_admin else text
 
 
 def read_accounts(console: SqlConsole) -> tuple[Accounts, dict[str, str]]:
@@ -41,6 +72,49 @@ def read_accounts(console: SqlConsole) -> tuple[Accounts, dict[str, str]]:
         except SqlFailed as error:
             problems[name] = error.reason
     return accounts, problems
+
+
+def lacking_privileges(saved: Sequence[str], present: Sequence[str], items: ItemStates) -> list[Privilege]:
+    """Return what the `saved` lines of an account grant and the `present` ones do not.
+
+    Privileges on tables, columns and routines other than `items` and the server's own are left out as stale.
+    """
+    held = set(_privileges(present))
+    known = {_as_granted(item): state for item, state in items.items()}
+    lacking = []
+    for privilege in _privileges(saved):
+        sufficient = {privilege, privilege._replace(column=""), privilege._replace(with_admin=True)}
+        if privilege.name != _PASSING_ON:
+            sufficient.add(Privilege(_ALL, privilege.on))
+        subject = _subject(privilege.statement("''"))
+        is_stale = False
+        if subject and subject.database not in SYSTEM:
+            is_stale = subject not in known or privilege.column.lower() not in known[subject].statement.lower()
+        if not (is_stale or sufficient & held):
+            lacking.append(privilege)
+    return lacking
+
+
+def _privileges(lines: Iterable[str]) -> Iterator[Privilege]:
+    """Split the output of SHOW GRANTS. The server merges all grants on one thing into a line."""
+    for line in lines:
+        if match := _ON_ANYTHING.fullmatch(line):
+            subject = match["on"]
+            if subject.startswith(("FUNCTION ", "PROCEDURE ")):  # the server ignores the case of their names
+                subject = re.sub(rf"{NAME}$", lambda name: name[0].lower(), subject)
+            for name, columns in _PRIVILEGE.findall(match["privileges"]):
+                if name != "USAGE":
+                    yield from (Privilege(name, subject, column) for column in _columns(columns) or [""])
+            if f" WITH {_PASSING_ON}" in match["rest"]:
+                yield Privilege(_PASSING_ON, subject)
+        elif match := _OF_ROLES.fullmatch(line):
+            for role in re.findall(rf"{NAME}(?:@{NAME})?", match["roles"]):
+                yield Privilege(role, with_admin=match["rest"].endswith(" WITH ADMIN OPTION"))
+
+
+def _columns(text: str) -> list[str]:
+    """Return quoted names. MySQL 5.7.20 prints them without quotes, even reserved words."""
+    return re.findall(NAME, text) or [identifier(name) for name in text.split(", ") if name]
 
 
 def grant(console: SqlConsole, grants: Iterable[str], failed: Collection[SqlItem] = ()) -> str:
@@ -69,8 +143,7 @@ def _by_column(statement: str) -> Iterator[str]:
         if not columns:
             yield f"GRANT {privilege}{match['rest']}"
             continue
-        # MySQL 5.7.20 prints the names without quotes, even reserved words.
-        for column in re.findall(NAME, columns) or map(identifier, columns.split(", ")):
+        for column in _columns(columns):
             yield f"GRANT {privilege} ({column}){match['rest']}"
 
 

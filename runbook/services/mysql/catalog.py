@@ -1,4 +1,4 @@
-"""What a server holds, according to its information_schema. Its own databases and those of a restore are left out.
+"""What a server holds, according to its information_schema. Its own databases and what a restore keeps are left out.
 
 Sources: 'INFORMATION_SCHEMA Tables' of MySQL 5.7 and 8.4, and of MariaDB 10.11.
 """
@@ -86,6 +86,7 @@ def list_items(console: SqlConsole, expected: Iterable[SqlItem] = ()) -> ItemSta
             facts[SqlItem(kind, database, name)][source].append(values)
     listed = (item for item in facts if item.kind not in ("table", "view") or "tables" in facts[item])
     states = {item: _state(item, facts[item]) for item in listed}
+    states = {item: state for item, state in states.items() if not state.owner.name.startswith(STAGING)}
     if missing := set(expected) - states.keys():
         states |= {item: ItemState(item, problem=ORPHANED) for item in missing & orphaned_tables(console)}
     return dict(sorted(states.items()))
@@ -148,6 +149,7 @@ class ReferringKey(NamedTuple):
     child: SqlItem
     columns: str
     referenced: str
+    name: str
 
 
 def referring_keys(console: SqlConsole) -> defaultdict[SqlItem, list[ReferringKey]]:
@@ -161,9 +163,11 @@ def referring_keys(console: SqlConsole) -> defaultdict[SqlItem, list[ReferringKe
     for *key, column, referenced in rows:
         pairs[tuple(key)].append((identifier(column), identifier(referenced)))
     keys = defaultdict(list)
-    for (database, table, child_database, child, _), names in pairs.items():
-        columns = map(", ".join, zip(*names, strict=True))
-        keys[SqlItem("table", database, table)].append(ReferringKey(SqlItem("table", child_database, child), *columns))
+    for (database, table, child_database, child, name), names in pairs.items():
+        if not (child_database.startswith(STAGING) or child.startswith(STAGING)):
+            columns, referenced = map(", ".join, zip(*names, strict=True))
+            referring = ReferringKey(SqlItem("table", child_database, child), columns, referenced, name)
+            keys[SqlItem("table", database, table)].append(referring)
     return keys
 
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import re
 import secrets
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from runbook.concurrency import poll
 from runbook.errors import NotReady, StepFailed
@@ -26,7 +26,8 @@ LOCK_WAIT = 60
 """Seconds for which a statement waits for the transactions of others. The server's default is a year."""
 RESTART = 300.0
 """Seconds in which a server must be back after it has crashed, as InnoDB does when it reads a corrupt page."""
-LOCKED = (1205, 1213)
+DEADLOCK = 1213
+LOCKED = (1205, DEADLOCK)
 LOST = (2006, 2013)
 
 _OPTIONS = (
@@ -79,6 +80,9 @@ class SqlConsole:
     whole_requests: a request that arrives in part is not executed at all. Too slow for rows.
     """
 
+    is_pinned = False
+    """Set it while the session has locks: if that ends, requests raise StepFailed instead of reconnecting."""
+
     def __init__(
         self, find: Callable[[], ContainedServer], *, changes: bool = False, whole_requests: bool = False
     ) -> None:
@@ -123,9 +127,22 @@ class SqlConsole:
             return error.reason
         return ""
 
+    def until_failure(self, steps: Sequence[str]) -> tuple[int, SqlFailed | None]:
+        """Execute steps that return no rows in one request. Return how many succeeded, and the error of the next."""
+        printed = bytearray()
+        try:
+            for chunk in self.output([encoded("".join(f"{step}\nSELECT 1;\n" for step in steps))]):
+                printed += chunk
+        except SqlFailed as error:
+            return min(printed.count(b"1"), len(steps) - 1), error
+        return len(steps), None
+
     def output(self, statements: Iterable[bytes]) -> Iterator[bytes]:
         """Execute statements, and yield what the client prints: a line for each row, with tabs between its values."""
         if self._dialogue is None:
+            if self.is_pinned:
+                message = f"{self.server.session.name}: {self._label}: the session that held the tables has ended"
+                raise StepFailed(message, "check MySQL's log, then run this again")
             patience = RESTART if self._is_lost else 0
             if problem := poll(self._connect, until=lambda text: not text, seconds=patience, interval=1):
                 raise NotReady(problem, "read the diagnosis of chapter 6")
@@ -174,9 +191,9 @@ class SqlConsole:
         while marker + b"." not in pending:
             pending += dialogue.receive()
         answer, _, self._pending = pending.partition(marker + b".")
+        yield bytes(answer[:end])
         if len(answer) > end:
             raise self._failure(mask(answer[end + len(marker) + 1 :].decode(errors="replace")))
-        yield bytes(answer)
 
     def _failure(self, text: str) -> SqlFailed:
         match = _ERROR.match(text)

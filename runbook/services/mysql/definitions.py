@@ -37,6 +37,10 @@ _PLACE = re.compile(
 _UNSTEADY = re.compile(
     r" CHARACTER SET \w+(?= COLLATE )| AUTO_INCREMENT=\d+|,$|(?<=[ (,])_[a-z0-9]+(?='[ -&(-~]*')", re.MULTILINE
 )
+_TRIGGER_TABLE = re.compile(
+    r"(\b(?:BEFORE|AFTER)\s+(?:INSERT|UPDATE|DELETE)\s+)ON\b.*?(?=\bFOR\s+EACH\s+ROW\b)", re.DOTALL | re.IGNORECASE
+)
+_SEQUENCE = re.compile(rf"(?P<definition>.*);\nDO SETVAL\({NAME}, (?P<value>-?\d+), 0\)", re.DOTALL)
 _COPY = "runbook_column"
 _TABLE_OPTIONS = "\n) ENGINE="
 
@@ -87,6 +91,11 @@ def is_same_view(console: SqlConsole, saved: ItemState) -> bool:
     return present.statement.replace(database, "") == saved.statement.replace(database, "")
 
 
+def on_table(trigger: str, table: str) -> str:
+    """Return the statement of a trigger for another table of its database. RENAME TABLE rewrites the same words."""
+    return _TRIGGER_TABLE.sub(lambda match: f"{match[1]}ON {identifier(table)} ", trigger, count=1)
+
+
 def define(state: ItemState, statement: str) -> None:
     """Set the statement of an item from what SHOW CREATE has printed."""
     if state.item.kind != "table":
@@ -102,6 +111,16 @@ def define(state: ItemState, statement: str) -> None:
 def define_sequence(state: ItemState, statement: str, value: str) -> None:
     """Set the statement of a sequence that continues with `value`."""
     define(state, f"{statement};\nDO SETVAL({identifier(state.item.name)}, {value}, 0)")
+
+
+def is_further_on(sequence: ItemState, saved: ItemState) -> bool:
+    """Return whether a sequence is the saved one, and has only handed out more numbers."""
+    present, earlier = _SEQUENCE.fullmatch(sequence.statement), _SEQUENCE.fullmatch(saved.statement)
+    if not (present and earlier) or present["definition"] != earlier["definition"]:
+        return False
+    if " increment by -" in present["definition"]:
+        return int(present["value"]) < int(earlier["value"])
+    return int(present["value"]) > int(earlier["value"])
 
 
 def _exact(console: SqlConsole, state: ItemState, column: re.Match[str]) -> str:

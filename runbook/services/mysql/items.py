@@ -16,7 +16,7 @@ KINDS = ("database", "table", "function", "procedure", "view", "trigger", "event
 SEQUENCE = "SEQUENCE"
 """Stands for the engine of one of MariaDB's sequences."""
 STAGING = "runbook_restore_staging_"
-"""The prefix of the databases into which a restore loads tables."""
+"""The prefix of the databases into which a restore loads tables, and of tables on their way from there."""
 UNFINISHED = "runbook_restore_unfinished"
 """The database that exists while a restore replaces items, and lists them."""
 

@@ -35,9 +35,20 @@ def staged(table: SqlItem) -> SqlItem:
     return table._replace(database=STAGING + digest_of(table.database)[:12])
 
 
+def hidden(table: SqlItem) -> SqlItem:
+    """Return the name under which a loaded table gets its triggers, in its own database."""
+    return table._replace(name=STAGING + digest_of(table.name)[:12])
+
+
 def drop_staging(console: SqlConsole) -> None:
-    """Drop all staging databases."""
-    for name in RestoreLeftovers.read(console).staging:
+    """Drop all staging databases, and first the hidden tables, which exist only beside those."""
+    databases = RestoreLeftovers.read(console).staging
+    if not databases:
+        return
+    for database, name in console.rows("SELECT table_schema, table_name FROM information_schema.tables;"):
+        if name.startswith(STAGING):
+            console.rows(SqlItem("table", database, name).drop)
+    for name in databases:
         console.rows(SqlItem("database", name).drop)
 
 

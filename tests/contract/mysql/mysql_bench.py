@@ -24,6 +24,19 @@ from runbook.services.mysql.client import Account
 from runbook.store import Backup, Recipients, Store
 
 ROOT = Account("root", Secret("heron's $ice, 冰"))
+_FAST = (
+    "--innodb-flush-log-at-trx-commit=2",
+    "--innodb-flush-method=nosync",
+    "--sync-binlog=0",
+    "--skip-innodb-doublewrite",
+    "--skip-innodb-buffer-pool-load-at-startup",
+)
+OPTIONS = {
+    "5.7": (*_FAST, "--log-bin=log", "--server-id=1", "--gtid-mode=ON", "--enforce-gtid-consistency", "--federated"),
+    "8.4": _FAST,
+    "mariadb": _FAST,
+}
+"""The options of each flavor of server."""
 _SYSTEM = ("information_schema", "mysql", "performance_schema", "sys")
 
 

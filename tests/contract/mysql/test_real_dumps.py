@@ -10,27 +10,23 @@ import hashlib
 import itertools
 import json
 import os
+import re
 import shutil
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pymysql
 import pytest
-import real_mariadb
 from backup_parts import restored, saved, summaries
 from drawn_schemas import DrawnSchema
-from fleet import keep_state_at_home, running
-from mysql_bench import ROOT, Bench
-from real_mysql import Mysqld, installation
+from mysql_bench import OPTIONS, Bench
 
 from rehearsal.waiting import until
 from runbook.errors import BackupError, HostUnreachable, NotReady
 from runbook.operations.backup import database, database_saving
-from runbook.remote.hosts import Hosts
 from runbook.remote.streams import Dialogue
 from runbook.secrets import Secret
 from runbook.services.mysql import console, rows
@@ -58,72 +54,9 @@ SHOP = (
     "CREATE DEFINER = reader VIEW names AS SELECT name FROM item",
     "CREATE DATABASE `-empty`",
 )
-_FAST = (
-    "--innodb-flush-log-at-trx-commit=2",
-    "--innodb-flush-method=nosync",
-    "--sync-binlog=0",
-    "--skip-innodb-doublewrite",
-    "--skip-innodb-buffer-pool-load-at-startup",
-)
-_OPTIONS = {
-    "5.7": (*_FAST, "--log-bin=log", "--server-id=1", "--gtid-mode=ON", "--enforce-gtid-consistency", "--federated"),
-    "8.4": _FAST,
-    "mariadb": _FAST,
-}
+COUNTER = re.compile(rb" AUTO_INCREMENT=(\d+)")
 SEEDS = int(os.environ.get("RUNBOOK_CONTRACT_SEEDS", "0"))
-on_5_7 = pytest.mark.parametrize("flavor", list(_OPTIONS) if SEEDS else ["5.7"], indirect=True)
-
-
-@pytest.fixture(scope="module", params=list(_OPTIONS))
-def flavor(request: pytest.FixtureRequest) -> str:
-    return str(request.param)
-
-
-@pytest.fixture(scope="module")
-def mysqld(flavor: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Mysqld]:
-    directory = tmp_path_factory.mktemp("mysql")
-    if flavor == "mariadb":
-        server: Mysqld = real_mariadb.Mariadbd(real_mariadb.installation(), directory / "data")
-    else:
-        server = Mysqld(installation(flavor), directory / "data")
-    password = ROOT.password.reveal().replace("'", "''")
-    server.initialize(
-        f"SET NAMES utf8mb4;\nCREATE USER root IDENTIFIED BY '{password}';\n"
-        "GRANT ALL ON *.* TO root WITH GRANT OPTION;\n"
-    )
-    try:
-        server.start(*_OPTIONS[flavor])
-        yield server
-    finally:
-        server.kill()
-        shutil.rmtree(directory)
-
-
-@pytest.fixture
-def empty(flavor: str, mysqld: Mysqld, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Bench]:
-    """The server is started again after a crash, as by Marathon. Emptied, it stands in for the scratch container."""
-
-    def find(hosts: Hosts) -> ContainedServer:
-        if not mysqld.runs():
-            mysqld.start(*_OPTIONS[flavor])
-        return ContainedServer(hosts.session("node1"), "c", mysqld.port, ROOT)
-
-    @contextmanager
-    def emptied(hosts: Hosts, room: int) -> Iterator[ContainedServer]:
-        bench.clear()
-        yield find(hosts)
-
-    keep_state_at_home(monkeypatch)
-    monkeypatch.setattr(console, "SILENCE", 240.0)
-    monkeypatch.setattr(ContainedServer, "of", find)
-    monkeypatch.setattr(database, "scratch_server", emptied)
-    with running(tmp_path, 1) as fleet, fleet.hosts() as hosts:
-        run = f'echo "$*" >> ~/arguments; shift 3; PATH=$HOME/bin:{mysqld.programs}:$PATH exec "$@"'
-        fleet["node1"].program("docker", run)
-        bench = Bench(flavor, mysqld, hosts, fleet["node1"], tmp_path / "store")
-        find(hosts)
-        bench.clear()
-        yield bench
+on_5_7 = pytest.mark.parametrize("flavor", list(OPTIONS) if SEEDS else ["5.7"], indirect=True)
 
 
 @pytest.fixture
@@ -229,7 +162,9 @@ def test_drawn_schema_comes_back_bit_for_bit(empty: Bench, seed: int) -> None:
     assert (summary["lacks"], backup.manifest.uncovered) == ({}, ())
     empty.sql(*schema.damage())
     assert empty.restore(backup) == {}
-    assert empty.changed_since(before) == {}
+    for saved_text, text in empty.changed_since(before).values():  # only a counter may stay ahead
+        assert COUNTER.sub(b"", text) == COUNTER.sub(b"", saved_text)
+        assert int(COUNTER.findall(text)[0]) > int(COUNTER.findall(saved_text)[0])
     assert empty.part().compare(backup) == ()
 
     empty.clear()
@@ -382,21 +317,19 @@ def test_corrupt_page_is_restored_even_if_it_crashes_the_server(empty: Bench) ->
 
 
 @on_5_7
-def test_table_that_loads_wrongly_or_is_locked_stays(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_table_that_loads_wrongly_keeps_its_database_as_it_is(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
     """The backup is made to round a FLOAT, as mysqldump does."""
     select_list = rows._select_list
     monkeypatch.setattr(rows, "_select_list", lambda columns: select_list(columns).replace(" * 1e0", ""))
+    bench.sql("CREATE TABLE `-empty`.t (a INT)", "INSERT INTO `-empty`.t VALUES (1)")
     backup = bench.save()
-    bench.sql("USE shop", "UPDATE sale SET price = 2", "UPDATE item SET name = 'new'", "DELETE FROM `odd ``name`")
-    with bench.connect() as other, monkeypatch.context() as patch:
-        patch.setattr(console, "LOCK_WAIT", 3)
-        other.begin()
-        other.query("SELECT * FROM shop.item")
-        failures = bench.restore(backup)
-    assert sorted(failures) == ["table shop.item", "table shop.sale"]
-    assert "end the transactions" in failures["table shop.item"]
-    assert bench.sql("SELECT DISTINCT price, name, a FROM shop.sale, shop.item, shop.`odd ``name`") == [(2, "new", 1)]
-    assert bench.databases() == ["-empty", "shop"]
+    bench.sql("USE shop", "UPDATE sale SET price = 2", "UPDATE item SET name = 'new'", "CREATE TABLE later (a INT)")
+    changed = bench.contents()
+    bench.sql("DELETE FROM `-empty`.t")
+    failures = bench.restore(backup)
+    assert sorted(failures) == ["table shop.item", "table shop.later", "table shop.sale"]
+    assert failures["table shop.item"].endswith("like all of its database, because of table shop.sale")
+    assert bench.changed_since(changed) == {}
     outcome = bench.part().prove(backup)
     assert not outcome.holds
     assert "table shop.sale" in outcome.text
@@ -427,7 +360,7 @@ def test_restore_that_is_cut_is_continued(bench: Bench, monkeypatch: pytest.Monk
     grants = bench.sql("SHOW GRANTS FOR reader")
     bench.sql("DELETE FROM shop.item", "DELETE FROM shop.`odd ``name`", "DROP USER reader")
     last = b"DROP DATABASE IF EXISTS `runbook_restore_unfinished"
-    for place in (b"(2,_binary", b"RENAME", b"ADD CONSTRAINT", b" IDENTIFIED", b"GRANT SELECT", b" * 2", last):
+    for place in (b"(2,_binary", b"RENAME", b"ADD CONSTRAINT", b" * 2", b" IDENTIFIED", b"GRANT SELECT", last):
 
         def cut(self: Dialogue, data: bytes, place: bytes = place) -> bool:
             if place in data:
@@ -589,7 +522,7 @@ def test_refusals_name_their_cause_and_no_value(bench: Bench) -> None:
     backup = bench.save()
     bench.sql("DELETE FROM shop.sale")
     bench.host.program("df", "echo disk 9 9 0")
-    [room] = bench.part().preconditions(backup, bench.part().plan(backup))
+    [room, _] = bench.part().preconditions(backup, bench.part().plan(backup))
     assert not room.probe().holds
 
 
@@ -671,6 +604,7 @@ def test_account_is_half_restored_until_its_table_loads(bench: Bench, monkeypatc
     with monkeypatch.context() as patch:
         patch.setattr(database.SavedDatabase, "rows", lambda *_: iter(()))
         assert "a grant failed" in bench.restore(backup)["account 'reader'@'%'"]
+    assert "table shop.item" in bench.part().half_restored(backup)
     assert summaries(restored(bench.part(), backup))["account 'reader'@'%'"] == "half restored"
     assert bench.sql("SHOW GRANTS FOR reader") == grants
 
@@ -714,18 +648,6 @@ def test_undo_gives_a_dropped_routine_its_grants(bench: Bench) -> None:
     assert bench.sql("CALL shop.Later()", user="reader", password="otter") == [(7,)]
     bench.sql("DROP USER reader")
     assert bench.part().compare(undo) == ()
-
-
-@on_5_7
-def test_extra_table_stays_until_all_tables_are_in_place(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
-    backup = bench.save()
-    bench.sql("USE shop", "CREATE TABLE moved LIKE sale", "INSERT INTO moved SELECT * FROM sale", "DELETE FROM sale")
-    monkeypatch.setattr(console, "LOCK_WAIT", 3)
-    with bench.connect() as other:
-        other.begin()
-        other.query("SELECT * FROM shop.sale")
-        assert sorted(bench.restore(backup)) == ["table shop.moved", "table shop.sale"]
-    assert bench.sql("SELECT item FROM shop.moved") == [(1,)]
 
 
 def test_extra_tables_give_up_their_names_and_constraints(empty: Bench) -> None:

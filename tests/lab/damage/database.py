@@ -119,6 +119,3 @@ class Database(Target):
             cursor.execute("BEGIN")
             cursor.execute("SELECT * FROM damage.places")
             yield
-
-    def waits_for_a_table(self) -> bool:
-        return bool(self.sql("SELECT 1 FROM information_schema.processlist WHERE state LIKE '%metadata lock'"))

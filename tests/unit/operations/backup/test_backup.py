@@ -339,7 +339,7 @@ def test_the_condition_of_a_later_part_is_shown_and_precedes_all_gates_and_chang
     ],
     ids=["part not saved", "item not saved", "item unreadable"],
 )
-def test_what_cannot_be_saved_first_is_a_question(cluster, hook) -> None:
+def test_what_cannot_be_saved_first_is_a_question(cluster, hook, emitted) -> None:
     back_up()
     cluster |= LATER
     InMemory.hooks |= hook
@@ -348,6 +348,7 @@ def test_what_cannot_be_saved_first_is_a_question(cluster, hook) -> None:
         restore(yes=False)
     assert cluster == LATER
     restore()
+    assert "skipped" not in of_kind(emitted, "step", "status")  # which would make the restore `partial`
     assert cluster == SAVED | {"znodes": "later znodes"}
 
 
@@ -596,9 +597,11 @@ def test_the_contents_are_what_is_selected_with_its_proof(cluster, monkeypatch) 
     monkeypatch.setattr(Apps, "prove", RestorablePart.prove)
     back_up()
     chapter = Restore.open("site.yml", "plan", directory="backups", identities="key", only="apps", tables="shop.orders")
-    assert chapter.contents().frame[["part", "proof", "selected"]].to_numpy().tolist() == [
-        ["database", "not proved yet", "shop.orders"],
-        ["apps", "none for this part", "all"],
+    assert chapter.contents().frame[["part", "restored", "proof", "selected"]].to_numpy().tolist() == [
+        ["database", "yes", "not proved yet", "shop.orders"],
+        ["apps", "yes", "none for this part", "all"],
+        ["parameters", "no", "none for this part", ""],
+        ["znodes", "no", "not proved yet", ""],
     ]
     chapter.restore()
     chapter.finish()
