@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -13,6 +13,7 @@ from runbook.remote.diff import Differences, before_after
 from runbook.remote.queries import Queries, Query
 from runbook.remote.shell import facts, quote
 from runbook.remote.step import ANYTHING, Change, StateStep, Upload, artifact_path, check_name
+from runbook.steps import yum
 from runbook.steps.daemons import DaemonStep, roles_of_package
 from runbook.steps.saved import install_script, presence_probe, to_install, with_files
 
@@ -32,37 +33,6 @@ v=${{v##*[[:space:]]}}; echo "installed=$v"
 """
 
 
-# yum reports a hidden package like one that does not exist. Sources: yum.conf(5), yum-versionlock(1).
-_HIDDEN = r"""
-hidden() {
-  for f in /etc/yum.conf /etc/yum.repos.d/*.repo; do
-    [ -f "$f" ] || continue
-    awk '/^[ \t]*[#;]/ { next }
-      /^[^ \t]/ { listed = sub(/^exclude(pkgs)?[ \t]*[=:]/, "") }
-      listed { gsub(/,/, " "); for (i = 1; i <= NF; i++) print NR, $i }' "$f" |
-    while read -r n pattern; do
-      for word in "$1" "$2" "$1.$(uname -m)"; do
-        # shellcheck disable=SC2254 # an exclusion is a glob
-        case $word in ($pattern) echo "$f line $n excludes $pattern: remove it there to install $2"; break;; esac
-      done
-    done
-  done
-  for f in /etc/yum/pluginconf.d/versionlock.list /etc/dnf/plugins/versionlock.list; do
-    [ -f "$f" ] || continue
-    while read -r lock || [ -n "$lock" ]; do
-      entry=${lock#!}
-      case ${entry#[0-9]*:} in
-        ("$1"-[0-9]*) echo "$f has the version lock $lock: to lift it, run yum versionlock delete '$lock'";;
-      esac
-    done < "$f"
-    break
-  done
-  exit 1
-} >&2
-"""
-"""Defines the sh function `hidden NAME SPEC`, which names the settings of yum that hide a package, and fails."""
-
-
 def _installed(package: str) -> str:
     return _PROBE.format(version=VERSION.variable(package), package=quote(package))
 
@@ -71,12 +41,17 @@ def _installed(package: str) -> str:
 class Package(StateStep, DaemonStep):
     """A package from the yum repositories of the host, in any version or in exactly `version` (`version-release`).
 
+    Without `version`, a host that lacks the package gets the newest that the plan found. No package that obsoletes it
+    is installed in its place. A repository that does not answer is skipped, and named in an error or beside the
+    newest version.
+
     With `software` (`Site.saved_software`), it and its dependencies come from there, and no repository is used.
     """
 
     name: str
     version: str | None = None
     software: Software | None = field(default=None, kw_only=True, repr=False)
+    chosen: str = field(default="", kw_only=True, repr=False)
 
     def __post_init__(self) -> None:
         for word in (self.name, self.version or "any"):
@@ -97,10 +72,16 @@ class Package(StateStep, DaemonStep):
     def unguarded_roles(self, site: Site, state: str) -> Sequence[Role]:
         return () if self.has_guards else roles_of_package(site, self.name)
 
+    def with_choice(self, chosen: str) -> Package:
+        return self if self.software else replace(self, chosen=chosen)
+
     def probe(self) -> str:
+        text = _installed(self.name)
         if self.software and self.saved:
-            return _installed(self.name) + presence_probe(self.software, [self.saved, *self._dependencies])
-        return _installed(self.name)
+            text += presence_probe(self.software, [self.saved, *self._dependencies])
+        if self.version is None:
+            text += yum.newest_probe(self.name, self.software)
+        return text
 
     @property
     def saved(self) -> SavedPackage | None:
@@ -113,11 +94,34 @@ class Package(StateStep, DaemonStep):
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         change = super().plan(state, pending)
-        if change is None or self.software is None:
+        if change is None:
+            return None
+        if self.version is None:
+            change = self._with_version(change, state, pending)
+        if self.software is None:
+            if self.version and not yum.is_exact(self.version):
+                message = f"{self.version} is not an exact version of {self.name}, so yum would choose one"
+                hint = f"write VERSION-RELEASE, without epoch and architecture: yum --showduplicates list {self.name}"
+                raise StepFailed(message, hint)
             return change
         if (saved := self.saved) is None:
             raise StepFailed(*self.software.lacks(self.name, self.version))
         return with_files(change, self.software, [saved, *to_install(self._dependencies, state, saved.version)], state)
+
+    def _with_version(self, change: Change, state: str, pending: frozenset[str]) -> Change:
+        """Return the first installation with the version that it takes; without one if that is not known yet."""
+        if self.chosen:
+            version, remark = self.chosen, "as first planned"
+        elif any(path == ANYTHING or path.startswith("/etc/yum") for path in pending):
+            return change  # an earlier step may add a repository
+        else:
+            version, remark = yum.newest(self.name, state), "the newest"
+            if skipped := yum.skipped_repositories(state):
+                remark += f" without the repositories that gave no packages: {', '.join(skipped)}"
+        if not version:
+            return change
+        diff = before_after({self.name: (_NONE, version)})
+        return replace(change, summary=f"{change.summary} {version}, {remark}", diff=diff, chosen=version)
 
     def compare(self, state: str, pending: frozenset[str]) -> Differences:
         installed = facts(state)["installed"]
@@ -130,17 +134,9 @@ class Package(StateStep, DaemonStep):
     def script(self, change: Change) -> str:
         if self.software:
             return install_script(change)
-        name = quote(self.name)
-        if self.version is None:
-            return f"{_HIDDEN}yum -y -q install {name} || hidden {name} {name}\n"
-        spec = quote(f"{self.name}-{self.version}")
-        # If a newer version is installed, `yum install` of yum 3 prints 'nothing to do' and succeeds.
-        return (
-            f"{_HIDDEN}set -e\nyum -y -q install {spec} || hidden {name} {spec}\n"
-            f"has() {{ rpm -q --qf '%{{VERSION}}-%{{RELEASE}}\\n' {name} | grep -qxF {quote(self.version)}; }}\n"
-            f"has || yum -y -q downgrade {spec} || hidden {name} {spec}\n"
-            f"has || {{ echo yum did not install {spec} >&2; hidden {name} {spec}; }}\n"
-        )
+        if version := self.version or change.chosen:
+            return yum.install_exactly(self.name, version)
+        return yum.install_any(self.name)
 
 
 @dataclass(frozen=True)

@@ -284,7 +284,7 @@ CHANGES: Mapping[type[Step], tuple[Change, ...]] = {
     steps.EditedFile: WRITES,
     steps.Absent: (Change("remove"),),
     steps.Directory: (Change("create"),),
-    Package: (Change("install"), Change("replace", gate="upgrade")),
+    Package: (Change("install"), Change("install", chosen="1.0-1"), Change("replace", gate="upgrade")),
     Rpm: (Change("", actions=("install",)), Change("", actions=("replace",))),
     Service: tuple(
         Change("", actions=actions)

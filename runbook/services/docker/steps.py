@@ -32,7 +32,7 @@ from runbook.services.docker.workload import READ_AWAITED, REMEMBER, RUNNING, Aw
 from runbook.services.marathon.apps import image_of
 from runbook.services.marathon.images import image_step
 from runbook.services.versions.docker_package import docker_probe, installed_docker
-from runbook.services.versions.inventory import STORAGE_DRIVER, UNREADABLE, newest, newest_probe
+from runbook.services.versions.inventory import STORAGE_DRIVER, UNREADABLE
 from runbook.services.versions.review import met_by_docker, unknown_newest
 from runbook.services.versions.routes import Hop, lost_storage, refuse, require_hop
 from runbook.services.versions.steps import gated
@@ -75,13 +75,14 @@ class DockerPackage(Package):
     has_guards: bool = field(default=True, kw_only=True, compare=False, repr=False)
 
     def probe(self) -> str:
-        target = STORAGE_DRIVER if self.version else newest_probe(self.name, self.software)
+        target = STORAGE_DRIVER if self.version else ""
         desired = quote(f"{self.name} {self.version or ''}") + ("" if self.version else "*")
         upgrade = f"case $docker_rpm in (''|{desired}) ;; (*)\n{restart.PROBE}{restart.PACKAGE_PROBE}esac\n"
         return super().probe() + docker_probe(self.name) + upgrade + target + RUNNING
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        if (change := super().plan(state, pending)) is None:
+        # The version must be known to be judged, whatever is pending.
+        if (change := super().plan(state)) is None:
             return None
         name, installed = installed_docker(state) or (self.name, facts(state)["installed"])
         workload = Workload.read(state)
@@ -93,14 +94,12 @@ class DockerPackage(Package):
         if not installed and workload.docker_runs:
             hint = "drain the host and remove that Docker, which ends its containers; or take the role docker from it"
             raise StepFailed("Docker runs, but belongs to no package: its replacement cannot be judged", hint)
-        hop = Hop(Component.DOCKER, installed, self.version or newest(self.name, state))
+        hop = Hop(Component.DOCKER, installed, self.version or change.chosen)
         refuse(None if hop.desired else unknown_newest(self.name, state))
         require_hop(hop.component, hop.current, hop.desired)
         refuse(conflict(hop.component, hop.desired, {Component.MESOS: self.mesos}))
         if hop.current:
             return self._upgrade(change, hop, name, state)
-        if self.version is None:
-            return replace(change, summary=f"{change.summary} {hop.desired}, the newest", observed=hop.desired)
         return change
 
     def _upgrade(self, change: Change, hop: Hop, name: str, state: str) -> Change:
@@ -136,9 +135,7 @@ class DockerPackage(Package):
     def script(self, change: Change) -> str:
         if "refuse" in change.actions:
             return f"echo {quote(change.summary)} >&2; exit 1\n"
-        # The version that was judged, even if the repository has a newer one by now.
-        package = Package(self.name, self.version or change.observed or None, software=self.software)
-        return REMEMBER + package.script(change)
+        return REMEMBER + super().script(change)
 
 
 @dataclass(frozen=True)

@@ -87,6 +87,8 @@ class JudgedStep(Step):
                 "plan the daemon's chapter; if this is no daemon of the cluster, pass has_guards=True",
             )
         self._judged = judged
+        if judged.chosen != change.chosen and judged.chosen:  # the step must install the version that was judged
+            change = self.step.with_choice(judged.chosen).plan(own, pending) or change
         for position, gate in enumerate(judged.gates):
             change = change.with_gate(gate, "" if position else judged.consequence)
         return change.covering(*judged.covered_gates)
@@ -104,6 +106,9 @@ class JudgedStep(Step):
     def preconditions(self, host: str, change: Change) -> Sequence[Precondition]:
         of_daemon = self.judge.preconditions(host, self._judged) if self._judged else ()
         return (*self.step.preconditions(host, change), *of_daemon)
+
+    def with_choice(self, chosen: str) -> Step:
+        return replace(self, step=self.step.with_choice(chosen), judge=self.judge.with_choice(chosen))
 
     def reviewed(self, change: Change) -> Sequence[str]:
         return self.step.reviewed(change)

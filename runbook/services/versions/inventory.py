@@ -5,7 +5,6 @@ Sources: rpm(8); proc(5). The daemons of Mesos, and Marathon, load a library who
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 
@@ -17,8 +16,9 @@ from runbook.services.common.launch import DAEMON_PROCESSES
 from runbook.services.versions.docker_package import docker_probe
 from runbook.services.versions.table import Component
 from runbook.site import HostParameters, Role, Site
-from runbook.site.software import Software
 from runbook.steps.services import HERTZ, watched
+from runbook.steps.yum import newest as newest
+from runbook.steps.yum import newest_probe as newest_probe
 
 PACKAGED: Mapping[Role, Component] = {
     "mesos_master": Component.MESOS,
@@ -69,28 +69,6 @@ CGROUP = '[ ! -e /sys/fs/cgroup/cgroup.controllers ] || echo "cgroup=2"\n'
 """Prints `cgroup=2` if only the unified hierarchy is mounted (the kernel's cgroup-v2.rst, 'Core Interface Files')."""
 
 STORAGE_DRIVER = """echo "driver=$(timeout 20 docker info 2>/dev/null | sed -n 's/^ *Storage Driver: //p')"\n"""
-
-_NEWEST = """\
-if ! rpm -q {package} >/dev/null 2>&1; then
-  echo "offered=$(LC_ALL=C timeout 45 yum -q list available {package} 2>&1 | tr '\\n' ' ')"
-fi
-"""
-
-
-def newest_probe(package: str, software: Software | None = None) -> str:
-    """Return the sh text that prints what the repositories, or `software` in their place, offer of a package."""
-    if software:
-        saved = software.package(package)
-        offered = f"{package}.saved {saved.version}" if saved else software.lacks(package, None)[0]
-        return f"echo {quote(f'offered={offered}')}\n"
-    return _NEWEST.format(package=quote(package))
-
-
-def newest(package: str, state: str) -> str:
-    """Return the `version-release` that yum would install, from the output of `newest_probe`; empty if unknown."""
-    # yum breaks the row after a long name, and prints the epoch.
-    row = re.search(rf"(?:^|\s){re.escape(package)}\.\w+\s+(?:\d+:)?(\d\S*-\S+)", facts(state).get("offered", ""))
-    return row[1] if row else ""
 
 
 def package_of(site: Site, component: Component) -> tuple[str, str | None]:

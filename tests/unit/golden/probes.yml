@@ -122,8 +122,8 @@ package-installed-in-two-versions:
 package-not-installed:
   step: {Package: {name: bash}}
   tree: {}
-  programs: {rpm: "echo 'package bash is not installed'; exit 1"}
-  state: "installed=\n"
+  programs: {rpm: "echo 'package bash is not installed'; exit 1", yum: "echo bash.x86_64 4.2.46-35.el7_9 updates"}
+  state: "installed=\noffered=bash.x86_64 4.2.46-35.el7_9 updates \n"
 
 rpm-neither-installed-nor-staged:
   step: {Rpm: {package: marathon, version: 1.1.1-1, file: marathon.rpm}}

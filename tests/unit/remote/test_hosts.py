@@ -19,8 +19,11 @@ from runbook import events, secrets
 from runbook.concurrency import poll
 from runbook.errors import ApplyFailed, AuthenticationRefused, CheckFailed, GateRefused, RecordError
 from runbook.hashing import sha256
+from runbook.records.choices import choices_of
+from runbook.records.history import History
 from runbook.remote import engine, session
 from runbook.remote.checks import CheckOutcome
+from runbook.remote.choices import Choices
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import ApplyResult
@@ -466,7 +469,8 @@ def packages(fleet: Fleet) -> Fleet:
     """Hosts with doubles of rpm and yum, whose package installs a file."""
     for server in fleet.servers.values():
         server.program("rpm", 'cat "$HOME/installed" 2>/dev/null')
-        server.program("yum", 'echo 1.0-1 > "$HOME/installed"; mkdir "$HOME/etc"; echo theirs > "$HOME/etc/conf"')
+        install = 'echo 1.0-1 > "$HOME/installed"; mkdir "$HOME/etc"; echo theirs > "$HOME/etc/conf"'
+        server.program("yum", f'case "$*" in (*" install "*) {install};; esac')
     return fleet
 
 
@@ -488,6 +492,29 @@ def test_steps_that_a_package_may_affect_are_probed_after_it(packages: Fleet) ->
         assert len(packages["node1"].commands) == 3  # the probe, and two waves
         hosts.only("node1").apply(with_package(packages))
         assert len(packages["node1"].commands) == 4
+
+
+@pytest.mark.parametrize("without", ["", "chosen"], ids=["this release", "earlier release"])
+def test_an_apply_installs_the_version_that_its_plan_chose(packages: Fleet, without: str) -> None:
+    def offer(version: str) -> None:
+        install = 'for spec; do :; done; echo "${spec#rehearsal-}" > "$HOME/installed"'
+        listing = f"echo rehearsal.noarch {version} own"
+        packages["node1"].program("yum", f'case "$*" in (*" install "*) {install};; (*" list "*) {listing};; esac')
+
+    offer("1.0-1")
+    entries: list[events.Event] = []
+    unsubscribe = events.subscribe(lambda event: entries.append(event | {"chapter": "5", "section": "5.1", "time": ""}))
+    try:
+        with packages.hosts(Mode.PLAN) as hosts:
+            hosts.only("node1").apply([Package("rehearsal")])
+    finally:
+        unsubscribe()
+    planned = choices_of(History.of(entry for entry in entries if entry["event"] != without))
+    offer("2.0-1")
+    with packages.hosts() as hosts:
+        result = replace(hosts, choices=Choices(planned["5"])).only("node1").apply([Package("rehearsal")])
+    assert result.results[0].summary == "install rehearsal 1.0-1, as first planned"
+    assert (packages["node1"].home / "installed").read_text() == "1.0-1\n"
 
 
 def test_a_plan_names_the_step_on_which_a_state_depends(packages: Fleet) -> None:

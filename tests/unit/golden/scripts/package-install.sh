@@ -24,4 +24,25 @@ hidden() {
   done
   exit 1
 } >&2
-yum -y -q install runbook-rehearsal || hidden runbook-rehearsal runbook-rehearsal
+
+enabled=$(LC_ALL=C timeout 45 yum clean expire-cache 2>/dev/null |
+  sed -n '/^Cleaning repos:/,$ s/^\(Cleaning repos\| *\): //p')
+skipped() {
+  [ -n "$enabled" ] || return 0
+  usable=$(LC_ALL=C timeout 45 yum -q --setopt='*.skip_if_unavailable=1' --setopt=retries=1 --setopt=timeout=10 repolist 2>/dev/null)
+  for id in $enabled; do
+    printf '%s\n' "$usable" | grep -q "^[!*]*$id[/ ].* [1-9][0-9,+]*$" || echo "$1$id"
+  done
+}
+
+before=$(rpm -qa)
+failed() {
+  echo "yum did not install $2 as planned"
+  changes=$({ echo "$before" | sed 's/^./removed &/'; rpm -qa | sed 's/^/installed /'; } | sort -k 2 | uniq -u -f 1)
+  echo "${changes:-no package was changed}"
+  skipped 'this repository gave no packages: '
+  echo "to see the versions that yum finds, run: yum --showduplicates list $1"
+  hidden "$1" "$2"
+} >&2
+yum -q list runbook-rehearsal >/dev/null || failed runbook-rehearsal runbook-rehearsal
+yum -y -q --setopt=obsoletes=0 install runbook-rehearsal || failed runbook-rehearsal runbook-rehearsal

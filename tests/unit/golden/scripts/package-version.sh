@@ -24,8 +24,27 @@ hidden() {
   done
   exit 1
 } >&2
-set -e
-yum -y -q install mesos-0.28.0-2.0.16.centos701406 || hidden mesos mesos-0.28.0-2.0.16.centos701406
+
+enabled=$(LC_ALL=C timeout 45 yum clean expire-cache 2>/dev/null |
+  sed -n '/^Cleaning repos:/,$ s/^\(Cleaning repos\| *\): //p')
+skipped() {
+  [ -n "$enabled" ] || return 0
+  usable=$(LC_ALL=C timeout 45 yum -q --setopt='*.skip_if_unavailable=1' --setopt=retries=1 --setopt=timeout=10 repolist 2>/dev/null)
+  for id in $enabled; do
+    printf '%s\n' "$usable" | grep -q "^[!*]*$id[/ ].* [1-9][0-9,+]*$" || echo "$1$id"
+  done
+}
+
+before=$(rpm -qa)
+failed() {
+  echo "yum did not install $2 as planned"
+  changes=$({ echo "$before" | sed 's/^./removed &/'; rpm -qa | sed 's/^/installed /'; } | sort -k 2 | uniq -u -f 1)
+  echo "${changes:-no package was changed}"
+  skipped 'this repository gave no packages: '
+  echo "to see the versions that yum finds, run: yum --showduplicates list $1"
+  hidden "$1" "$2"
+} >&2
 has() { rpm -q --qf '%{VERSION}-%{RELEASE}\n' mesos | grep -qxF 0.28.0-2.0.16.centos701406; }
-has || yum -y -q downgrade mesos-0.28.0-2.0.16.centos701406 || hidden mesos mesos-0.28.0-2.0.16.centos701406
-has || { echo yum did not install mesos-0.28.0-2.0.16.centos701406 >&2; hidden mesos mesos-0.28.0-2.0.16.centos701406; }
+yum -y -q --setopt=obsoletes=0 --setopt='*.skip_if_unavailable=1' --setopt=retries=1 install mesos-0.28.0-2.0.16.centos701406 || failed mesos mesos-0.28.0-2.0.16.centos701406
+has || yum -y -q --setopt=obsoletes=0 --setopt='*.skip_if_unavailable=1' --setopt=retries=1 downgrade mesos-0.28.0-2.0.16.centos701406 || failed mesos mesos-0.28.0-2.0.16.centos701406
+has || failed mesos mesos-0.28.0-2.0.16.centos701406

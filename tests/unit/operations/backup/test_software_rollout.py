@@ -24,6 +24,7 @@ from runbook.services.versions import review
 from runbook.services.zookeeper.install import installation
 from runbook.site import Site
 from runbook.steps import saved
+from runbook.steps.yum import install_exactly
 
 ROLES = ["zookeeper", "mesos_master", "mesos_slave", "marathon", "docker"]
 GONE = {"file": "gone", "sha256": "0" * 64}
@@ -81,7 +82,7 @@ def test_missing_files_come_from_the_software_and_present_ones_stay(load: Load, 
 def test_without_the_parameter_nothing_is_added(load: Load) -> None:
     site = load(software=None)
     assert (site.saved_software, site.artifacts, installation(site), saved.java(site)) == (None, {}, (), ())
-    assert "yum -y -q install" in mesos_package(site).script(Change("install"))
+    assert install_exactly("mesos", site.mesos.version) in mesos_package(site).script(Change("install"))
     assert [step.tag for step in docker.image_steps(site, site.hosts[0])] == ["mysql:5.7.13"]
 
 

@@ -1,0 +1,142 @@
+"""Ask yum for the newest version of a package, and install exactly one version.
+
+Sources: yum(8), yum.conf(5), yum-versionlock(1); runs of yum 3.4.3 (tests/payloads/yum-3.4.3).
+"""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING
+
+from runbook.remote.probes import values
+from runbook.remote.shell import facts, quote
+
+if TYPE_CHECKING:
+    from runbook.site.software import Software
+
+_LITERAL = "--setopt=obsoletes=0"
+"""Otherwise yum 3 installs the newest package that obsoletes the named one. That still replaces what it obsoletes."""
+_SKIPPING = "--setopt='*.skip_if_unavailable=1' --setopt=retries=1"
+"""Otherwise one dead repository fails every command, and a silent one is waited for ten times."""
+_QUERY = f"LC_ALL=C timeout 45 yum -q {_SKIPPING} --setopt=timeout=10"
+
+# yum keeps metadata for 6 hours, and `list` ignores its age. `clean` names the enabled repositories, and `repolist`
+# those that have metadata. dnf's `clean` names none.
+_REFRESH = rf"""
+enabled=$(LC_ALL=C timeout 45 yum clean expire-cache 2>/dev/null |
+  sed -n '/^Cleaning repos:/,$ s/^\(Cleaning repos\| *\): //p')
+skipped() {{
+  [ -n "$enabled" ] || return 0
+  usable=$({_QUERY} repolist 2>/dev/null)
+  for id in $enabled; do
+    printf '%s\n' "$usable" | grep -q "^[!*]*$id[/ ].* [1-9][0-9,+]*$" || echo "$1$id"
+  done
+}}
+"""
+"""Expires yum's metadata, and defines the sh function `skipped PREFIX`, which prints the repositories without any."""
+
+# yum reports a hidden package like one that does not exist.
+_HIDDEN = r"""
+hidden() {
+  for f in /etc/yum.conf /etc/yum.repos.d/*.repo; do
+    [ -f "$f" ] || continue
+    awk '/^[ \t]*[#;]/ { next }
+      /^[^ \t]/ { listed = sub(/^exclude(pkgs)?[ \t]*[=:]/, "") }
+      listed { gsub(/,/, " "); for (i = 1; i <= NF; i++) print NR, $i }' "$f" |
+    while read -r n pattern; do
+      for word in "$1" "$2" "$1.$(uname -m)"; do
+        # shellcheck disable=SC2254 # an exclusion is a glob
+        case $word in ($pattern) echo "$f line $n excludes $pattern: remove it there to install $2"; break;; esac
+      done
+    done
+  done
+  for f in /etc/yum/pluginconf.d/versionlock.list /etc/dnf/plugins/versionlock.list; do
+    [ -f "$f" ] || continue
+    while read -r lock || [ -n "$lock" ]; do
+      entry=${lock#!}
+      case ${entry#[0-9]*:} in
+        ("$1"-[0-9]*) echo "$f has the version lock $lock: to lift it, run yum versionlock delete '$lock'";;
+      esac
+    done < "$f"
+    break
+  done
+  exit 1
+} >&2
+"""
+"""Defines the sh function `hidden NAME SPEC`, which names the settings of yum that hide a package, and fails."""
+
+_FAILED = r"""
+before=$(rpm -qa)
+failed() {
+  echo "yum did not install $2 as planned"
+  changes=$({ echo "$before" | sed 's/^./removed &/'; rpm -qa | sed 's/^/installed /'; } | sort -k 2 | uniq -u -f 1)
+  echo "${changes:-no package was changed}"
+  skipped 'this repository gave no packages: '
+  echo "to see the versions that yum finds, run: yum --showduplicates list $1"
+  hidden "$1" "$2"
+} >&2
+"""
+"""Defines the sh function `failed NAME SPEC`, which reports what yum has done since, and fails."""
+
+
+def newest_probe(package: str, software: Software | None = None) -> str:
+    """Return the sh text that prints what the repositories, or `software` in their place, offer of a package.
+
+    It changes nothing but yum's cache, and asks yum only if the package is not installed.
+    """
+    if software:
+        saved = software.package(package)
+        offered = f"{package}.saved {saved.version}" if saved else software.lacks(package, None)[0]
+        return f"echo {quote(f'offered={offered}')}\n"
+    name = quote(package)
+    return (
+        f"if ! rpm -q {name} >/dev/null 2>&1; then{_REFRESH}"
+        f"echo \"offered=$({_QUERY} list available {name} 2>&1 | tr '\\n' ' ')\"\n"
+        "skipped skipped_repository=\nfi\n"
+    )
+
+
+def newest(package: str, state: str) -> str:
+    """Return the `version-release` that yum would install, from the output of `newest_probe`; empty if unknown."""
+    # yum breaks the row after a long name, and prints the epoch.
+    row = re.search(rf"(?:^|\s){re.escape(package)}\.\w+\s+(?:\d+:)?(\d\S*-\S+)", facts(state).get("offered", ""))
+    return row[1] if row else ""
+
+
+def skipped_repositories(state: str) -> list[str]:
+    """Return the enabled repositories that gave no packages, from the output of `newest_probe`."""
+    return list(values(state, "skipped_repository"))
+
+
+def is_exact(version: str) -> bool:
+    """Return whether a version is a `version-release`, without a glob, an epoch or an architecture."""
+    is_plain = re.fullmatch(r"[\w.+~^]+-[\w.+~^]+", version) is not None
+    return is_plain and not version.endswith((".x86_64", ".aarch64", ".i686", ".noarch"))
+
+
+def install_exactly(package: str, version: str) -> str:
+    """Return the sh text that installs this `version-release` of a package with its dependencies, or fails."""
+    name, spec = quote(package), quote(f"{package}-{version}")
+    yum, failed = f"yum -y -q {_LITERAL} {_SKIPPING}", f"failed {name} {spec}"
+    # If a newer version is installed, `yum install` of yum 3 prints 'nothing to do' and succeeds.
+    return (
+        f"{_HIDDEN}{_REFRESH}{_FAILED}"
+        f"has() {{ rpm -q --qf '%{{VERSION}}-%{{RELEASE}}\\n' {name} | grep -qxF {quote(version)}; }}\n"
+        f"{yum} install {spec} || {failed}\n"
+        f"has || {yum} downgrade {spec} || {failed}\n"
+        f"has || {failed}\n"
+    )
+
+
+def install_any(package: str) -> str:
+    """Return the sh text that installs the newest version of a package, or fails.
+
+    No repository is skipped: it may have a newer version, and nothing would report that.
+    """
+    name = quote(package)
+    # Without a package of that name, `install` would take any that provides it.
+    return (
+        f"{_HIDDEN}{_REFRESH}{_FAILED}"
+        f"yum -q list {name} >/dev/null || failed {name} {name}\n"
+        f"yum -y -q {_LITERAL} install {name} || failed {name} {name}\n"
+    )
