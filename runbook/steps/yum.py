@@ -29,7 +29,7 @@ skipped() {{
   [ -n "$enabled" ] || return 0
   usable=$({_QUERY} repolist 2>/dev/null)
   for id in $enabled; do
-    printf '%s\n' "$usable" | grep -q "^[!*]*$id[/ ].* [1-9][0-9,+]*$" || echo "$1$id"
+    printf '%s\n' "$usable" | grep -q "^[!*]*${{id}}[/ ].* [1-9][0-9,+]*$" || echo "$1$id"
   done
 }}
 """

@@ -31,7 +31,7 @@ skipped() {
   [ -n "$enabled" ] || return 0
   usable=$(LC_ALL=C timeout 45 yum -q --setopt='*.skip_if_unavailable=1' --setopt=retries=1 --setopt=timeout=10 repolist 2>/dev/null)
   for id in $enabled; do
-    printf '%s\n' "$usable" | grep -q "^[!*]*$id[/ ].* [1-9][0-9,+]*$" || echo "$1$id"
+    printf '%s\n' "$usable" | grep -q "^[!*]*${id}[/ ].* [1-9][0-9,+]*$" || echo "$1$id"
   done
 }
 
