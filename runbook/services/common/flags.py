@@ -95,6 +95,8 @@ class FlagSource:
     """The flags that name a znode, each with the parameter that has its path."""
     exclusive: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     """For a flag that the runbook writes, the flags beside which the program does not start."""
+    passed_as: str = ""
+    """The prefix of the variables in which the start script may pass flags on, instead of the command line."""
 
     @property
     def query(self) -> LaunchQuery:
@@ -363,7 +365,11 @@ class Flags:
         process = self.launch.process
         if process is None:
             return {}
-        variables = (_variable(name, value, "its environment") for name, value in process.environment.items())
+        environment = dict(process.environment)
+        if passed_as := self.source.passed_as:
+            for name in [name for name in environment if name.startswith(passed_as)]:
+                environment[self.source.prefix + name.removeprefix(passed_as)] = environment.pop(name)
+        variables = (_variable(name, value, "its environment") for name, value in environment.items())
         return self._resolved(self._of_variables(variables) | self._of_words(process.arguments, "its command line"))
 
     @cached_property

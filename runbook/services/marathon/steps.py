@@ -119,7 +119,8 @@ def place_of(flag: str, version: str) -> str:
 def flag_source(site: Site) -> FlagSource:
     """Return the places from which Marathon gets its flags.
 
-    Up to 1.4 the start script reads the variables, from 1.5 on the program itself.
+    Up to 1.4 the start script reads the variables, from 1.5 on the program itself. From 1.3.7 to 1.4 the script passes
+    all flags on in variables (bin/marathon-framework, `cmd_to_env`; Main.scala, `EnvPrefix`).
     """
     directory = reads_directory(site)
     own = {"LIBPROCESS_IP", "LIBPROCESS_PORT"}
@@ -142,6 +143,7 @@ def flag_source(site: Site) -> FlagSource:
         options="" if directory else OPTIONS,
         implied={"http_port": str(PORT)},
         znodes={"master": MESOS, "zk": MARATHON},
+        passed_as="MARATHON_CMD_",
     )
 
 

@@ -135,8 +135,36 @@ def test_a_refusal_shows_no_digest() -> None:
     assert (FORMER in message, "hush-4412" in message) == (True, False)
 
 
-UNREAD = f"runs=mesosphere.marathon.Main\nenviron=MARATHON_CMD_ZK {FORMER}\n"
+UNREAD = "runs=mesosphere.marathon.Main\n"
 """A process that shows no flags."""
+ACTIVE = (
+    "LoadState=loaded\nActiveState=active\nSubState=running\nUnitFileState=enabled\nMainPID=7\n"
+    "ticks=100\nhertz=100\nnow=1800000100.0\nuptime=100.0\n"
+)
+
+
+def marathon_1_4(url: str) -> str:
+    """The process of Marathon 1.3.7 to 1.4, whose start script passes all flags in variables."""
+    return f"{UNREAD}environ=MARATHON_CMD_MASTER {SITE.mesos_zk}\nenviron=MARATHON_CMD_ZK {url}\n"
+
+
+def test_marathon_1_4_is_restarted_on_its_znode() -> None:
+    state = ACTIVE + stopped("marathon", SITE.marathon_zk) + marathon_1_4(SITE.marathon_zk)
+    change = marathon.service(SITE, NODE).plan(state, frozenset({f"{marathon.CONF}/zk"}))
+    assert change is not None
+    assert (change.actions, change.gates) == (("restart",), ())
+
+
+@pytest.mark.parametrize("version", ["1.4.13-1.0.683.el7", "1.6.549-1.el7"])
+def test_marathon_1_4_gets_other_members_or_is_upgraded_only_on_its_znode(version: str) -> None:
+    desired_site = SITE.model_copy(update={"marathon": SITE.marathon.model_copy(update={"version": version})})
+
+    def refused(url: str) -> str:
+        flags = Flags.read(marathon.flag_source(desired_site), NEW + marathon_1_4(url))
+        return refusal(fitted(marathon.settings(desired_site, NODE), flags))
+
+    assert not refused(f"zk://{NODE.address}:2181/marathon")
+    assert f"runs with --zk={FORMER}" in refused(FORMER)
 
 
 @pytest.mark.parametrize("unit", SOURCES)
@@ -152,10 +180,8 @@ def test_no_url_is_written_for_a_process_whose_znode_is_unknown(unit: str) -> No
     ids=["another", "unknown"],
 )
 def test_marathon_is_restarted_only_on_the_znode_of_its_process(state: str, message: str) -> None:
-    active = "LoadState=loaded\nActiveState=active\nSubState=running\nUnitFileState=enabled\nMainPID=7\n"
-    active += "ticks=100\nhertz=100\nnow=1800000100.0\nuptime=100.0\n"
     with pytest.raises(StepFailed, match=message):
-        marathon.service(SITE, NODE).plan(active + state, frozenset({f"{marathon.CONF}/zk"}))
+        marathon.service(SITE, NODE).plan(ACTIVE + state, frozenset({f"{marathon.CONF}/zk"}))
 
 
 # the cluster
