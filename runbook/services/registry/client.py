@@ -36,7 +36,9 @@ from requests.utils import parse_header_links
 from runbook._released import released_members
 from runbook.concurrency import run_concurrently
 from runbook.errors import (
+    AccessDenied,
     CertificateRefused,
+    CredentialsRefused,
     DigestMismatch,
     MountRefused,
     NotFound,
@@ -159,7 +161,10 @@ class Registry(HttpClient):
         It answers OPTIONS with the methods of a path, and a read-only one has no POST for uploads
         (`blobUploadDispatcher`). The result is False if a proxy does not pass that request on.
         """
-        answer = self._request("OPTIONS", "/v2/runbook/blobs/uploads/", expect=_ANSWERS_TO_OPTIONS)
+        try:
+            answer = self._request("OPTIONS", "/v2/runbook/blobs/uploads/", expect=_ANSWERS_TO_OPTIONS)
+        except (CredentialsRefused, AccessDenied):  # a proxy may let anyone pull, and ask for a login for all else
+            return False
         allowed = {method.strip() for method in answer.headers.get("allow", "").split(",")}
         return answer.status == 200 and "GET" in allowed and "POST" not in allowed
 

@@ -20,6 +20,8 @@ from runbook.wording import first
 
 ImageUsers = Mapping[ImageName, tuple[str, ...]]
 """What uses each image, such as `app /shop` or `container cache on node2`."""
+_DEFAULT_PORTS = (443, 80)
+"""The ports that Docker tries for an address that names none."""
 
 
 def images_from(site: Site, registry: Site) -> dict[str, str]:
@@ -55,8 +57,11 @@ def _may_be_in_registry(image: str, port: int) -> bool:
     name = ImageName.parse(image)
     if not is_repository(name.repository):
         return False
-    address = image.partition("/")[0]
-    return name.is_pinned or (is_tag(name.reference) and address.endswith(f":{port}"))
+    host, _, named_port = image.partition("/")[0].partition(":")
+    has_port = named_port == str(port)
+    if not named_port and "." in host:  # without a dot it is an account of Docker Hub
+        has_port = port in _DEFAULT_PORTS
+    return name.is_pinned or (is_tag(name.reference) and has_port)
 
 
 def _of_marathon(site: Site) -> Iterator[tuple[str, str]]:

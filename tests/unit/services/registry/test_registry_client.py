@@ -121,6 +121,12 @@ def test_the_recorded_answers_are_read() -> None:
         assert client.image_config(APP, index) == config
 
 
+@pytest.mark.parametrize("challenge", [{}, {"WWW-Authenticate": 'Basic realm="pushers"'}])
+def test_a_proxy_that_lets_anyone_pull_is_not_taken_for_a_failed_registry(challenge: dict[str, str]) -> None:
+    with registry(lambda request: answer(401, "Authorization Required\n", **challenge)) as (client, _):
+        assert not client.is_read_only()
+
+
 def test_schema_1_is_read_but_cannot_be_tagged() -> None:
     with registry({"GET /v2/library/app/manifests/1.0": recorded("schema1")}) as (client, _):
         manifest = client.manifest(APP, "1.0")
