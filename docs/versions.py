@@ -42,6 +42,7 @@ A slave is also refused if {cgroup.cause}: {cgroup.hint}.
 
 A change to a version of Docker that does not continue with the host's driver is refused.
 So is a change to 23 on `aufs` or `overlay`, unless `storage-driver` names it: Docker would not start.
+Nor does 23 or later start with `overlay` or `overlay2` on XFS with `ftype=0`, which CentOS 7.2 creates.
 
 {drivers}
 """

@@ -105,8 +105,8 @@ class DockerPackage(Package):
     def _upgrade(self, change: Change, hop: Hop, name: str, state: str) -> Change:
         """Return the replacement of the installed package `name`, with its gates."""
         docker, workload = DockerRestart.read(state), Workload.read(state)
-        driver = facts(state).get("driver", "")
-        refuse(lost_storage(hop, driver, is_set=docker.next_driver == driver))
+        driver, d_type = facts(state).get("driver", ""), facts(state).get("d_type", "")
+        refuse(lost_storage(hop, driver, is_set=docker.next_driver == driver, d_type=d_type))
         is_running = workload.docker_runs or docker.launch.process is not None
         is_unknown = bool(docker.launch.problem) or (is_running and not docker.is_read)
         notes = [] if is_unknown else docker.upgrade_notes(hop, renamed=name != self.name)

@@ -68,7 +68,9 @@ done
 CGROUP = '[ ! -e /sys/fs/cgroup/cgroup.controllers ] || echo "cgroup=2"\n'
 """Prints `cgroup=2` if only the unified hierarchy is mounted (the kernel's cgroup-v2.rst, 'Core Interface Files')."""
 
-STORAGE_DRIVER = """echo "driver=$(timeout 20 docker info 2>/dev/null | sed -n 's/^ *Storage Driver: //p')"\n"""
+STORAGE_DRIVER = (
+    "timeout 20 docker info 2>/dev/null | sed -n 's/^ *Storage Driver: /driver=/p; s/^ *Supports d_type: /d_type=/p'\n"
+)
 
 
 def package_of(site: Site, component: Component) -> tuple[str, str | None]:

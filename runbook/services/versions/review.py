@@ -111,7 +111,8 @@ def _refusals(site: Site, host: HostParameters, output: str, own: Inventory) -> 
         if component is Component.DOCKER and installed:
             hop = Hop(component, installed, target)
             # Only the step of the package reads the settings of Docker. It refuses a driver that they must name.
-            refusals += filter(None, [lost_storage(hop, facts(output).get("driver", ""), is_set=True)])
+            driver, d_type = facts(output).get("driver", ""), facts(output).get("d_type", "")
+            refusals += filter(None, [lost_storage(hop, driver, is_set=True, d_type=d_type)])
         yield from ((component, refusal) for refusal in refusals)
     if lacks_cgroups(site, host.roles, versions):
         yield Component.MESOS, CGROUP_V2

@@ -71,6 +71,9 @@ STORAGE_DRIVERS = {
 
 _ONLY_IF_SET = {"aufs": VersionRange((23,), (23,)), "overlay": VersionRange((23,), (23,))}
 """The versions that exit on the data of a driver unless it is configured (moby 23.0.0, graphdriver/driver.go)."""
+_NEEDS_D_TYPE = VersionRange((23,))
+"""The versions that refuse overlay and overlay2 on XFS with ftype=0, the default of CentOS 7.2 (moby/moby#43472)."""
+_REPORTS_D_TYPE = VersionRange((1, 13))
 
 
 def line(version: str) -> tuple[int, ...]:
@@ -173,10 +176,11 @@ class Hop:
         return Refusal(f"{self} is a downgrade over newer data: {reason}", hint)
 
 
-def lost_storage(hop: Hop, driver: str, *, is_set: bool = False) -> Refusal | None:
+def lost_storage(hop: Hop, driver: str, *, is_set: bool = False, d_type: str = "") -> Refusal | None:
     """Return why a hop of Docker would hide the images and containers of a storage driver; None if it would not.
 
-    An empty `driver` is unknown: it may be any. `is_set`: the settings of the next start name that driver.
+    An empty `driver` is unknown: it may be any. `is_set`: the settings of the next start name that driver. `d_type`:
+    the value of `Supports d_type` in `docker info`.
     """
     lost = [name for name, span in STORAGE_DRIVERS.items() if hop.current in span and hop.desired not in span]
     unchosen = [name for name, span in _ONLY_IF_SET.items() if hop.desired in span and hop.current not in span]
@@ -188,6 +192,13 @@ def lost_storage(hop: Hop, driver: str, *, is_set: bool = False) -> Refusal | No
     if driver in lost:
         cause = f"{hop} drops the storage driver {driver}, which hides all images and containers"
         return Refusal(cause, f"drain the host, and change the storage driver by hand first ({GUIDE})")
+    if driver.startswith("overlay") and hop.desired in _NEEDS_D_TYPE and hop.current not in _NEEDS_D_TYPE:
+        cause = f"{hop}: the new version does not start with {driver} on a file system without d_type"
+        if d_type == "false":
+            hint = f"drain the host, and move Docker's root directory to ext4, or to XFS with ftype=1 ({GUIDE})"
+            return Refusal(f"{cause}, such as that of this host", hint)
+        if hop.current not in _REPORTS_D_TYPE:
+            return Refusal(f"{cause}, and this Docker does not report it", "upgrade to 20.10 first")
     if driver in unchosen and not is_set:
         cause = f"{hop}: the new version does not start on the storage driver {driver} unless that is configured"
         return Refusal(cause, f'set "storage-driver": "{driver}" in /etc/docker/daemon.json, then run this again')

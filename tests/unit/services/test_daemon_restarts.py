@@ -21,6 +21,7 @@ from runbook.services.docker.steps import REGISTRY_DROP_IN, DockerPackage, Docke
 from runbook.services.registry.steps import docker_service
 from runbook.services.registry.trust import Trust
 from runbook.services.versions.docker_package import docker_probe, installed_docker
+from runbook.services.versions.inventory import STORAGE_DRIVER
 from runbook.services.zookeeper import report
 from runbook.services.zookeeper.config import member_differences, server_lines
 from runbook.services.zookeeper.steps import RunningMember, identity, service, settings
@@ -306,6 +307,33 @@ def test_the_package_of_docker_23_needs_overlay_in_the_next_start() -> None:
         upgrade(dockerd())
     for state in (dockerd("-s overlay"), dockerd(settings='{"storage-driver": "overlay"}')):
         assert upgrade(state).gates == ("upgrade",)
+
+
+@pytest.mark.parametrize(
+    ("current", "desired", "d_type", "is_refused"),
+    [
+        ("20.10.24-3", "23.0.6-1", "false", True),
+        ("20.10.24-3", "25.0.5-1", "false", True),
+        ("1.12.6-1", "25.0.5-1", "", True),
+        ("20.10.24-3", "25.0.5-1", "true", False),
+        ("19.03.15-3", "20.10.24-3", "false", False),
+    ],
+)
+def test_docker_23_and_later_need_d_type(current: str, desired: str, d_type: str, is_refused: bool) -> None:
+    state = f"{dockerd()}installed={current}\ndocker_rpm=docker-ce {current}\ndriver=overlay2\nd_type={d_type}\n"
+    step = DockerPackage("docker-ce", desired)
+    if is_refused:
+        with pytest.raises(StepFailed, match="without d_type"):
+            step.plan(state)
+    else:
+        assert step.plan(state).gates == ("upgrade",)
+
+
+def test_the_storage_is_read_from_the_recorded_docker_info() -> None:
+    info = Path(__file__).parents[2] / "payloads/docker-20.10.24/info.txt"
+    script = f"timeout() {{ cat '{info}'; }}\n{STORAGE_DRIVER}"
+    output = subprocess.run(["sh", "-c", script], capture_output=True, text=True, check=True).stdout
+    assert output == "driver=overlay2\nd_type=true\n"
 
 
 def test_an_upgrade_by_rename_has_both_gates_and_names_the_hop() -> None:
