@@ -208,6 +208,19 @@ def test_scenario_that_revealed_a_defect_passes(name: str) -> None:
         replay(*FOUND[name])
 
 
+def test_mesos_moves_to_another_znode_once_all_its_daemons_are_stopped() -> None:
+    with _failing():
+        simulation = Simulation(Setup("123", Parameters()), Counter())
+        simulation.play(Edit("zk_path", "/other"))
+        for daemon in (MASTER, SLAVE):
+            assert not simulation.run(Command(approval=""))
+            assert not simulation.runs[-1].judge.changes
+            for host in simulation.parameters.hosts:
+                simulation.play(Incident("kill", host, daemon))
+        assert simulation.run(Command(approval=""))
+    assert simulation.cluster.znodes_in_use() == {"/other"}
+
+
 @pytest.mark.parametrize("name", [name for name, defect in DEFECTS.items() if not defect.rare])
 def test_search_finds_a_defect_that_is_put_back(name: str) -> None:
     _, example = hunt(DEFECTS[name], seed=1, limit=300)

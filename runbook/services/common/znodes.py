@@ -26,7 +26,7 @@ from runbook.services.common.spellings import same_znode, znode_path
 from runbook.services.common.start_script import UNKNOWN
 from runbook.services.common.zookeeper_session import session_of
 from runbook.site import HostParameters, Role, Site
-from runbook.wording import first
+from runbook.wording import first, plural
 
 MESOS, MARATHON = "mesos.zk_path", "marathon.zk_path"
 """The parameters that name a znode."""
@@ -85,7 +85,8 @@ class ZnodeFlag:
     @property
     def is_elsewhere(self) -> bool:
         """Whether the daemon runs on another znode, or is configured for one."""
-        is_unconfigured = not self.runs and self.url == _SHIPPED
+        falls_back = self.name not in self.flags.upcoming
+        is_unconfigured = not self.runs and (self.flags.mesos_url if falls_back else self.url) == _SHIPPED
         return not is_unconfigured and is_other(self.url, self.desired, self.flags.host)
 
     @property
@@ -174,22 +175,25 @@ def _has_state(site: Site, flag: ZnodeFlag) -> bool:
 
     Without a flag, its start script derives that znode from /etc/mesos/zk, as on a new host. Then ZooKeeper decides.
     """
-    former = znode_path(flag.url)
-    if flag.leaves_state or is_other(flag.url, f"zk://{site.zookeeper_hosts}{former}", flag.flags.host):
+    if flag.leaves_state:
         return True
+    former, is_installed = znode_path(flag.url), flag.flags.launch.next_start is not None
+    if is_other(flag.url, f"zk://{site.zookeeper_hosts}{former}", flag.flags.host):
+        return is_installed
     try:
         with session_of(site) as zookeeper:
             return bool(zookeeper.exists(f"{former}/state")) and not zookeeper.exists(f"{site.marathon.zk_path}/state")
-    except ServiceError:
-        return True
+    except ServiceError:  # a first plan precedes ZooKeeper and the package
+        return is_installed
 
 
 def _refusal(flags: Sequence[ZnodeFlag]) -> StepFailed:
     flag = flags[0]
+    others = f" (likewise {plural(len(flags) - 1, 'other daemon')})" if flags[1:] else ""
     effect = "there Marathon has none of its apps"
     if flag.parameter == MESOS:
         effect = "daemons on different znodes do not form one cluster"
     return StepFailed(
-        f"{first(list(map(str, flags)), _NAMED)}, expected {without_digest(flag.desired)}: {effect}",
+        f"{flag}{others}, expected {without_digest(flag.desired)}: {effect}",
         f"give {flag.parameter} and the members of ZooKeeper their current values; to move on purpose, see {_GUIDE}",
     )

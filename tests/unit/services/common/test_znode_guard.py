@@ -35,6 +35,7 @@ ENSEMBLE = f"zk://{SITE.zookeeper_hosts}"
 FORMER, SHIPPED = f"{ENSEMBLE}/former", "zk://localhost:2181/mesos"
 SOURCES = {MASTER: flag_source(MASTER, SITE), SLAVE: flag_source(SLAVE, SITE), "marathon": marathon.flag_source(SITE)}
 NEW = "launch=read\n"
+INSTALLED = "script=ExecStart={ path=/usr/bin/marathon ; argv[]=/usr/bin/marathon ; pid=0 }\n"
 
 
 def settings(unit: str, host: HostParameters = NODE) -> Sequence[Step]:
@@ -247,7 +248,14 @@ def test_zookeeper_decides_about_the_fallback_of_marathon(
     exists = Mock(side_effect=NotReady("no member listens") if existing is None else existing.__contains__)
     monkeypatch.setattr(znodes, "session_of", lambda _: nullcontext(Mock(exists=exists)))
     state = f"{NEW}given=master {SITE.mesos_zk}\nlaunch_url={ENSEMBLE}/a/mesos\n"
-    assert bool(of_first(cluster({"marathon": [state]}), "marathon")) is is_refused
+    assert bool(of_first(cluster({"marathon": [state + INSTALLED]}), "marathon")) is is_refused
+    assert bool(of_first(cluster({"marathon": [state]}), "marathon")) is (is_refused and existing is not None)
+
+
+@pytest.mark.parametrize(("url", "is_refused"), [("zk://192.0.2.1:2181/mesos", True), (SHIPPED, False)])
+def test_the_fallback_of_marathon_on_another_ensemble(cluster: Cluster, url: str, is_refused: bool) -> None:
+    hosts = cluster({"marathon": [f"{NEW}{INSTALLED}launch_url={url}\n"]})
+    assert bool(of_first(hosts, "marathon")) is is_refused
 
 
 def test_no_instance_starts_beside_those_that_elect_elsewhere() -> None:
