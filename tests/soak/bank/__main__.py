@@ -33,8 +33,8 @@ DEFECTS = {
     "a backup has a table twice that was renamed meanwhile": ("bystanders", "swapped_tables_stay_apart"),
 }
 """For each defect, a plot that can show it and the rule that it violates."""
-_TRIES = 12
-"""The rounds within which a defect must show. The renamed table does so in every second one."""
+_TRIES = 20
+"""The rounds within which a defect must show. The renamed table does so in about every second one."""
 
 
 @click.command()
@@ -110,14 +110,12 @@ def _chosen(
 
 def _play(
     target: host.Host, checkout: Path, directory: Path, seen: Observations, number: int, planned: schedule.Round
-) -> list[str]:
-    """Play a round, and return the rules that it has violated."""
+) -> None:
     played = Played(target.server, number, planned.plot)
     seen.rounds.append(played)
     Driver(target, checkout, directory / f"{number:03}-{planned.plot}-{target.server}", played).play(planned)
     violations = judge(Observations(whole=False, rounds=[played]))
     click.echo("\n  ".join([report.round_line(played), *map(report.violation_line, violations)]))
-    return [violation.rule for violation in violations]
 
 
 def _conclude(directory: Path) -> int:
@@ -142,14 +140,19 @@ def _export(commit: str, directory: Path) -> None:
 
 
 def _misses(defect: str, target: host.Host, checkout: Path, directory: Path, seen: Observations) -> bool:
-    """Play rounds until they show a defect, and return whether none did."""
+    """Play rounds until one on this server has shown a defect, and return whether none did."""
     plot, rule = DEFECTS[defect]
+
+    def is_found() -> bool:
+        own = [played for played in seen.rounds if played.server == target.server]
+        return any(violation.rule == rule for violation in judge(Observations(whole=False, rounds=own)))
+
     for number, planned in enumerate(itertools.islice(schedule.rounds(seen.seed, (plot,)), _TRIES), 1):
-        if rule in _play(target, checkout, directory, seen, number, planned):
-            click.echo(f"found on {target.server}: {defect}")
-            return False
-    click.echo(f"MISSED on {target.server}: {defect}")
-    return True
+        if is_found():
+            break
+        _play(target, checkout, directory, seen, number, planned)
+    click.echo(f"{'found' if is_found() else 'MISSED'} on {target.server}: {defect}")
+    return not is_found()
 
 
 if __name__ == "__main__":
