@@ -82,6 +82,7 @@ class DatabaseSaver:
         self._scope = scope
         self._problems: dict[SqlItem, str] = {}
         self._retries = _RETRIES
+        self._never_saved: list[str] = []
         self.saved: ItemStates = {}
 
     def save(self, *, may_lock: bool) -> dict[str, Any]:
@@ -100,6 +101,9 @@ class DatabaseSaver:
             for item, state in states.items():
                 if item.kind == "table" and (state.problem or not is_saved):
                     self._writer.entries.pop(entry_of(item), None)
+            if is_saved and self._scope is None:
+                # Under the locks: a table that a waiting RENAME moves afterwards can look as if it had lost its file.
+                self._never_saved = list(never_saved(self._console))
             self._console.rows("ROLLBACK;\nUNLOCK TABLES;")
             if is_saved:
                 return self._finish(states, lock)
@@ -200,7 +204,7 @@ class DatabaseSaver:
         if self._scope is None:
             accounts, unread = read_accounts(console)
             problems |= {f"account {name}": reason for name, reason in unread.items()}
-            uncovered += never_saved(console)
+            uncovered += self._never_saved
             proxies = (name for name, lines in accounts.items() if any(line.startswith(PROXY) for line in lines))
             uncovered += [f"account {name}: its PROXY grant, which root@localhost must give" for name in proxies]
         scope = None if self._scope is None else sorted(self._scope)

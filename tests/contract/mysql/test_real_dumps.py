@@ -32,6 +32,7 @@ from runbook.secrets import Secret
 from runbook.services.mysql import console, rows
 from runbook.services.mysql.client import Account
 from runbook.services.mysql.dumps import ContainedServer
+from runbook.services.mysql.orphans import orphaned_tables
 from runbook.store import Identities, Store
 
 pytestmark = pytest.mark.timeout(600, func_only=True)  # the download has a limit of its own
@@ -445,9 +446,10 @@ def before_request(monkeypatch: pytest.MonkeyPatch, text: bytes, action: Callabl
         (RELOAD[-1], b"FROM `d`.`m` USE INDEX", 1),
         ("TRUNCATE z", b"FROM `d`.`m` USE INDEX", 1),
         (RELOAD[-1], b"information_schema.schemata", 2),
+        (RELOAD[-1], b"INNODB_SYS_TABLES", 1),
         ("DROP DATABASE d", b"information_schema.schemata", 2),
     ],
-    ids=["swap-among-rows", "truncate-among-rows", "swap-at-catalog", "drop-at-catalog"],
+    ids=["swap-among-rows", "truncate-among-rows", "swap-at-catalog", "swap-at-orphans", "drop-at-catalog"],
 )
 def test_ddl_waits_for_the_end_of_the_dump(
     empty: Bench, monkeypatch: pytest.MonkeyPatch, statement: str, request_text: bytes, nth: int
@@ -492,11 +494,12 @@ def test_ddl_just_before_the_locks_is_in_the_backup(
 
 
 @pytest.mark.parametrize("flavor", ["5.7"], indirect=True)
-def test_table_that_is_renamed_after_the_dump_is_no_orphan(empty: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_table_that_is_being_renamed_is_no_orphan(empty: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
     empty.sql(*PRICES)
     listing = b"SELECT table_schema, table_name FROM information_schema.tables;"
     before_request(monkeypatch, listing, lambda: empty.sql("RENAME TABLE d.z TO d.y"))
-    assert empty.save().manifest.uncovered == ()
+    with console.SqlConsole(lambda: ContainedServer.of(empty.hosts)) as session:
+        assert orphaned_tables(session) == set()
     assert empty.sql("SHOW TABLES FROM d LIKE 'y'")
 
 
