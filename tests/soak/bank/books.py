@@ -42,6 +42,13 @@ def databases(connection: Any) -> list[str]:
     return [name for (name,) in query(connection, "SHOW DATABASES")]
 
 
+def staged_tables(connection: Any) -> int:
+    """Return the number of tables that a restore has begun to load."""
+    return len(
+        query(connection, f"SELECT table_name FROM information_schema.tables WHERE table_schema LIKE '{STAGING}%'")
+    )
+
+
 def open_bank(connection: Any) -> None:
     """Replace the bank with a new one, and remove what restores have left."""
     query(connection, "SET foreign_key_checks = 0")

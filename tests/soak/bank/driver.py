@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import os
-import signal
 import subprocess
 import sys
 import time
+from contextlib import suppress
 from pathlib import Path
+
+import psutil
 
 from rehearsal.waiting import until
 
@@ -16,7 +18,7 @@ from . import books
 from .clients import Clients
 from .host import PASSWORD, Host
 from .observations import Played, Run, Saved
-from .schedule import Restore, Round, Visit
+from .schedule import TABLES, Restore, Round, Visit
 
 LIMIT = 600.0
 """Seconds after which a command counts as hanging, and is killed."""
@@ -58,11 +60,11 @@ class Driver:
             words += ["--databases", "bank"]
         # `--yes` would also approve that something is overwritten without a copy.
         words += ["--mode", "apply", "--approve", "restore-database", "--no-input"]
-        run = self._run(words, restore.visits, restore.kill)
+        run = self._run(words, restore.visits, restore)
         run.source, run.tables = source, restore.tables
         return run
 
-    def _run(self, words: list[str], visits: tuple[Visit, ...], kill: float | None = None) -> Run:
+    def _run(self, words: list[str], visits: tuple[Visit, ...], restore: Restore | None = None) -> Run:
         clients, outputs = self._clients, self._directory / "outputs"
         words = [*words, "--outputs", str(outputs)]
         log = self._directory / f"{len(self._played.runs) + 1}-{words[0]}.txt"
@@ -74,10 +76,10 @@ class Driver:
             run.begin = time.time()
             with clients.visiting(visits), self._start(words, log) as process:
                 try:
-                    run.killed = self._attend(process, manifests, kill)
+                    run.killed = self._attend(process, manifests, restore or Restore())
                 finally:
                     if process.poll() is None:
-                        os.killpg(process.pid, signal.SIGKILL)
+                        _kill(_family(process))
             run.end, run.status = time.time(), process.returncode
             until(self._host.is_idle, seconds=LIMIT)
             run.marked = books.MARK in books.databases(connection)
@@ -88,7 +90,8 @@ class Driver:
         run.made = [books.of_backup(path) for path in sorted(books.manifests(self._store) - manifests)]
         for record in set(outputs.glob("[!.]*/")) - records:
             events = journal.events(journal.lines(record))
-            run.changed |= any(event["event"] == "step" and event["status"] == "changed" for event in events)
+            steps = [event for event in events if event["event"] == "step" and event["host"] != "backup"]
+            run.changed |= any(step["status"] == "changed" for step in steps)
         run.crashed = "Traceback (most recent call last)" in log.read_text()
         run.log = f"{self._directory.name}/{log.name}"
         self._played.runs.append(run)
@@ -106,21 +109,38 @@ class Driver:
                 start_new_session=True,
             )
 
-    def _attend(self, process: subprocess.Popen[bytes], manifests: set[Path], kill: float | None) -> bool:
-        """Tell the clients each moment of a command, until it ends or is to be killed. Return whether as scheduled."""
-        deadline, is_doomed = time.monotonic() + LIMIT, False
+    def _attend(self, process: subprocess.Popen[bytes], manifests: set[Path], restore: Restore) -> bool:
+        """Tell the clients each moment of a command, until it ends or hangs. Return whether it was killed."""
+        deadline = time.monotonic() + LIMIT
+        doomed: list[psutil.Process] = []
         with self._host.connect() as connection:
-            while process.poll() is None:
-                if time.monotonic() >= deadline:
-                    return is_doomed
-                databases = books.databases(connection)
+            while process.poll() is None and time.monotonic() < deadline:
                 if books.manifests(self._store) != manifests:
                     self._clients.reach("saved")
-                if any(name.startswith(books.STAGING) for name in databases):
+                if staged := books.staged_tables(connection):
                     self._clients.reach("load")
-                if books.MARK in databases:
+                    if restore.kill is not None and not doomed:
+                        doomed = _family(process)  # at the switch, the search would take too long
+                if staged >= len(restore.tables or TABLES):
+                    self._clients.reach("loaded")
+                if books.MARK in books.databases(connection):
                     self._clients.reach("switch")
-                    if kill is not None and not is_doomed:
-                        deadline, is_doomed = time.monotonic() + kill, True
+                    if restore.kill is not None:
+                        time.sleep(restore.kill)
+                        _kill(doomed or _family(process))
+                        process.wait()
+                        return True
                 time.sleep(_LOOK)
         return False
+
+
+def _family(process: subprocess.Popen[bytes]) -> list[psutil.Process]:
+    """Return a command and its descendants. Its kernel would outlive it for a moment, and finish the switch."""
+    command = psutil.Process(process.pid)
+    return [*command.children(recursive=True), command]
+
+
+def _kill(processes: list[psutil.Process]) -> None:
+    for process in processes:
+        with suppress(psutil.NoSuchProcess):
+            process.kill()

@@ -47,7 +47,7 @@ class Run:
 
     tables, source: what a restore was given. commits: those between `before` and `after`; unless the database is
     `marked`, each writer makes some after the command's end. errors: the clients' errors during the command.
-    closed: their errors after it. made: the new backups. changed: the record has a step that changed something.
+    closed: their errors after it. made: the new backups. changed: the record has a step that changed the server.
     """
 
     operation: Literal["backup", "restore"]

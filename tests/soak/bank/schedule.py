@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from typing import Literal
 
 Work = Literal["transfer", "register", "reload", "hold a read", "hold a transfer"]
-Moment = Literal["start", "saved", "load", "switch"]
-"""Before a command starts; when it has saved a backup; when a restore begins to load; when it has set its mark."""
+Moment = Literal["start", "saved", "load", "loaded", "switch"]
+"""Before a command; after it has saved a backup; when a restore loads its first table and its last; at its mark."""
 
 MONEY, PEOPLE, CATALOGS = ("accounts", "ledger"), ("customers", "orders"), ("catalog", "staged_catalog")
 """A backup reads the tables by name, so three lie between the two catalogs."""
@@ -89,8 +89,8 @@ def _late(draw: random.Random) -> Restore:
 
 
 def _last_moment(draw: random.Random) -> Restore:
-    """A writer begins around the switch."""
-    return _writer(draw, "switch", draw.choice([0.1, None]))
+    """A writer begins just before the switch, or during it."""
+    return _writer(draw, draw.choice(["loaded", "loaded", "switch"]), draw.choice([0.1, None]))
 
 
 def _forgotten(draw: random.Random) -> Restore:
@@ -100,13 +100,13 @@ def _forgotten(draw: random.Random) -> Restore:
 
 def _slow(draw: random.Random) -> Restore:
     """A transfer is committed seconds after it began."""
-    visit = Visit("hold a transfer", draw.choice(["saved", "load", "switch"]), 0.0, round(draw.uniform(0.5, 4), 1))
+    visit = Visit("hold a transfer", draw.choice(["saved", "load", "loaded"]), 0.0, round(draw.uniform(0.5, 4), 1))
     return Restore(draw.choice([(), MONEY]), (visit,))
 
 
 def _killed(draw: random.Random) -> Restore:
     """The restore is killed around the switch."""
-    return Restore(kill=_delay(draw, 0.2))
+    return Restore(kill=draw.choice([0.0, _delay(draw, 0.1)]))
 
 
 PLOTS: dict[str, Callable[[random.Random], Restore]] = {
