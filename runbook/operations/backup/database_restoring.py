@@ -88,7 +88,7 @@ class DatabaseRestore:
         switch.prepare(held.side)
         pending = {state.owner for state in plan.created.values() if state.item.kind != "database"}
         pending |= {item for item in plan.dropped if item.kind == "table"}
-        begun = _databases(pending)
+        begun = _databases(plan.touched)
         lacking = {item for item in left_out if item.kind == "table" and item.database in begun}
         pending |= {SqlItem("account", "", name) for name in plan.accounts}
         mark_unfinished(held.side, plan.marked | pending | lacking)

@@ -7,6 +7,8 @@ MySQL 5.7 and MariaDB refuse RENAME TABLE under LOCK TABLES, and ALTER TABLE …
 3. A table with triggers cannot move to another database. So it moves under a hidden name first, and gets them there.
 4. One RENAME TABLE gives all tables their names at once.
 
+MySQL 8 keeps the locks to the end. There and in MariaDB, a RENAME would wait for the transactions on a table's parents.
+
 A present table is dropped, not renamed: foreign keys of other tables would follow it, and a corrupt table may not be
 renamed at all. The steps are sent as one request, so that they take little time and do not depend on this machine.
 """
@@ -36,6 +38,9 @@ class _Step:
     item: SqlItem | None = None
 
 
+_UNLOCK = _Step("unlock", "UNLOCK TABLES;")
+
+
 class TableSwitch:
     """The switch of all tables of a plan, on the `console` that holds them.
 
@@ -48,6 +53,7 @@ class TableSwitch:
         self._plan = plan
         self._places = {item: staged(item) for item in plan.loaded}
         self._collations: dict[str, str] = {}
+        self._renames_under_locks = False
         self._incomplete: set[SqlItem] = set()  # tables that lack a trigger
         self.failures: dict[SqlItem, str] = {}
         self.placed: set[SqlItem] = set()
@@ -57,6 +63,7 @@ class TableSwitch:
     def prepare(self, side: SqlConsole) -> None:
         """Do all that needs the present tables. It changes only loaded ones. Raises SqlFailed."""
         plan = self._plan
+        self._renames_under_locks = side.rows("SELECT 0 /*!80013 + 1 */;") == [["1"]]
         for item, state in plan.loaded.items():
             self._console.announce(f"keep the counter of {item}")
             keys = [key for key in plan.keys.get(item, ()) if key.child in plan.held - plan.touched]
@@ -72,12 +79,23 @@ class TableSwitch:
         self._console.announce("replace the tables")
         steps = list(self._under_the_locks())
         if unreadable := [item for item in plan.loaded if item in plan.current and plan.current[item].problem]:
-            self._execute(steps)
-            steps = []
+            self._execute([*steps, _UNLOCK])
             for table in unreadable:
                 self._drop_unreadable(table)
-        self._execute([*steps, *self._after_the_locks()])
+            self._execute(list(self._placing()))
+        else:
+            placing = list(self._placing())
+            if self._allows_locks(placing):
+                self._execute([*steps, *placing, _UNLOCK])
+            else:
+                self._execute([*steps, _UNLOCK, *placing])
         self.triggers -= {state.item for state in self._saved_triggers() if state.owner in self._incomplete}
+
+    def _allows_locks(self, placing: list[_Step]) -> bool:
+        """Return whether these steps can run under the locks, where they neither drop others nor alter a database."""
+        if not self._renames_under_locks or any(step.kind == "clear" for step in placing):
+            return False
+        return all(state.collation in ("", self._collations[state.item.database]) for state in self._saved_triggers())
 
     def _under_the_locks(self) -> Iterator[_Step]:
         plan = self._plan
@@ -93,7 +111,6 @@ class TableSwitch:
         for state in self._saved_triggers():
             if state.owner in plan.held - plan.touched:
                 yield _Step("trigger", state.script(self._collations[state.item.database]), state.item)
-        yield _Step("unlock", "UNLOCK TABLES;")
 
     def _foreign_keys(self) -> Iterator[_Step]:
         """A key to a loaded table follows that when it is renamed. A database allows each name of a key once."""
@@ -108,7 +125,7 @@ class TableSwitch:
                     parent = self._places.get(clause.parent, clause.parent)
                     yield _Step("key", _alteration(state, f"ADD {clause.referring_to(parent)}"), item)
 
-    def _after_the_locks(self) -> Iterator[_Step]:
+    def _placing(self) -> Iterator[_Step]:
         plan = self._plan
         for item in sorted(plan.touched - plan.held):
             is_replaced = item in plan.loaded and item in plan.current

@@ -68,8 +68,7 @@ def look_for_locks(console: SqlConsole, tables: Collection[SqlItem], names: Clie
     clients, ids = connections(console), holder_ids(console, tables)
     if ids is not None:
         if holders := [client for client in clients if client.id in ids]:
-            text = f"they are in use by {names.of(holders)}"
-            return CheckOutcome(False, text, hint=f"{text}; {_HINT}", final=True)
+            return CheckOutcome.not_evaluated(f"a plan takes no lock; they are in use by {names.of(holders)}")
         return CheckOutcome(True, "the server records no lock on them")
     in_use = {SqlItem("table", *row[:2]) for row in console.rows("SHOW OPEN TABLES WHERE in_use > 0;")}
     facts = []

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import threading
 from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from itertools import count
@@ -27,7 +28,7 @@ from runbook.operations.backup.restore_run import RestoreRun
 from runbook.operations.backup.undo import Undo
 from runbook.remote.gate_request import GateRequest
 from runbook.remote.modes import Mode
-from runbook.services.mysql import locks
+from runbook.services.mysql import console, locks
 from runbook.services.mysql.connections import ClientNames
 from runbook.services.mysql.console import SqlConsole
 from runbook.services.mysql.dumps import ContainedServer
@@ -141,14 +142,19 @@ def repeating(bench: Bench, statement: str, first_id: int) -> Iterator[list[int]
         thread.join()
 
 
-def test_no_commit_is_lost_and_none_gets_past_a_key_or_a_trigger(bank: Bank, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The server pauses after each step of the switch, so that the clients find any gap."""
+@pytest.fixture
+def slow_switch(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The server pauses after each step of the switch, so that clients find any gap."""
     until_failure = SqlConsole.until_failure
-    monkeypatch.setattr(
-        SqlConsole,
-        "until_failure",
-        lambda self, steps: until_failure(self, [f"{sql}\nDO SLEEP(0.2);" for sql in steps]),
-    )
+
+    def slowly(self: SqlConsole, steps: list[str]) -> object:
+        return until_failure(self, [f"{sql}\nDO SLEEP(0.2);" for sql in steps])
+
+    monkeypatch.setattr(SqlConsole, "until_failure", slowly)
+
+
+@pytest.mark.usefixtures("slow_switch")
+def test_no_commit_is_lost_and_none_gets_past_a_key_or_a_trigger(bank: Bank) -> None:
     bank.sql("UPDATE customers SET name = 'oops'", "CREATE TABLE later (id INT)")
     with (
         repeating(bank.bench, "INSERT INTO orders (id, customer) VALUES ({}, 1)", 2) as orders,
@@ -175,7 +181,33 @@ def test_no_commit_is_lost_and_none_gets_past_a_key_or_a_trigger(bank: Bank, mon
     assert bank.values("SELECT id FROM later") == set(extra)
 
 
-@pytest.mark.parametrize("flavor", ["5.7"], indirect=True)
+@pytest.mark.usefixtures("slow_switch")
+@pytest.mark.parametrize("flavor", ["5.7", "8.4"], indirect=True)
+def test_waiting_clients_that_keep_their_transactions_open_do_not_stop_the_switch(
+    bank: Bank, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """They write to the parent and to a child of the replaced table."""
+    monkeypatch.setattr(console, "LOCK_WAIT", 5)
+    bank.sql("CREATE TABLE items (of_order INT, FOREIGN KEY (of_order) REFERENCES orders (id))")
+    backup = bank.bench.save()
+    bank.sql("DELETE FROM orders")
+    waiting = "SELECT COUNT(*) FROM information_schema.processlist WHERE state LIKE '%metadata lock'"
+    with bank.bench.connect() as one, bank.bench.connect() as other, ThreadPoolExecutor() as pool:
+        writes = []
+
+        def write(_: object) -> None:
+            for client, values in ((one, "customers VALUES (2, 'Bob')"), (other, "items VALUES (NULL)")):
+                client.begin()
+                writes.append(pool.submit(client.query, f"INSERT INTO bank.{values}"))
+            until(lambda: bank.values(waiting) == {2}, seconds=60)
+
+        before(monkeypatch, TableSwitch, "run", write)
+        bank.restore(backup)
+        assert [future.result() for future in writes] == [1, 1]
+    assert bank.values("SELECT id FROM orders") == {1}
+
+
+@on_5_7
 @pytest.mark.parametrize("save", [Bench.save, Bench.save_format_1])
 def test_equal_table_goes_back_with_its_siblings_if_it_changes_during_the_load(
     bank: Bank, monkeypatch: pytest.MonkeyPatch, save: Callable[[Bench], Backup]
