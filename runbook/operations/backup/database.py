@@ -166,9 +166,11 @@ class DatabasePart(RestorablePart):
             try:
                 return try_locks(console, plan.held, self._names)
             except SqlFailed as error:
-                if error.number not in VANISHED:
-                    raise
-                return try_locks(console, plan.held & list_items(console).keys(), self._names)
+                if error.number in VANISHED:
+                    return try_locks(console, plan.held & list_items(console).keys(), self._names)
+                if plan.unreadable_by(error.reason):  # they can be locked only when that table is dropped
+                    return look_for_locks(console, plan.held, self._names)
+                raise
 
     def _blocked(self, console: SqlConsole, tables: Collection[SqlItem]) -> CheckFailed:
         return unmet(_UNHELD, blocked(console, tables, self._names))

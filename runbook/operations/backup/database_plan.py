@@ -72,6 +72,10 @@ class DatabasePlan(RestorePlan):
         """Whether it changes a table or a trigger, for which clients must be kept out."""
         return _switches(self.touched)
 
+    def unreadable_by(self, reason: str) -> list[SqlItem]:
+        """Return the tables that it replaces, and whose reading fails for this reason."""
+        return [item for item in self.loaded if item in self.current and self.current[item].problem == reason]
+
     def without(self, items: Collection[SqlItem], databases: Collection[str]) -> DatabasePlan:
         """Return the plan that leaves `items` as they are, and does not watch `databases`."""
         return replace(

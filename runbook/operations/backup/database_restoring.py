@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager, suppress
+from dataclasses import replace
 
 from runbook.errors import RunbookError
 from runbook.operations.backup.database_holding import HeldTables
@@ -13,11 +14,11 @@ from runbook.operations.backup.database_staging import Staging
 from runbook.operations.backup.database_switch import TableSwitch
 from runbook.services.mysql.accounts import grant, grants_on, read_accounts
 from runbook.services.mysql.catalog import list_items
-from runbook.services.mysql.console import SqlConsole, SqlFailed
+from runbook.services.mysql.console import LOCKED, SqlConsole, SqlFailed
 from runbook.services.mysql.dumps import ContainedServer
 from runbook.services.mysql.items import UNFINISHED, ItemState, SqlItem, creation_order, identifier
 from runbook.services.mysql.leftovers import drop_staging, mark_unfinished, staged
-from runbook.services.mysql.locks import lock_tables
+from runbook.services.mysql.locks import VANISHED, lock_tables
 from runbook.services.mysql.rows import LARGEST_PACKET
 
 
@@ -70,15 +71,30 @@ class DatabaseRestore:
     @contextmanager
     def holding(self) -> Iterator[HeldTables]:
         """Keep all clients away from the tables until `finish` has switched them. Raises SqlFailed if it cannot."""
-        plan = self.plan
         with self._console as console, SqlConsole(self._find, whole_requests=True) as side:
-            if plan.switches:
-                lock_tables(console, [*plan.held, *map(staged, plan.loaded)])
+            if self.plan.switches:
+                self._lock()
                 console.is_pinned = True
             try:
-                yield HeldTables(console, side, plan)
+                yield HeldTables(console, side, self.plan)
             finally:
                 console.is_pinned = False
+
+    def _lock(self) -> None:
+        """Lock the tables. That opens those to which a trigger or a cascade leads, so a corrupt one must go first."""
+        plan, console = self.plan, self._console
+        try:
+            lock_tables(console, [*plan.held, *map(staged, plan.loaded)])
+        except SqlFailed as error:
+            corrupt = [item for item in plan.unreadable_by(error.reason) if item in plan.listed]
+            if not corrupt or error.number in (*LOCKED, *VANISHED):
+                raise
+            marked = plan.marked.union(corrupt)
+            mark_unfinished(console, marked)
+            console.rows("".join(item.drop for item in corrupt))
+            listed = {item: digest for item, digest in plan.listed.items() if plan.current[item].owner not in corrupt}
+            self.plan = replace(plan, marked=marked, listed=listed)
+            self._lock()
 
     def finish(self, held: HeldTables) -> dict[SqlItem, str]:
         """Switch the tables and create all else. Return the reason for each item that failed."""
