@@ -672,7 +672,7 @@ def kinds() -> set[type[Step]]:
 
 
 HOSTS_RUN = (
-    r"(?!(?:asyncio|invocation|preflight|subprocess|running|action|api|step|registry|web)\.)"
+    r"(?!(?:asyncio|invocation|preflight|subprocess|running|action|api|step|switch|registry|web)\.)"
     r"(?!self\.(?:_client|dispatcher)\.|run\.|_Rollout\(|super\(\)\.)"
     r"(?!(?:FleetAttempt|Invocation\.of|RollingSlaves|DeployedApp|ScaledApp|MovedTasks|AppImage)\().*\.run(_checked)?"
 )
