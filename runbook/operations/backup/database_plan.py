@@ -73,8 +73,9 @@ class DatabasePlan(RestorePlan):
         return _switches(self.touched)
 
     def unreadable_by(self, reason: str) -> list[SqlItem]:
-        """Return the tables that it replaces, and whose reading fails for this reason."""
-        return [item for item in self.loaded if item in self.current and self.current[item].problem == reason]
+        """Return the tables that it replaces or drops, and whose reading fails for this reason."""
+        present = sorted(self.touched & self.current.keys())
+        return [item for item in present if item.kind == "table" and self.current[item].problem == reason]
 
     def without(self, items: Collection[SqlItem], databases: Collection[str]) -> DatabasePlan:
         """Return the plan that leaves `items` as they are, and does not watch `databases`."""
@@ -192,10 +193,11 @@ class DatabaseComparison:
         is_untidy = left.staging or left.items != unfinished or (left.is_marked and not unfinished)
         if is_untidy and not differences:
             differences.append(Difference("mysql", LEFTOVERS, "present", overwrites=False, drops=True))
+        held = self._to_hold(touched, created)
         return DatabasePlan(
             tuple(differences),
             (*self._requests(sorted(touched & current.keys()), created), *_grant_requests(grants)),
-            (*self._unselected_relatives(created), *self._notes(accounts, unfinished)),
+            (*self._unselected_relatives(created), *_locked_too(held - touched), *self._notes(accounts, unfinished)),
             created=created,
             dropped=tuple(sorted(touched - created.keys())),
             current=current,
@@ -208,7 +210,7 @@ class DatabaseComparison:
             listed=self._listed,
             selected=frozenset(self._chosen),
             whole_databases=frozenset(item.database for item in self._wanted if self._is_whole(item)),
-            held=self._to_hold(touched, created),
+            held=held,
             written=tuple(self._written),
         )
 
@@ -388,6 +390,14 @@ def _is_printed_alike(saved: ItemState, current: ItemState) -> bool:
 
 def _saved_parents(tables: ItemStates) -> set[SqlItem]:
     return {clause.parent for state in tables.values() if state.has_rows for clause in key_clauses(state)}
+
+
+def _locked_too(tables: Collection[SqlItem]) -> Iterator[str]:
+    if paths := sorted(table.path for table in tables):
+        yield (
+            "these tables keep their rows, but their readers and writers wait too during the last comparison "
+            f"and the switch: {first(paths, 10)}"
+        )
 
 
 def _grant_requests(grants: Mapping[str, list[Privilege]]) -> Iterator[GateRequest]:

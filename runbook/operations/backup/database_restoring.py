@@ -61,7 +61,7 @@ class DatabaseRestore:
             self._console.close()  # only one script at a time changes a host
             self._failures = self._staging.prepare(plan)
         self._console.close()
-        in_use = {item.database for item, state in plan.current.items() if state.has_rows}
+        in_use = _with_tables(plan)
         causes = {item.database: item for item in sorted(self._failures, reverse=True) if item.database in in_use}
         for item in plan.touched - self._failures.keys():
             if cause := causes.get(item.database):
@@ -104,8 +104,8 @@ class DatabaseRestore:
         switch.prepare(held.side)
         pending = {state.owner for state in plan.created.values() if state.item.kind != "database"}
         pending |= {item for item in plan.dropped if item.kind == "table"}
-        begun = _databases(plan.touched)
-        lacking = {item for item in left_out if item.kind == "table" and item.database in begun}
+        in_use = _with_tables(plan)
+        lacking = {item for item in left_out if item.kind == "table" and item.database not in in_use}
         pending |= {SqlItem("account", "", name) for name in plan.accounts}
         mark_unfinished(held.side, plan.marked | pending | lacking)
         self._has_begun = True
@@ -245,6 +245,11 @@ class DatabaseRestore:
         failed = [item for item in items if item in self._failures]
         if 0 < len(failed) < len(items):
             self._in_any_order(failed, create)
+
+
+def _with_tables(plan: DatabasePlan) -> set[str]:
+    """Return the databases that had a table with rows before the restore."""
+    return {item.database for item, state in plan.current.items() if state.has_rows}
 
 
 def _databases(items: Collection[SqlItem]) -> set[str]:

@@ -35,6 +35,7 @@ from runbook.services.mysql.items import (
     identifier,
 )
 from runbook.services.mysql.leftovers import RestoreLeftovers
+from runbook.services.mysql.locks import HOLD_SILENCE
 from runbook.services.mysql.rows import LARGEST_PACKET, RowDump, row_sum
 from runbook.store import BackupWriter
 from runbook.wording import first, plural
@@ -43,8 +44,9 @@ _RETRIES = 2
 """How often a backup begins again because of something that may not happen twice."""
 _TRANSIENT = (1054, 1146, 1213, 1412, *LOST)
 """The errors for a table that was altered, dropped or truncated, for a deadlock, and for a session that has ended."""
-# If this machine falls silent, the server ends the session, so that writers do not wait for hours.
+# If this machine falls silent, the server ends the session, so that clients do not wait for hours.
 _LOCK = "SET net_write_timeout = 120, wait_timeout = 120;\nFLUSH LOCAL TABLES;\nFLUSH TABLES WITH READ LOCK;\n"
+_LIMIT_SILENCE = f"SET net_write_timeout = {HOLD_SILENCE}, wait_timeout = {HOLD_SILENCE};\n"
 _BEGIN = "SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ;\nSTART TRANSACTION;\n"
 _LOCK_HINT = "add --lock-tables, which makes all writers wait during the dump, or convert such tables to InnoDB"
 
@@ -122,6 +124,8 @@ class DatabaseSaver:
         console.announce("lock MySQL's tables" if lock else "take a snapshot of MySQL")
         if lock:
             console.rows(_LOCK)
+        else:
+            console.rows(_LIMIT_SILENCE)
         console.rows(_BEGIN)
         altered: list[SqlItem] = []
 

@@ -42,7 +42,8 @@ _TRIGGER_TABLE = re.compile(
 )
 _SEQUENCE = re.compile(rf"(?P<definition>.*);\nDO SETVAL\({NAME}, (?P<value>-?\d+), 0\)", re.DOTALL)
 _COPY = "runbook_column"
-_TABLE_OPTIONS = "\n) ENGINE="
+_TABLE_OPTIONS = "\n) "
+"""ENGINE need not follow: a tablespace comes before it."""
 
 
 def read_definition(console: SqlConsole, state: ItemState) -> None:

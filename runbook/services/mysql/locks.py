@@ -20,7 +20,7 @@ HOLD_WAIT = 10
 """Seconds to wait for the lock of a table. Other clients queue behind that request."""
 VANISHED = (1049, 1146)
 """The errors for a database and a table that do not exist."""
-_SILENCE = 600
+HOLD_SILENCE = 600
 """Seconds after which the server ends a session with locks that sends nothing, as when this machine is cut off."""
 _DEADLOCKS = 3
 _NAMED = 5
@@ -30,7 +30,7 @@ _HINT = "stop these clients, or end their connections with KILL ID, which rolls 
 def lock_tables(console: SqlConsole, tables: Collection[SqlItem]) -> None:
     """Lock tables against all other sessions, until the console is closed or unlocks them. Raises SqlFailed."""
     console.announce("lock the tables to restore")
-    request = f"SET wait_timeout = {_SILENCE}, net_write_timeout = {_SILENCE};\n{_locking(tables, HOLD_WAIT)}"
+    request = f"SET wait_timeout = {HOLD_SILENCE}, net_write_timeout = {HOLD_SILENCE};\n{_locking(tables, HOLD_WAIT)}"
     for tries_left in reversed(range(_DEADLOCKS)):
         try:
             console.rows(request)

@@ -16,7 +16,7 @@ _CLAUSE = re.compile(
     rf"CONSTRAINT (?P<constraint>{NAME}) FOREIGN KEY \((?:{NAME}|[, ])+\) REFERENCES "
     rf"(?P<parent>(?:(?P<database>{NAME})\.)?(?P<table>{NAME}))"
 )
-_COUNTER = re.compile(r"^\) ENGINE=\w+ AUTO_INCREMENT=(\d+)", re.MULTILINE)
+_COUNTER = re.compile(rf"^\)(?: /\*!50100 TABLESPACE {NAME} \*/)? ENGINE=\w+ AUTO_INCREMENT=(\d+)", re.MULTILINE)
 _COUNTED = re.compile(
     rf"^  (?P<name>{NAME}) (?P<type>\w+)(?:\([\d,]+\))?(?P<unsigned> unsigned)?[^'\n]* AUTO_INCREMENT\b", re.MULTILINE
 )

@@ -96,7 +96,9 @@ def test_damage_is_named_restored_and_undone(bench: Bench) -> None:
         "table shop.later": "dropped",
     }
     assert [item.subject for item in plan.differences if item.drops] == ["table shop.later"]
-    assert plan.notes == ("databases that are not in the backup are kept: other",)
+    locked, kept = plan.notes
+    assert locked.endswith("wait too during the last comparison and the switch: shop.odd `name, shop.sale")
+    assert kept == "databases that are not in the backup are kept: other"
     assert {key: value for key, value in bench.contents().items() if "other" not in key} == before
     assert bench.sql("SHOW GRANTS FOR reader") == grants
     assert "table shop.sale" not in undo.manifest.parts["database"]["holds"]

@@ -22,6 +22,8 @@ from rehearsal.waiting import until
 from runbook import events
 from runbook.errors import CheckFailed, HostUnreachable, StepFailed
 from runbook.operations.backup.database_holding import HeldTables
+from runbook.operations.backup.database_saved import SavedDatabase
+from runbook.operations.backup.database_saving import DatabaseSaver
 from runbook.operations.backup.database_staging import Staging
 from runbook.operations.backup.database_switch import TableSwitch
 from runbook.operations.backup.restore_run import RestoreRun
@@ -354,6 +356,79 @@ def test_database_stays_marked_if_one_table_cannot_take_its_place(bank: Bank, mo
     assert not bank.bench.save().manifest.complete
     bank.restore()
     assert bank.marked == []
+
+
+@pytest.mark.parametrize(
+    ("flavor", "definition", "file"),
+    [
+        ("5.7", "(customer INT) ENGINE = MyISAM", "audit.MYI"),
+        ("mariadb", "(customer INT, FOREIGN KEY (customer) REFERENCES customers (id) ON DELETE CASCADE)", "audit.frm"),
+    ],
+    indirect=["flavor"],
+    ids=["trigger", "cascade"],
+)
+def test_damaged_table_that_another_one_uses_is_restored(bank: Bank, definition: str, file: str) -> None:
+    """The server refuses to lock the other one."""
+    bank.sql(f"CREATE TABLE audit {definition}", "INSERT INTO audit VALUES (1)")
+    if file == "audit.MYI":
+        bank.sql("CREATE TRIGGER audited AFTER DELETE ON customers FOR EACH ROW INSERT INTO audit VALUES (OLD.id)")
+    saved, backup = bank.bench.contents(), bank.bench.save()
+    bank.sql("UPDATE customers SET name = 'oops'", "FLUSH TABLES")
+    (bank.bench.mysqld.data / "bank" / file).write_bytes(b"x" * 1024)
+    bank.restore(backup)
+    assert bank.bench.changed_since(saved) == {}
+    assert not bank.noted("clients have changed")
+    assert bank.noted("readers and writers wait too").endswith(": bank.ledger, bank.orders")
+
+
+@on_5_7
+def test_damaged_table_that_was_added_after_the_backup_is_dropped(bank: Bank) -> None:
+    saved = bank.bench.contents()
+    bank.sql(
+        "CREATE TABLE audit (customer INT) ENGINE = MyISAM",
+        "CREATE TRIGGER audited AFTER DELETE ON customers FOR EACH ROW INSERT INTO audit VALUES (OLD.id)",
+        "FLUSH TABLES",
+    )
+    (bank.bench.mysqld.data / "bank/audit.MYI").write_bytes(b"x" * 1024)
+    bank.restore()
+    assert bank.bench.changed_since(saved) == {}
+
+
+@on_5_7
+def test_empty_database_stays_marked_if_no_table_loads(empty: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
+    """As on a new server, whose image has created the database, with a full disk. Apps must not start on it."""
+    empty.sql("CREATE DATABASE bank", "CREATE TABLE bank.ledger (amount INT)", "INSERT INTO bank.ledger VALUES (100)")
+    bank = Bank(empty, empty.save())
+    bank.sql("DROP TABLE ledger")
+    with monkeypatch.context() as patch:
+        patch.setattr(SavedDatabase, "rows", lambda *_: iter(()))
+        with pytest.raises(StepFailed, match="still not as in the backup"):
+            bank.restore()
+    assert bank.marked == ["table bank.ledger"]
+    bank.restore()
+    assert bank.marked == []
+
+
+@on_5_7
+def test_table_in_a_tablespace_keeps_its_counter_and_its_exact_default(empty: Bench) -> None:
+    empty.sql(
+        "CREATE DATABASE bank",
+        "CREATE TABLE bank.t (id INT PRIMARY KEY AUTO_INCREMENT, a CHAR(1) CHARSET utf8mb4 DEFAULT '🦆')"
+        " TABLESPACE innodb_system",
+    )
+    bank = Bank(empty, empty.save())
+    bank.sql("INSERT INTO t (id) VALUES (40)")
+    bank.restore()
+    assert bank.sql("INSERT INTO t VALUES ()", "SELECT * FROM t") == [(41, "🦆")]
+
+
+@on_5_7
+def test_locks_of_a_backup_end_if_its_machine_falls_silent(bank: Bank, monkeypatch: pytest.MonkeyPatch) -> None:
+    limits = []
+    query = "SELECT @@wait_timeout, @@net_write_timeout;"
+    before(monkeypatch, DatabaseSaver, "_save_table", lambda saver: limits.extend(saver._console.rows(query)))
+    bank.bench.save()
+    assert limits == [["600", "600"]]
 
 
 def test_ids_are_not_used_twice_and_orphans_are_counted(bank: Bank) -> None:
