@@ -368,7 +368,8 @@ class DatabaseComparison:
         if other := [name for name in present if self._has_more(name)]:
             yield (
                 f"these accounts keep further grants, another password or other options than in {ACCOUNTS}: "
-                f"{first(other, 10)}; to get the saved ones, drop these accounts and restore again"
+                f"{first(other, 10)}; to get the saved ones, drop these accounts and restore again. Their clients are "
+                "locked out until then, and afterwards if the password has changed; never drop root"
             )
         if unfinished:
             yield (
