@@ -11,6 +11,7 @@ import threading
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import lru_cache, wraps
+from importlib.machinery import all_suffixes
 from io import BufferedReader
 from pathlib import Path
 from typing import TypeVar
@@ -132,9 +133,15 @@ def foreign_owner(path: Path) -> int | None:
 
 
 def may_import_from_here() -> bool:
-    """Return whether notebooks may import modules from the current directory: not from one such as /tmp."""
+    """Return whether notebooks may import modules from the current directory.
+
+    Not from one such as /tmp, nor if it has a module of another user, which could take the place of an installed one.
+    """
     here = Path.cwd()
-    return foreign_owner(here) is None and not here.stat().st_mode & stat.S_IWOTH
+    if foreign_owner(here) is not None or here.stat().st_mode & stat.S_IWOTH:
+        return False
+    modules = (path for name in ("*", "*/__init__") for suffix in all_suffixes() for path in here.glob(name + suffix))
+    return all(foreign_owner(path) is None for path in modules)
 
 
 class NotText(ValueError):

@@ -144,3 +144,18 @@ def test_no_module_is_imported_from_a_directory_that_all_may_write(top: Path) ->
     )
     assert "No module named 'planted'" in done.stdout + done.stderr
     assert not (top / "ran").exists()
+
+
+@as_root
+@pytest.mark.parametrize("module", ["kazoo.py", "kazoo.pyc", "kazoo.abi3.so", "kazoo/__init__.py"])
+def test_no_module_is_imported_from_a_directory_with_one_of_another_user(
+    top: Path, monkeypatch: pytest.MonkeyPatch, module: str
+) -> None:
+    os.chown("outputs", STRANGER, -1)
+    (top / module).parent.mkdir(exist_ok=True)
+    (top / module).touch()
+    assert may_import_from_here()
+    os.chown(module, STRANGER, -1)
+    assert not may_import_from_here()
+    monkeypatch.setenv(SAFE_VARIABLE, str(top))
+    assert may_import_from_here()

@@ -94,7 +94,8 @@ def locked_wheels(scratch: Path) -> Path:
     checkout, directory, hint = _PACKAGE.parent, scratch / "wheels", "use --wheels DIR, or --no-wheels"
     if not (lock := checkout / "requirements.lock").is_file():
         raise BackupError("the runbook does not run from a checkout, which has requirements.lock", hint)
-    pip = sys.executable, "-m", "pip", "--quiet", "--disable-pip-version-check"
+    # Without -P, Python would run a pip.py in the current directory.
+    pip = sys.executable, "-Pm", "pip", "--quiet", "--disable-pip-version-check"
     _call(*pip, "wheel", "--no-deps", "--no-build-isolation", "-w", str(directory), str(_source(scratch)), hint=hint)
     (own,) = directory.iterdir()
     # pip chooses among the pins. With their hashes it would refuse the runbook's wheel, so they are compared below.

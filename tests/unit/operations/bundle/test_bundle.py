@@ -99,6 +99,16 @@ def test_a_wheel_that_is_not_locked_is_refused(tmp_path: Path, monkeypatch: pyte
     assert json.loads((tmp_path / "source/runbook/records/commit.json").read_text())["commit"] == record.source()[0]
 
 
+def test_pip_is_not_taken_from_the_current_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (tmp_path / "pip.py").write_text("open('ran', 'w').close()\nraise SystemExit(1)\n")
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.delenv("PYTHONSAFEPATH", raising=False)
+    monkeypatch.setattr(sources, "_source", lambda scratch: "--no-such-option")  # ends pip before it builds
+    with pytest.raises(BackupError, match="pip failed with exit status"):
+        sources.locked_wheels(tmp_path)
+    assert not (tmp_path / "ran").exists()
+
+
 def test_parts_fit_their_size_and_a_missing_one_is_named() -> None:
     bundle(f"{MAKE} --to b.tar --part-size 100kB")
     first, second, *_ = parts = sorted(Path().glob("b.tar.*"))
