@@ -80,6 +80,12 @@ def test_rollout_approves_gates_only_on_its_lab(tmp_path: Path, variables: dict[
     assert printed.strip() == f".venv/bin/runbook rollout {arguments}"
 
 
+def test_no_other_file_can_be_declared_to_be_the_lab(tmp_path: Path) -> None:
+    command = [shutil.which("make"), "--dry-run", "-f", ROOT / "Makefile", "-o", "lab", "rollout", "LAB_SITE=mine.yml"]
+    printed = subprocess.check_output(command, cwd=tmp_path, env={"PATH": os.defpath}, text=True)
+    assert printed.strip() == ".venv/bin/runbook rollout parameters/lab.yml --mode apply --yes"
+
+
 @pytest.mark.parametrize("target", ["rollout", "open"])
 def test_an_operator_keeps_terminal_and_locale(tmp_path: Path, target: str) -> None:
     assert make(tmp_path, target) == {*KEPT, *DROPPED}
