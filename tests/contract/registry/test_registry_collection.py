@@ -223,7 +223,7 @@ def test_a_loss_outside_the_catalog_is_reported(cluster: Cluster, is_3: bool, mo
     monkeypatch.setattr(NeededContent, "require_kept", lambda self, digests: None)
     monkeypatch.setattr(garbage, "check", lambda name, probe, mode, deadline: check(name, probe, deadline=0.0))
     shutil.rmtree(cluster.repositories / "m/_layers")
-    with pytest.raises(CheckFailed, match=f"no image has lost a file.*are lost: .*{cluster.manifests['m']}"):
+    with pytest.raises(CheckFailed, match=f"are lost: .*{cluster.manifests['m']}.*no image has lost a file"):
         cluster.collect()
 
 
