@@ -3,7 +3,7 @@
 A restart of Docker ends every container of the host, and so does a change of the package version, because the package
 restarts Docker. Both therefore need the gate `restart-docker`, which lists the containers and their data, and hosts on
 which Docker runs are changed one at a time. If the running Docker and its next start both have `live-restore`, a
-restart ends only the tasks of Mesos.
+restart ends only the tasks of Mesos, unless another service requires Docker.
 
 Sources: docker-engine.spec of Docker 1.11 (the scriptlets); systemd.unit(5) (drop-ins).
 """

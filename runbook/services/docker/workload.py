@@ -32,6 +32,7 @@ if command -v docker >/dev/null 2>&1; then
     inspect_each 'mounts={{{{.Name}}}} {{{{json .Mounts}}}}
 task_of={{{{.Name}}}} {_APP_ID}' $(printf '%s\\n' "$shown" | sed 's/[ ,].*//')
     {DOCKER_INFO} | sed -n 's/^ *Live Restore Enabled: /live_restore=/p'
+    systemctl show -p RequiredBy,BoundBy,ConsistsOf docker 2>/dev/null | sed 's/^[A-Za-z]*=/tied=/'
   elif activity=$(systemctl is-active docker 2>/dev/null); then
     echo silent=yes
   else
@@ -49,6 +50,7 @@ class Workload:
 
     data: what they keep outside their sandboxes, by container; None for one that could not be inspected.
     apps: the id of the app, by container, for the tasks of Marathon.
+    tied: the services that systemd restarts together with Docker.
     listed: Docker answered. silent: it runs but did not answer, so its containers are unknown. Neither: it is stopped.
     """
 
@@ -58,6 +60,7 @@ class Workload:
     silent: bool = False
     live_restore: bool = False
     apps: Mapping[str, str] = field(default_factory=dict, kw_only=True)
+    tied: tuple[str, ...] = field(default=(), kw_only=True)
 
     @classmethod
     def read(cls, output: str) -> Self:
@@ -77,7 +80,8 @@ class Workload:
         data = {container: data_of(container) for container in containers if listed}
         apps = {container: app for container in containers if (app := tasks.get(name_of(container)))}
         silent, live_restore = bool(values(output, "silent")), values(output, "live_restore") == ("true",)
-        return cls(containers, data, listed, silent, live_restore, apps=apps)
+        tied = tuple(unit for line in values(output, "tied") for unit in line.split() if unit.endswith(".service"))
+        return cls(containers, data, listed, silent, live_restore, apps=apps, tied=tied)
 
     @property
     def docker_runs(self) -> bool:
@@ -93,9 +97,9 @@ class Workload:
         """Return the part that a restart of Docker ends. `next_restores`: the next daemon has live-restore.
 
         A daemon without live-restore kills the containers that it finds. A task of Mesos ends in any case: its executor
-        stays attached with `docker run`, which exits with the daemon.
+        stays attached with `docker run`, which exits with the daemon. A `tied` service may stop any container.
         """
-        if not (self.live_restore and next_restores):
+        if self.tied or not (self.live_restore and next_restores):
             return self
         tasks = tuple(container for container in self.containers if container.startswith(TASK_PREFIX))
         return replace(self, containers=tasks, data={name: data for name, data in self.data.items() if name in tasks})

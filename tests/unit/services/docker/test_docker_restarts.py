@@ -55,6 +55,16 @@ def test_the_text_does_not_depend_on_the_order_of_docker() -> None:
     assert str(Workload.read("\n".join(reversed(LINES)))) == str(Workload.read(RUNNING))
 
 
+@pytest.mark.parametrize(("required_by", "ended"), [("", ()), ("web.service", ("web (nginx:1)",))])
+def test_live_restore_spares_no_container_if_a_service_restarts_with_docker(
+    tmp_path: Path, required_by: str, ended: tuple[str, ...]
+) -> None:
+    docker = "case $1 in (ps) echo 'web (nginx:1)';; (info) echo 'Live Restore Enabled: true';; esac"
+    systemctl = f"echo RequiredBy={required_by}; echo ConsistsOf=docker.socket"
+    output = answer(tmp_path, "dash", workload.RUNNING, docker=docker, systemctl=systemctl)
+    assert Workload.read(output.stdout).ended(next_restores=True).containers == ended
+
+
 def test_what_is_unknown_is_not_nothing() -> None:
     assert "unknown whether web (nginx:1) keeps data" in str(Workload.read(RUNNING.replace("mounts=/web []\n", "")))
     change = TRUSTING.plan(STATE + "silent=yes\n", frozenset({SETTINGS}))
