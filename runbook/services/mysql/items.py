@@ -126,11 +126,6 @@ class ItemState:
         return _FOREIGN_KEY.findall(self.statement)
 
     @property
-    def check_names(self) -> set[str]:
-        """The names of a table's CHECK constraints, which MySQL 8 allows once in a database."""
-        return set(re.findall(rf"^  CONSTRAINT ({NAME}) CHECK ", self.statement, re.MULTILINE))
-
-    @property
     def without_foreign_keys(self) -> str:
         """The statement that creates a table without them."""
         return _FOREIGN_KEY.sub("", self.statement)
