@@ -102,6 +102,19 @@ def record_path(reference: str, outputs: Path | None = None) -> Path:
     return find(reference, upwards("outputs"))
 
 
+def record_to_follow(reference: str, outputs: Path | None = None) -> Path:
+    """Like `record_path`, for a record that decides what runs: it names a parameter file, notebooks and approvals.
+
+    Raises ParameterError for one of another user, unless `reference` is its path.
+    """
+    from runbook import own
+
+    directory = record_path(reference, outputs)
+    if directory != Path(reference):
+        own.refuse_foreign(directory.parent, [directory])
+    return directory
+
+
 def point_in_time(text: str) -> datetime:
     """Parse a date, a date with a time (UTC by default), or an age such as `90d`. Raises BadParameter.
 

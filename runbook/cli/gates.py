@@ -8,7 +8,7 @@ from typing import Any
 import click
 
 from runbook.cli import completion
-from runbook.cli.common import combined, record_path
+from runbook.cli.common import combined, record_to_follow
 
 _OPTIONS = (
     click.option(
@@ -60,7 +60,7 @@ def with_plan(options: Mapping[str, Any], *, resumed: bool = False, site_named: 
     from runbook.rollout import last_plan
     from runbook.rollout.reviewed_plan import ReviewedPlan
 
-    plan = ReviewedPlan.of(record_path(reference, options.get("outputs")))
+    plan = ReviewedPlan.of(record_to_follow(reference, options.get("outputs")))
     if reference == last_plan.LAST:
         click.echo(last_plan.require_plain(plan.directory, site_named=site_named or resumed), err=True)
     return {**others, "plan": plan}

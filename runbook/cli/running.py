@@ -14,7 +14,7 @@ import click
 from click.core import ParameterSource
 
 from runbook.cli import completion
-from runbook.cli.common import DIRECTORY, WIDE, cell_timeout_option, combined, echo, record_path
+from runbook.cli.common import DIRECTORY, WIDE, cell_timeout_option, combined, echo, record_to_follow
 from runbook.cli.gates import with_plan
 
 if TYPE_CHECKING:
@@ -133,9 +133,9 @@ class Invocation:
         from runbook.rollout import start
 
         if self.resume:
-            return start.resume(record_path(self.resume), site, given, accept_changes=self.accept_changes)
+            return start.resume(record_to_follow(self.resume), site, given, accept_changes=self.accept_changes)
         if self.retry_failed:
-            return start.retry_failed(record_path(self.retry_failed, given.get("outputs")), site, given)
+            return start.retry_failed(record_to_follow(self.retry_failed, given.get("outputs")), site, given)
         if "plan" in given:
             return start.apply_plan(site, given)
         if site is None:

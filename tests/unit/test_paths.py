@@ -104,6 +104,16 @@ def test_notebooks_of_another_user_are_refused(top: Path, command: str, path: st
 
 
 @as_root
+@pytest.mark.parametrize("option", ["--resume", "--retry-failed", "--mode apply --plan"])
+def test_the_last_record_is_not_followed_if_another_user_made_it(top: Path, option: str) -> None:
+    planted = top / "outputs/20991231T000000Z-a-000000"
+    planted.mkdir()
+    (planted / "journal.jsonl").touch()
+    os.chown(planted, STRANGER, -1)
+    assert f"{planted.name}: belongs to the user" in refusal(f"rollout {option} last")
+
+
+@as_root
 def test_a_marker_does_not_lead_to_another_users_directories(top: Path) -> None:
     os.chown("outputs", STRANGER, -1)
     os.chdir("staging")
