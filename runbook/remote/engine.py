@@ -16,18 +16,20 @@ from dataclasses import dataclass, field, replace
 
 from runbook.errors import HostUnreachable, RecordError, RunbookError, StepFailed
 from runbook.events import emit_progress
+from runbook.facts.host import HostFacts
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import Precondition
 from runbook.remote.choices import Choices, of_step, record_choice
+from runbook.remote.fetching import PendingFacts, host_facts
 from runbook.remote.modes import Mode, Status
 from runbook.remote.prediction import unknown_until
-from runbook.remote.queries import probe_pieces
+from runbook.remote.queries import Queries, probe_pieces
 from runbook.remote.readings import readings
 from runbook.remote.relay import NOTICE, Delivery
 from runbook.remote.results import BAD, StepResult
 from runbook.remote.session import ConnectionLost, DeadlinePassed, ShellBroken, SshSession
 from runbook.remote.shell import Frame, Piece, Transcript, question, quote
-from runbook.remote.step import ANYTHING, Change, Step, Upload, state_path
+from runbook.remote.step import ANYTHING, Change, ProbedState, Step, Upload, state_path
 from runbook.remote.uploads import artifact_size, placing, reporting
 from runbook.secrets import mask
 
@@ -45,6 +47,7 @@ class _StepRun:
     change: what remains to be done. attempted: the change that was sent to the host and may have been made.
     cut_off: whether the output of a script ended before it showed what became of `attempted`.
     notes: what the result adds to its summary.
+    fetching: the facts that the script of the current wave fetches for this step.
     """
 
     index: int
@@ -56,6 +59,7 @@ class _StepRun:
     cut_off: bool = False
     result: StepResult | None = None
     notes: list[str] = field(default_factory=list)
+    fetching: PendingFacts | None = None
 
     @property
     def pending(self) -> Change | None:
@@ -66,9 +70,9 @@ class _StepRun:
         """Return the sh text of the step's probe."""
         return self.step.probe()
 
-    def read(self, frame: Frame) -> None:
-        """Store the output of the step's probe, or the error if the probe failed."""
-        self.state, self.error = frame.out, None
+    def read(self, frame: Frame, host: HostFacts) -> None:
+        """Store the output of the step's probe with the facts of that moment, or the error if the probe failed."""
+        self.state, self.error = ProbedState(frame.out, host), None
         if frame.status:
             output = mask(frame.err.strip()) or f"the probe exited with status {frame.status}"
             self.error = StepFailed(f"could not determine the current state: {output}")
@@ -297,7 +301,9 @@ class HostRun:
                     run.notes += filter(None, [note])
                     pieces.append(Piece(f"place-{run.index}", placing(upload, path), must_succeed=True))
                 pieces.append(Piece(f"change-{run.index}", run.step.script(change), must_succeed=True))
-            pieces.append(Piece(f"probe-{run.index}", question(run.probe()), short=True))
+            run.fetching = PendingFacts(host_facts(self.session, self.mode), run.step.needed_facts, run.index)
+            scripts = run.fetching.scripts | {f"probe-{run.index}": run.probe()}
+            pieces += [Piece(key, question(script), short=True) for key, script in scripts.items()]
         self.deliveries.clear()
         return pieces
 
@@ -317,24 +323,29 @@ class HostRun:
 
     def _probe(self, exclusive: bool = False) -> None:
         """Probe the remaining steps that were not read ahead. If the connection breaks, reconnect and probe again."""
-        left: dict[_StepRun, str] = {}
+        needing = [run for run in self._left if run.step.needed_facts]
+        needed = (fact for run in needing for fact in run.step.needed_facts)
+        fetching = PendingFacts(host_facts(self.session, self.mode), needed, needing[0].index if needing else 0)
+        scripts: dict[str, tuple[str, Queries]] = {key: (script, ()) for key, script in fetching.scripts.items()}
+        frames: dict[str, Frame] = {}
         for run in self._left:
             script = run.probe()
             if reading := readings.answer(self.session, script, self.mode):
-                run.read(reading.frame)
+                frames[f"probe-{run.index}"] = reading.frame
             else:
-                left[run] = script
-        if self._left and not left:  # without any step, the execution still shows that the host answers
-            return
-        pieces = probe_pieces({f"probe-{run.index}": (script, run.step.queries) for run, script in left.items()})
+                scripts[f"probe-{run.index}"] = (script, run.step.queries)
+        if scripts or not self._left:  # without any step, the execution still shows that the host answers
+            frames |= self._execute_again_if_lost(probe_pieces(scripts), exclusive).frames
+        host = fetching.take(frames)
+        for run in self._left:
+            run.read(frames[f"probe-{run.index}"], host)
+
+    def _execute_again_if_lost(self, pieces: Sequence[Piece], exclusive: bool) -> Transcript:
         while True:
             try:
-                frames = self._execute(pieces, exclusive).frames
-                break
+                return self._execute(pieces, exclusive)
             except (ConnectionLost, DeadlinePassed) as broken:
                 self._reconnect_after(broken)
-        for run, piece in zip(left, pieces, strict=True):
-            run.read(frames[piece.key])
 
     def _reconnect_after(self, broken: ConnectionLost | DeadlinePassed) -> None:
         """Return if the call may reconnect; otherwise raise `broken`, with the label of the step that was running."""
@@ -421,7 +432,8 @@ class HostRun:
                 for unseen in self._left:
                     unseen.cut_off = unseen.attempted is not None
                 break
-            run.read(probe)
+            assert run.fetching is not None
+            run.read(probe, run.fetching.take(frames))
             if run in self._wave and (confirmed or run.attempted):
                 confirmed &= self._settle(run)
             elif not confirmed:
@@ -432,7 +444,7 @@ class HostRun:
         """Set the result of a step from its last probe. Return False if the step failed."""
         try:
             run.change = run.plan()
-        except StepFailed as error:
+        except (StepFailed, HostUnreachable) as error:  # its plan may have asked for a further fact
             made = "the change was made, but is not confirmed: " if run.attempted else ""
             self._finish(run, Status.FAILED, f"{made}{error}")
             return False

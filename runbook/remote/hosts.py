@@ -12,18 +12,20 @@ from functools import partial
 from importlib import import_module
 from pathlib import Path
 from types import TracebackType
-from typing import Self
+from typing import Self, TypeVar
 
 from runbook._released import released_names
 from runbook.concurrency import run_concurrently
-from runbook.errors import ApplyFailed, CheckFailed, GateRefused, RunbookError, StepFailed
+from runbook.errors import ApplyFailed, CheckFailed, GateRefused, HostUnreachable, RunbookError, StepFailed
 from runbook.events import emit_progress
+from runbook.facts import Fact, FactAnswer, FactUnknown, HostFacts, Unknown
 from runbook.paths import RECORD_VARIABLE
 from runbook.remote import routes
 from runbook.remote.checks import CheckOutcome, Precondition, require
 from runbook.remote.choices import Choices
 from runbook.remote.connection import OPENING, Gateway
 from runbook.remote.engine import HostRun
+from runbook.remote.fetching import host_facts
 from runbook.remote.gates import Approval
 from runbook.remote.guarding import CallGuards, DaemonRules
 from runbook.remote.login import Login
@@ -39,6 +41,8 @@ from runbook.remote.waves import Waves, foresee
 from runbook.secrets import mask
 from runbook.site import HostParameters, Role, Site
 from runbook.wording import first, plural
+
+T = TypeVar("T")
 
 DEADLINE = 300.0
 """Default number of seconds for which a script or an upload on a host may make no progress."""
@@ -182,6 +186,27 @@ class Hosts:
 
         outputs = run_concurrently(run_on, self.members, workers=OPENING)
         return dict(zip((host.name for host in self.members), outputs, strict=True))
+
+    def ask(self, fact: Fact[T]) -> dict[str, FactAnswer[T]]:
+        """Return a fact of all hosts, by host name. Raises nothing: on a host that does not answer, it is unknown."""
+        return self.examine(lambda host: host[fact])
+
+    def examine(self, read: Callable[[HostFacts], T]) -> dict[str, T | Unknown]:
+        """Call `read` with a new reading of each host, all at once, and return its results by host name.
+
+        Where it needs a fact that is unknown, the result is `Unknown`.
+        """
+
+        def examine_host(host: HostParameters) -> T | Unknown:
+            try:
+                return read(host_facts(self.session(host.name), self.mode))
+            except FactUnknown as error:
+                return Unknown(error.cause)
+            except HostUnreachable as error:
+                return Unknown(error.message, error)
+
+        results = run_concurrently(examine_host, self.members, workers=OPENING)
+        return dict(zip((host.name for host in self.members), results, strict=True))
 
     def read_ahead(self, reads: Callable[[HostParameters], Reads]) -> None:
         """Run the `reads` of each host in one execution. Later calls use their output, as `readings.py` describes."""

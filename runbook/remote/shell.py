@@ -18,7 +18,8 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 
 from runbook._released import released_names
-from runbook.errors import StepFailed
+from runbook.facts.lines import Facts as Facts
+from runbook.facts.lines import facts as facts
 from runbook.hashing import sha256
 
 # Each write of a program becomes a packet, which costs both sides about as much as the work of a probe. So the end line
@@ -274,18 +275,6 @@ class TranscriptReader:
         key = self._current[stream]
         if key is not None or text.strip():
             self._kept.setdefault((stream, key), []).append(text)
-
-
-class Facts(dict[str, str]):
-    """The `key=value` lines of a probe's output. A missing key raises StepFailed."""
-
-    def __missing__(self, name: str) -> str:
-        raise StepFailed(f"the probe did not print '{name}', only {list(self)}")  # values may be secrets
-
-
-def facts(text: str) -> Facts:
-    """Parse the `key=value` lines of a probe's output, ignoring others. The last value of a repeated key counts."""
-    return Facts(line.split("=", 1) for line in text.split("\n") if "=" in line)
 
 
 def decoded(text: str) -> str:

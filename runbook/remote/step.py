@@ -7,8 +7,11 @@ from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path, PurePosixPath
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Self
 
+from runbook.errors import StepFailed
+from runbook.facts.fact import AnyFact
+from runbook.facts.host import HostFacts
 from runbook.remote.diff import ABSENT, Differences, before_after
 from runbook.remote.gate_request import GateRequest
 from runbook.remote.queries import Queries
@@ -147,6 +150,11 @@ class Step(ABC):
         return ()
 
     @property
+    def needed_facts(self) -> Sequence[AnyFact]:
+        """The facts that are fetched with the probe, also directly after the change (see `ProbedState`)."""
+        return ()
+
+    @property
     @abstractmethod
     def label(self) -> str:
         """The subject of the step in a few words, the same on every host."""
@@ -192,6 +200,36 @@ class Step(ABC):
     def reviewed(self, change: Change) -> Sequence[str]:
         """Return what `change` writes. A reviewed plan approves its gate only if the plan had each of these texts."""
         return change.additions
+
+
+class ProbedState(str):
+    """The `state` that the engine gives to a step: the output of its probe, and in `host` the facts of the same moment.
+
+    A fact that is not among `Step.needed_facts` is fetched when it is asked for, which costs an execution.
+    """
+
+    host: HostFacts
+
+    def __new__(cls, output: str, host: HostFacts) -> Self:
+        state = super().__new__(cls, output)
+        state.host = host
+        return state
+
+
+class FactStep(Step):
+    """A step that has no probe of its own, and plans from facts."""
+
+    def probe(self) -> str:
+        return ":\n"
+
+    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+        if not isinstance(state, ProbedState):
+            raise StepFailed(f"'{self.label}' cannot be planned from text", "give the step to `Hosts.apply`")
+        return self.plan_from(state.host, pending)
+
+    @abstractmethod
+    def plan_from(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Like `plan`. Read facts with `HostFacts.value`, so that an unknown one fails the step."""
 
 
 class StateStep(Step):

@@ -11,8 +11,12 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+from given_facts import Printed
 from local_host import LocalHost
 
+from runbook.facts.docker import DockerInfo, InspectedContainer, RunningContainers
+from runbook.facts.fact import Fetched
+from runbook.facts.host import FactBatch
 from runbook.remote.hosts import Output
 from runbook.remote.shell import Piece
 from runbook.site import Site
@@ -23,6 +27,19 @@ TAG = "dockerpart/tiny:1"
 IMAGES: Mapping[str, dict[str, Any]] = json.loads((RECORDED / "images.json").read_text())
 """The `Config` of the images of the containers, by id."""
 IMAGE = CONTAINERS["registry"]["Image"]
+TASK = "centos-marathon.8d32e198-e86c-11f1-bb89-0242c633644b"
+NO_DOCKER = dict.fromkeys((DockerInfo, RunningContainers), Fetched(0, "no docker\n"))
+
+
+def with_a_task() -> dict[type, Printed]:
+    """Return the answers of a host with the containers of ps.txt, of which the second belongs to TASK."""
+
+    def inspect(batch: FactBatch) -> Fetched:
+        environments = (None, ["PASSWORD=x", f"MESOS_TASK_ID={TASK}"])
+        pairs = zip(batch.arguments, environments, strict=True)
+        return Fetched(0, json.dumps([CONTAINERS["page"] | {"Id": id, "Config": {"Env": env}} for id, env in pairs]))
+
+    return {RunningContainers: Fetched(0, recorded("ps.txt").stdout), InspectedContainer: inspect}
 
 
 def recorded(name: str) -> Output:

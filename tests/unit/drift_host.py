@@ -14,8 +14,11 @@ from pathlib import Path
 from local_host import LocalHost, write_program
 
 from rehearsal.waiting import until
+from runbook.facts import FactAnswer, HostFacts
+from runbook.facts.fact import AnyFact
+from runbook.facts.files import FileText
 from runbook.remote.shell import Piece
-from runbook.remote.step import Change, Step
+from runbook.remote.step import Change, ProbedState, Step
 
 _SYSTEMCTL = """\
 case $1 in
@@ -49,7 +52,11 @@ class Rooted(Step):
         return moved(self.step.probe(), self.root)
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        return self.step.plan(state.replace(f"{self.root}/", "/"), pending)
+        def below_root(fact: AnyFact) -> FactAnswer:
+            return state.host[FileText(moved(fact.path, self.root)) if isinstance(fact, FileText) else fact]
+
+        host = HostFacts(lambda batches: {}, below_root)
+        return self.step.plan(ProbedState(state.replace(f"{self.root}/", "/"), host), pending)
 
     def script(self, change: Change) -> str:
         return moved(self.step.script(change), self.root)

@@ -12,8 +12,12 @@ import subprocess
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from runbook.facts import HostFacts
+from runbook.facts.fact import Fetched
+from runbook.facts.host import FactBatch
+from runbook.remote.fetching import script_of
 from runbook.remote.shell import Frame, Piece, TranscriptReader, compose, new_marker
-from runbook.remote.step import Change, Step, state_path
+from runbook.remote.step import Change, ProbedState, Step, state_path
 from runbook.steps import Lines
 
 ME = pwd.getpwuid(os.getuid()).pw_name
@@ -72,7 +76,16 @@ class LocalHost:
         """Return the state that the step's probe prints."""
         frame = self.run(Piece("probe", step.probe(), short=True))["probe"]
         assert (frame.status, frame.err) == (0, ""), frame
-        return frame.out
+        return ProbedState(frame.out, self.facts())
+
+    def facts(self) -> HostFacts:
+        """Begin a reading of this machine."""
+
+        def fetch(batch: FactBatch) -> Fetched:
+            frame = self.run(Piece("fact", script_of(batch), short=True))["fact"]
+            return Fetched(frame.status, frame.out, frame.err)
+
+        return HostFacts(lambda batches: {batch: fetch(batch) for batch in batches})
 
     def plan(self, step: Step) -> Change | None:
         """Return what the step would change now."""

@@ -13,6 +13,7 @@ from fleet import Fleet
 from runbook import chapter
 from runbook.chapter import Chapter, section
 from runbook.errors import SecretError
+from runbook.facts.files import FileText
 from runbook.records import journal
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import CheckOutcome
@@ -32,11 +33,15 @@ class Reader(Chapter):
     takes_lock = False
 
     def expected_reads(self, host: HostParameters) -> Reads:
-        return FACT, STEP, "cat later"
+        return FACT, STEP, "cat later", FileText("fact")
 
     @section(lambda number, script: number, "Script")
     def read(self, number: str, script: str = FACT) -> str:
         return self.hosts().run(script)["node1"].stdout.strip()
+
+    @section(lambda number: number, "Fact")
+    def ask(self, number: str) -> str:
+        return self.hosts().ask(FileText("fact"))["node1"].value.text
 
     @section("step", "Step")
     def step(self) -> Status:
@@ -66,8 +71,17 @@ def begin(fleet: Fleet, working_directory: Path, monkeypatch: pytest.MonkeyPatch
 @pytest.mark.parametrize("mode", ["plan", "verify"])
 def test_sections_share_one_execution(begin: Begin, fleet: Fleet, mode: str) -> None:
     reader = begin(mode)
-    assert (reader.read("2"), reader.step()) == ("old", Status.OK)
+    assert (reader.read("2"), reader.ask("3"), reader.step()) == ("old", "old", Status.OK)
     assert len(fleet["node1"].commands) == 1
+
+
+def test_a_fact_is_fresh_in_an_apply(begin: Begin) -> None:
+    assert begin("apply").ask("2") == "new"
+
+
+def test_a_fact_is_fresh_in_a_section_that_is_run_again(begin: Begin) -> None:
+    reader = begin()
+    assert (reader.ask("2"), reader.ask("2")) == ("old", "new")
 
 
 @pytest.mark.parametrize(("first", "fact"), [("", "old"), ("1", "new")], ids=["whole", "range"])

@@ -1,0 +1,96 @@
+"""What a fact is, and the three answers that it can have."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, ClassVar, Generic, Never, Self, TypeAlias, TypeVar
+
+from runbook.errors import HostUnreachable, StepFailed
+from runbook.secrets import mask
+
+T_co = TypeVar("T_co", covariant=True)
+
+
+@dataclass(frozen=True)
+class Found(Generic[T_co]):
+    """The thing exists, and this is its state."""
+
+    value: T_co
+
+
+@dataclass(frozen=True)
+class Missing:
+    """The host has stated that the thing does not exist. Silence and errors are `Unknown`."""
+
+
+@dataclass(frozen=True)
+class Unknown:
+    """The fact could not be determined. `cause` is masked. `unreachable`: the error if the host did not answer."""
+
+    cause: str
+    unreachable: HostUnreachable | None = field(default=None, compare=False, repr=False)
+
+    def __bool__(self) -> Never:
+        raise TypeError("an unknown fact is neither true nor false")
+
+
+FactAnswer: TypeAlias = Found[T_co] | Missing | Unknown
+
+
+class FactUnknown(StepFailed):
+    """A decision needs a fact that is unknown, although its host answers."""
+
+    def __init__(self, program: str, cause: str) -> None:
+        super().__init__(f"could not ask {program}: {cause}", "repair that on the host, then run this again")
+        self.cause = cause
+        self.args = (program, cause)  # the arguments with which pickle and copy call the class
+
+
+@dataclass(frozen=True)
+class Fetched:
+    """What the script of a fact printed, and its exit status. The texts may contain secrets."""
+
+    status: int
+    out: str = field(default="", repr=False)
+    err: str = field(default="", repr=False)
+
+    def failure(self, program: str) -> Unknown:
+        """Return the answer for output that proves nothing: the last line of the errors, or else the exit status."""
+        message = mask(self.err.strip()).rpartition("\n")[2]
+        if message:
+            return Unknown(message)
+        if self.status:
+            return Unknown(f"{program} exited with status {self.status}")
+        return Unknown(f"{program} printed no answer")
+
+
+class Fact(ABC, Generic[T_co]):
+    """A request for one piece of a host's state. Subclasses are frozen dataclasses: equal requests are fetched once.
+
+    The facts of one class that are asked together share one run of `script`, which gets the `arguments` of all of them.
+    """
+
+    program: ClassVar[str]
+    """What the script asks, for messages."""
+    script: ClassVar[str]
+    """Static sh text. It only fetches: it changes nothing, interprets nothing, and runs no file of the host."""
+    seconds: ClassVar[int] = 30
+    """The time limit of the script."""
+
+    @property
+    def arguments(self) -> Sequence[str]:
+        """The words that the script needs for this fact. They appear in the host's process list."""
+        return ()
+
+    @classmethod
+    @abstractmethod
+    def parse(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[T_co]]:
+        """Return the answers that the output proves. A fact that is left out is unknown, by `Fetched.failure`.
+
+        ValueError and LookupError mean that the output is malformed, and make all of them unknown.
+        """
+
+
+AnyFact: TypeAlias = Fact[Any]

@@ -1,0 +1,59 @@
+"""The facts of a step travel with the probes, and are fetched again directly after its change."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+import pytest
+from fleet import Fleet
+
+from runbook.errors import ApplyFailed
+from runbook.facts import HostFacts
+from runbook.facts.files import FileText
+from runbook.remote.modes import Mode, Status
+from runbook.remote.step import Change, FactStep
+
+
+@dataclass(frozen=True)
+class Note(FactStep):
+    """The file `note` has a text. `command` writes it."""
+
+    text: str
+    command: str = "printf %s"
+
+    @property
+    def label(self) -> str:
+        return self.text
+
+    @property
+    def needed_facts(self) -> Sequence[FileText]:
+        return (FileText("note"),)
+
+    def plan_from(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        note = host.value(FileText("note"))
+        return None if note and note.text == self.text else Change("write")
+
+    def script(self, change: Change) -> str:
+        return f"{self.command} {self.text} > note\n"
+
+
+def statuses(fleet: Fleet, *steps: Note) -> list[Status]:
+    with fleet.hosts(Mode.APPLY) as hosts:
+        return [result.status for result in hosts.only("node1").apply(steps)]
+
+
+def test_a_host_without_a_difference_costs_one_execution(fleet: Fleet) -> None:
+    (fleet["node1"].home / "note").write_text("a")
+    assert statuses(fleet, Note("a")) == [Status.OK]
+    assert len(fleet["node1"].commands) == 1
+
+
+def test_each_change_is_confirmed_before_the_next_one_undoes_it(fleet: Fleet) -> None:
+    assert statuses(fleet, Note("a"), Note("b")) == [Status.CHANGED] * 2
+    assert len(fleet["node1"].commands) == 2
+
+
+def test_a_change_without_effect_fails(fleet: Fleet) -> None:
+    with pytest.raises(ApplyFailed, match="does not show the desired state"):
+        statuses(fleet, Note("a", command="true"))
