@@ -24,10 +24,11 @@ import urllib3
 
 from runbook import chapter, concurrency, settings
 from runbook.errors import HostUnreachable, RunbookError
+from runbook.facts.host import FactBatch
 from runbook.operations.backup import configuration
 from runbook.operations.backup.znode_pipeline import ZnodePipeline
 from runbook.operations.drain import command
-from runbook.remote import gate_request
+from runbook.remote import fetching, gate_request
 from runbook.remote.engine import HostRun
 from runbook.remote.session import SshSession
 from runbook.remote.shell import Frame, Piece, Transcript
@@ -71,6 +72,7 @@ class World:
     process: ClassVar[Process]
     run: ClassVar[HostRun | None] = None
     naps: ClassVar[int] = 0
+    batches: ClassVar[dict[str, FactBatch]] = {}
 
 
 def _ignore(*arguments: object, **options: object) -> None:
@@ -122,6 +124,8 @@ def _read_stream(session: SshSession, script: str, label: str, **options: object
 
 
 def _frame(process: Process, host: Host, run: HostRun | None, piece: Piece) -> Frame:
+    if batch := World.batches.get(piece.text):
+        return shell.fetch(process.cluster, host, batch)
     if run is None:
         return Frame(shell.answer(process.cluster, host, piece.text), status=0)
     kind, _, index = piece.key.partition("-")
@@ -134,6 +138,13 @@ def _frame(process: Process, host: Host, run: HostRun | None, piece: Piece) -> F
     except Refused as refused:
         return Frame(err=str(refused), status=1)
     return Frame(status=0)
+
+
+def _script_of(batch: FactBatch) -> str:
+    """Return a word for the script of facts, by which `_frame` finds them again."""
+    word = f"facts {hash(batch)}"
+    World.batches[word] = batch
+    return word
 
 
 def _telling_the_steps(execute: Callable[..., Transcript]) -> Callable[..., Transcript]:
@@ -231,6 +242,7 @@ def installed() -> Iterator[pytest.MonkeyPatch]:
         patch.setattr(concurrency, "ThreadPoolExecutor", _OneThread)
         patch.setattr(SshSession, "execute", _execute)
         patch.setattr(HostRun, "_execute", _telling_the_steps(HostRun._execute))
+        patch.setattr(fetching, "script_of", _script_of)
         patch.setattr(socket, "socket", _no_socket)
         patch.setattr(socket, "create_connection", _Connection)
         patch.setattr(zookeeper_session, "KazooClient", lambda members, **_: Kazoo(World.process, members))
@@ -250,6 +262,7 @@ def installed() -> Iterator[pytest.MonkeyPatch]:
         patch.setattr(syslog, "steps", lambda site: ())
         for kind in shell.SETTLED:
             patch.setattr(kind, "probe", lambda step: ":")
+            patch.setattr(kind, "needed_facts", ())
             patch.setattr(kind, "plan", _ignore)
         # What only explains or displays something takes most of the time.
         for kind in (ZooKeeper, mesos.MesosChapter, MySql):

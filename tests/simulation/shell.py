@@ -15,13 +15,17 @@ import re
 import tarfile
 from collections.abc import Iterator
 
+from runbook.facts.files import FileText
+from runbook.facts.host import FactBatch
+from runbook.facts.units import Unit
+from runbook.remote.shell import Frame
 from runbook.remote.step import Change, Step
 from runbook.services.common.daemon import AllowUnitStart, BlockUnitStart
 from runbook.services.common.daemon_drift import StrayDaemons
 from runbook.services.common.fitting import RefusedSettings
 from runbook.services.common.flag_directory import FlagDirectory
 from runbook.services.common.flags import ForeignFlags, OwnUnit
-from runbook.services.marathon.restore_guard import IS_BLOCKED, BlockStartForRestore
+from runbook.services.marathon.restore_guard import BlockStartForRestore
 from runbook.services.mesos.flags import ListFlag
 from runbook.services.mesos.packaging import SlavePackaging
 from runbook.services.mesos.reset import EndLeftoverTasks, EndSlaveTasks, ResetSlaveMetadata, StopSlave
@@ -227,6 +231,26 @@ def _executors(cluster: Cluster, host: Host) -> str:
     return "\n".join([*lines, ""])
 
 
+# facts
+
+
+def fetch(cluster: Cluster, host: Host, batch: FactBatch) -> Frame:
+    """Return the output of the script of facts."""
+    if batch.kind is Unit:
+        return Frame("\n".join(_shown(cluster, host, name) for name in batch.arguments), status=0)
+    if batch.kind is FileText:
+        texts = {path: host.files[path] for path in batch.arguments if path in host.files} | {"/proc/uptime": "1 1"}
+        errors = (f"grep: {path}: No such file or directory\n" for path in batch.arguments if path not in texts)
+        return Frame(_encoded("".join(f"{path}\0{text}\0" for path, text in texts.items())), "".join(errors), 0)
+    raise NotModelled(f"the fact {batch.kind.__name__}")
+
+
+def _shown(cluster: Cluster, host: Host, unit: str) -> str:
+    if unit == "marathon":
+        return f"LoadState=loaded\nActiveState={'active' if cluster.stored is None else 'inactive'}\n"
+    return "".join(re.findall(r"(?m)^(?:Load|Active)State=.*\n", _unit(cluster, host, unit)))
+
+
 # read-only scripts
 
 
@@ -271,15 +295,11 @@ def answer(cluster: Cluster, host: Host, script: str) -> str:
     if "'initialised=%s" in script:
         paths = re.match(r"for d in (.*?); do", script)[1].split()
         return "".join(f"initialised={path}\n" for path in paths if path in host.data)
-    if unit := re.fullmatch(r"systemctl is-active (\S+) \|\| :", script):
-        return re.search("ActiveState=(.*\n)", _unit(cluster, host, unit[1]))[1]
     if path := re.fullmatch(r"\[ ! -e (\S+) \] \|\| cat \1", script):
         return host.files.get(path[1], "")
     if path := re.fullmatch(r"\[ ! -d (\S+) \] \|\| ls \1", script):
         return "data\n" if path[1] in host.data else ""
-    if script == "systemctl show -p ActiveState marathon":
-        return f"ActiveState={'active' if cluster.stored is None else 'inactive'}\n"
-    if script in (":", IS_BLOCKED):
+    if script == ":":
         return ""
     raise NotModelled(f"the script\n{script}")
 

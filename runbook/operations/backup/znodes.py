@@ -17,6 +17,9 @@ import pandas as pd
 from kazoo.exceptions import BadArgumentsError, InvalidACLError, NoAuthError, NodeExistsError, NoNodeError
 
 from runbook.errors import ApplyFailed, BackupError, CheckFailed, HostUnreachable, ServiceError, StepFailed
+from runbook.facts import Found, Unknown
+from runbook.facts.files import FileText
+from runbook.facts.units import Unit
 from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
 from runbook.operations.backup.scratch_zookeeper import scratch_zookeeper
 from runbook.operations.backup.znode_summary import StateSummary, StoredTasks
@@ -26,13 +29,12 @@ from runbook.remote.diff import before_after
 from runbook.remote.gate_request import GateRequest
 from runbook.remote.hosts import Hosts
 from runbook.remote.presence import Presence, listening
-from runbook.remote.shell import facts
 from runbook.services.common.host_data import host_data
 from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.common.zookeeper_session import digests_of, read_children, session_of
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.restore_guard import (
-    IS_BLOCKED,
+    DROP_IN,
     UNFINISHED,
     AllowStartAfterRestore,
     BlockStartForRestore,
@@ -55,7 +57,6 @@ ELECTIONS = ("leader", "leader-curator")
 ATTEMPTS = 5
 DEPLOYMENTS = 60.0
 """Seconds for which a backup waits until no deployment runs."""
-UNIT_STATE = "systemctl show -p ActiveState marathon"
 
 _MALFORMED = (BadArgumentsError, InvalidACLError, NodeExistsError, NoNodeError)
 """The answers with which an empty server refuses what was saved. Other errors do not refute a backup."""
@@ -169,11 +170,11 @@ class MarathonZnodes(RestorablePart):
 
     def _blocks(self) -> Iterator[Difference]:
         """Yield the hosts on which an interrupted restore may still block Marathon."""
-        for name, output in self.hosts.having("marathon").run(IS_BLOCKED).items():
+        for name, drop_in in self.hosts.having("marathon").ask(FileText(DROP_IN)).items():
             block = partial(Difference, name, "start of marathon", overwrites=False)
-            if not output.ok:
-                yield block("may be blocked", obstacle=f"{output.failure()}; restore again when the host is back")
-            elif "restoring" in facts(output.stdout):
+            if isinstance(drop_in, Unknown):
+                yield block("may be blocked", obstacle=f"{drop_in.cause}; restore again when the host is back")
+            elif isinstance(drop_in, Found):
                 yield block("lift the block of an interrupted restore", waits=True)  # its step records the change
 
     def half_restored(self, backup: Backup) -> Sequence[str]:
@@ -237,15 +238,13 @@ class MarathonZnodes(RestorablePart):
         return Precondition("all instances of Marathon are stopped", self._is_stopped, 45.0)
 
     def _is_stopped(self) -> CheckOutcome:
-        try:
-            outputs = self.hosts.having("marathon").run_checked(UNIT_STATE)
-        except HostUnreachable as error:
-            hint = "bring the host back; if it is lost for good, take the role marathon from it in the parameters"
-            return CheckOutcome(False, error.message, hint=hint, final=True)
+        units = self.hosts.having("marathon").ask(Unit("marathon"))
+        for name, unit in units.items():
+            if isinstance(unit, Unknown):
+                hint = "bring the host back; if it is lost for good, take the role marathon from it in the parameters"
+                return CheckOutcome(False, f"the state on {name} is unknown: {unit.cause}", hint=hint, final=True)
         hint = "run `systemctl stop marathon` on each of its hosts; tasks keep running"
-        if running := [
-            name for name, text in outputs.items() if facts(text)["ActiveState"] not in ("inactive", "failed")
-        ]:
+        if running := [name for name, unit in units.items() if isinstance(unit, Found) and not unit.value.is_stopped]:
             return CheckOutcome(False, f"marathon is not stopped on {', '.join(running)}", hint=hint, final=True)
         with self._tree() as tree:
             members = [
@@ -254,7 +253,7 @@ class MarathonZnodes(RestorablePart):
         if members:
             names = ", ".join(sorted(member.decode(errors="replace") for member in members))
             return CheckOutcome(False, f"still in the election: {names}", hint="stop these instances")
-        return CheckOutcome(True, f"stopped on {', '.join(outputs)}, and no instance is in the election")
+        return CheckOutcome(True, f"stopped on {', '.join(units)}, and no instance is in the election")
 
     def restore(self, backup: Backup, plan: RestorePlan) -> None:
         hosts = self.hosts.having("marathon")

@@ -7,6 +7,8 @@ from collections.abc import Iterator
 
 from runbook.chapter import section
 from runbook.errors import DriftFound, HostUnreachable, StepFailed
+from runbook.facts import Found, Unknown
+from runbook.facts.units import Unit
 from runbook.findings import Findings
 from runbook.operations.arguments import PreviousFile, with_former_hosts
 from runbook.operations.cluster_check.stranded import stranded_tasks
@@ -47,8 +49,6 @@ from runbook.views.tables import Table
 
 MEMBERS = "change-members"
 """The gate before hosts get or lose roles."""
-SLAVE_RUNS = f"systemctl is-active {SLAVE} || :"
-STOPPED = ("inactive", "failed", "unknown")
 """What `systemctl is-active` prints for a stopped unit; systemd 219 prints `unknown` if it is also disabled."""
 
 
@@ -268,14 +268,15 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
 
     def _remove_slave(self, host: HostParameters) -> None:
         site = self._transition.overlap("mesos_slave")
-        state = self.on([host]).run_checked(SLAVE_RUNS)[host.name].strip()
-        if not state:
+        unit = self.on([host]).ask(Unit(SLAVE))[host.name]
+        if isinstance(unit, Unknown):
             hint = f"check `systemctl status {SLAVE}` there, then run this again"
-            raise StepFailed(f"{host.name}: could not determine whether {SLAVE} runs", hint)
+            message = f"{host.name}: could not determine whether {SLAVE} runs: {unit.cause}"
+            raise unit.unreachable or StepFailed(message, hint)
         idle = Precondition(f"{host.name} runs no task", lambda: MesosWorkload.ask(self.hosts(), host.name).empty())
         with masters_of(site) as clients:
             # A slave that runs may not have registered again yet after the restarts of the masters.
-            if state not in STOPPED:
+            if isinstance(unit, Found) and not unit.value.is_stopped:
                 self.wait_until(
                     f"the leader lists {host.name}", lambda: _listed(MachineState.ask(clients.leader(), host))
                 )

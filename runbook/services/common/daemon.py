@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 
+from runbook.facts import HostFacts
+from runbook.facts.fact import AnyFact
+from runbook.facts.files import FileText
+from runbook.facts.packages import RpmVersion
 from runbook.remote.diff import unified_diff
 from runbook.remote.probes import unit_properties, values
 from runbook.remote.shell import Facts, facts, heredoc, quote
-from runbook.remote.step import ANYTHING, Change, Step
+from runbook.remote.step import ANYTHING, Change, FactStep
 from runbook.services.common.flags import ACTIVATE, DROP, ZK_FILE, Flags, FlagSource
 from runbook.steps import Service
 from runbook.steps.services import starts
@@ -16,7 +20,7 @@ from runbook.wording import plural
 
 
 @dataclass(frozen=True)
-class _StartBlock(Step):
+class _StartBlock(FactStep):
     """A systemd drop-in that keeps a unit from starting for as long as the drop-in exists (ConditionPathExists)."""
 
     unit: str
@@ -30,8 +34,13 @@ class _StartBlock(Step):
     def touches(self) -> frozenset[str]:
         return frozenset({self.path})
 
-    def probe(self) -> str:
-        return f"if [ -e {quote(self.path)} ]; then echo blocked=yes; else echo blocked=no; fi\n"
+    @property
+    def needed_facts(self) -> Sequence[AnyFact]:
+        return (FileText(self.path),)
+
+    def exists_on(self, host: HostFacts) -> bool:
+        """Return whether the host has the drop-in. Raises FactUnknown."""
+        return host.value(FileText(self.path)) is not None
 
 
 @dataclass(frozen=True)
@@ -52,13 +61,12 @@ class BlockUnitStart(_StartBlock):
             f"[Unit]\nConditionPathExists=!{self.path}\n"
         ).encode()
 
-    def probe(self) -> str:
-        installed = f"if rpm -q {quote(self.package)} >/dev/null 2>&1; then echo installed=yes; "
-        return f"{super().probe()}{installed}else echo installed=no; fi\n"
+    @property
+    def needed_facts(self) -> Sequence[AnyFact]:
+        return (*super().needed_facts, RpmVersion(self.package))
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        current = facts(state)
-        if "yes" in (current["blocked"], current["installed"]):
+    def plan_from(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        if self.exists_on(host) or host.value(RpmVersion(self.package)) is not None:
             return None
         return Change("until it is configured", unified_diff(self.path, None, self._content))
 
@@ -79,8 +87,8 @@ class AllowUnitStart(_StartBlock):
     def label(self) -> str:
         return f"allow start of {self.unit}"
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        if facts(state)["blocked"] == "no":
+    def plan_from(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        if not self.exists_on(host):
             return None
         return Change("remove the drop-in", f"-{self.path}\n")
 

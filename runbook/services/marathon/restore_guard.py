@@ -9,9 +9,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from runbook.facts import HostFacts
+from runbook.facts.fact import AnyFact
+from runbook.facts.files import FileText
+from runbook.facts.units import Unit
 from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.diff import unified_diff
-from runbook.remote.shell import facts, quote
 from runbook.remote.step import Change
 from runbook.services.common.daemon import AllowUnitStart, BlockUnitStart
 from runbook.services.common.zookeeper_session import session_of
@@ -45,13 +48,14 @@ class BlockStartForRestore(BlockUnitStart):
             f"[Unit]\nAssertPathExists=!{self.path}\n"
         ).encode()
 
-    def probe(self) -> str:
-        return f"{IS_BLOCKED}systemctl show -p LoadState,DropInPaths {quote(self.unit)}\n"
+    @property
+    def needed_facts(self) -> Sequence[AnyFact]:
+        return (FileText(self.path), Unit(self.unit))
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        current = facts(state)
-        is_in_effect = current["LoadState"] != "loaded" or self.path in current.get("DropInPaths", "").split()
-        if "restoring" in current and is_in_effect:
+    def plan_from(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        unit = host.value(Unit(self.unit))
+        is_in_effect = unit is None or unit.load != "loaded" or self.path in unit.drop_ins
+        if self.exists_on(host) and is_in_effect:
             return None
         return Change("until its znodes are restored", unified_diff(self.path, None, self._content))
 

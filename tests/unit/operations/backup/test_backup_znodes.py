@@ -19,6 +19,7 @@ import pytest
 import zookeeper_daemon
 from fake_marathon import parameters
 from fleet import Fleet
+from given_facts import Printed, files_shown, on_hosts, unit_shown
 from kazoo.client import KazooClient
 from kazoo.exceptions import ConnectionLoss, ZookeeperError
 from kazoo.protocol.serialization import Exists
@@ -27,6 +28,8 @@ from test_backup import FORMAT_1
 from test_backup_apps import saved
 
 from runbook.errors import BackupError, CheckFailed, ServiceError, StepFailed
+from runbook.facts.files import FileText
+from runbook.facts.units import Unit
 from runbook.operations.backup import znode_pipeline, znodes
 from runbook.operations.backup.part import Difference, RestorePlan
 from runbook.operations.backup.selection import BackupSelection
@@ -35,7 +38,7 @@ from runbook.operations.backup.znode_tree import BATCH, SavedZnode, TreeChanged,
 from runbook.operations.backup.znodes import MarathonZnodes
 from runbook.remote import routed_kazoo
 from runbook.remote.checks import CheckOutcome, require
-from runbook.remote.hosts import Hosts, Output
+from runbook.remote.hosts import Hosts
 from runbook.remote.presence import Presence
 from runbook.remote.step import Change
 from runbook.secrets import Secret
@@ -76,14 +79,15 @@ def unit(monkeypatch: pytest.MonkeyPatch) -> SimpleNamespace:
     """Marathon's unit on its only host."""
     unit = SimpleNamespace(state="inactive", is_blocked=False)
 
-    def run(hosts: Hosts, script: str) -> dict[str, Output]:
-        return {"node1": Output(f"ActiveState={unit.state}\n" + "restoring=yes\n" * unit.is_blocked, status=0)}
+    def outputs(host: str) -> dict[type, Printed]:
+        drop_in = "[Unit]" if unit.is_blocked else None
+        return {Unit: unit_shown(unit.state), FileText: files_shown({restore_guard.DROP_IN: drop_in})}
 
     def apply(hosts: Hosts, steps: list[object], name: str) -> None:
         assert len(hosts) == 1
         unit.is_blocked = steps == [restore_guard.BlockStartForRestore()]
 
-    monkeypatch.setattr(Hosts, "run", run)
+    on_hosts(monkeypatch, outputs)
     monkeypatch.setattr(Hosts, "apply", apply)
     return unit
 

@@ -5,10 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable
 
 import pytest
+from given_facts import Printed, on_hosts, unit_shown
 from mesos_site import site
 
 from runbook import events, outcomes
 from runbook.errors import CheckFailed, HostUnreachable, StepFailed
+from runbook.facts import Unknown
+from runbook.facts.fact import Fetched
+from runbook.facts.units import Unit
 from runbook.operations.members import ChangeMembers
 from runbook.operations.members.transition import Transition
 from runbook.remote.hosts import Hosts, Output
@@ -17,7 +21,7 @@ from runbook.services.mesos.client import Masters
 from runbook.services.mesos.maintenance import MachineState
 from runbook.services.mesos.workload import MesosWorkload
 
-Remove = Callable[[Output], None]
+Remove = Callable[[Printed], None]
 
 
 @pytest.fixture
@@ -34,11 +38,11 @@ def actions(monkeypatch: pytest.MonkeyPatch) -> list[str]:
 
 @pytest.fixture
 def remove(actions: list[str], monkeypatch: pytest.MonkeyPatch) -> Remove:
-    """Removes the slave node4, on which `systemctl is-active` has the given output."""
+    """Removes the slave node4, on which `systemctl show` has the given output."""
 
-    def remove(output: Output) -> None:
+    def remove(output: Printed) -> None:
         previous = site(slaves=4)
-        monkeypatch.setattr(Hosts, "run", lambda *_: {"node4": output})
+        on_hosts(monkeypatch, lambda host: {Unit: output})
         with Hosts.of(previous, mode=Mode.APPLY) as hosts:
             chapter = ChangeMembers.included(hosts)
             chapter._transition = Transition(previous, site(slaves=3))
@@ -49,13 +53,13 @@ def remove(actions: list[str], monkeypatch: pytest.MonkeyPatch) -> Remove:
 
 @pytest.mark.parametrize("state", ["active", "activating"])
 def test_slave_that_runs_or_restarts_is_drained_first(remove: Remove, actions: list[str], state: str) -> None:
-    remove(Output(f"{state}\n", status=0))
+    remove(unit_shown(state))
     assert actions == ["drain", "stop"]
 
 
-@pytest.mark.parametrize("state", ["inactive", "failed", "unknown"])
-def test_stopped_slave_is_not_drained(remove: Remove, actions: list[str], state: str) -> None:
-    remove(Output(f"{state}\n", status=0))
+@pytest.mark.parametrize("shown", [unit_shown("inactive"), unit_shown("failed"), unit_shown("inactive", "not-found")])
+def test_stopped_slave_is_not_drained(remove: Remove, actions: list[str], shown: Fetched) -> None:
+    remove(shown)
     assert actions == ["stop"]
 
 
@@ -64,19 +68,19 @@ def test_stopped_slave_whose_tasks_still_run_is_not_removed(
 ) -> None:
     monkeypatch.setattr(MesosWorkload, "ask", lambda *_: MesosWorkload(processes=("4711 mysqld",)))
     with pytest.raises(CheckFailed, match="still runs process 4711 mysqld"):
-        remove(Output("failed\n", status=0))
+        remove(unit_shown("failed"))
     assert actions == []
 
 
 @pytest.mark.parametrize(
     ("output", "error"),
     [
-        (Output(error=HostUnreachable("node4: no route to host")), HostUnreachable),
-        (Output("", "Failed to get D-Bus connection", 0), StepFailed),
+        (Unknown("no route", HostUnreachable("node4: no route to host")), HostUnreachable),
+        (Fetched(0, "", "Failed to get D-Bus connection"), StepFailed),
     ],
 )
 def test_slave_in_an_unknown_state_is_left_alone(
-    remove: Remove, actions: list[str], output: Output, error: type[Exception]
+    remove: Remove, actions: list[str], output: Printed, error: type[Exception]
 ) -> None:
     with pytest.raises(error, match="node4"):
         remove(output)

@@ -11,10 +11,14 @@ from pathlib import Path
 
 import pytest
 from drift_host import DriftHost, Rooted
+from given_facts import files_shown, printing
 from local_host import ME, MY_GROUP, PRESENT, LocalHost
 from mesos_site import site
 
 from runbook.errors import StepFailed
+from runbook.facts.fact import Fetched
+from runbook.facts.files import FileText
+from runbook.facts.packages import RpmVersion
 from runbook.hashing import sha256
 from runbook.remote.shell import facts
 from runbook.remote.step import Change, Step
@@ -62,7 +66,7 @@ def changed(change: Change | None) -> Change:
 
 
 def test_units_are_blocked_before_the_package_is_installed(host: DriftHost) -> None:
-    (host.root / "bin/rpm").write_text("#!/bin/sh\nexit 1\n")
+    (host.root / "bin/rpm").write_text("#!/bin/sh\necho package mesos is not installed; exit 1\n")
     apply(host, BlockUnitStart(MASTER, "mesos"))
     drop_in = host.root / "etc/systemd/system/mesos-master.service.d/unconfigured.conf"
     # true only while the file with the condition does not exist (systemd.unit(5))
@@ -74,7 +78,9 @@ def test_units_are_blocked_before_the_package_is_installed(host: DriftHost) -> N
 
 
 def test_units_of_an_installed_package_are_not_blocked() -> None:
-    assert BlockUnitStart(MASTER, "mesos").plan("blocked=no\ninstalled=yes\n") is None
+    step = BlockUnitStart(MASTER, "mesos")
+    host = printing({FileText: files_shown({step.path: None}), RpmVersion: Fetched(0, "mesos 0.28.0-2\n")})
+    assert step.plan_from(host, frozenset()) is None
     assert [step.label for step in install(site())] == [
         "block start of mesos-master",
         "block start of mesos-slave",
