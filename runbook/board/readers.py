@@ -27,6 +27,7 @@ from runbook.board.state import (
 )
 from runbook.concurrency import run_concurrently
 from runbook.errors import RunbookError, ServiceError, UnexpectedAnswer
+from runbook.facts import Unknown
 from runbook.pages.workers import Throttle
 from runbook.secrets import mask
 from runbook.services.common.zookeeper_session import session_of
@@ -188,16 +189,16 @@ def event_of(content: Mapping[str, Any]) -> MarathonEvent:
 
 def docker_containers(hosts: Hosts) -> Containers:
     """List the running containers of each host."""
-    from runbook.services.docker.client import PS, failure, read_containers
+    from runbook.services.docker.client import containers_frame, containers_on, problems
 
-    outputs = hosts.run(PS)
-    errors = {host: failure(output) for host, output in outputs.items() if not output.ok}
-    rows = read_containers(outputs).fillna("").to_dict("records")
+    answers = hosts.examine(containers_on)
+    rows = containers_frame(answers).fillna("").to_dict("records")
     running = [
         ContainerRecord(row["host"], row["container"], row["image"], row["status"], row["ports"], row["task"])
         for row in rows
     ]
-    return Containers(running, errors, frozenset(host for host, output in outputs.items() if output.error))
+    unreachable = (host for host, answer in answers.items() if isinstance(answer, Unknown) and answer.unreachable)
+    return Containers(running, problems(answers), frozenset(unreachable))
 
 
 def registry_repositories(registry: Registry, publish: Publish[RegistryState]) -> None:

@@ -11,6 +11,7 @@ import pandas as pd
 
 from runbook.chapter import section
 from runbook.errors import ApplyFailed, CheckFailed, ServiceError
+from runbook.facts.docker import DockerInfo, RunningContainers
 from runbook.findings import Findings
 from runbook.remote.checks import CheckOutcome, CheckResult
 from runbook.remote.hosts import Hosts
@@ -66,7 +67,7 @@ class DockerHosts(ChapterWithApps):
         if site.docker.version:
             yield inventory.question(site)
         yield from (steps.install(site, host), *steps.drift(site), steps.service(site), *steps.image_steps(site, host))
-        yield from (client.INFO, client.PS, tables.IMAGES)
+        yield from (DockerInfo(), RunningContainers(), client.containers_on, tables.IMAGES)
         if "mesos_slave" in host.roles:
             yield from slaves.expected_reads(site, host)
         yield directories(site, SLAVE, "work_dir", "log_dir").probe(partial(diagnose.question, site))

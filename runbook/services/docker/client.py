@@ -1,7 +1,7 @@
 """Read-only queries of Docker on each host, over SSH with `docker` and `systemctl`.
 
 Mesos names its containers mesos-SLAVE_ID.CONTAINER_ID, as the document's `docker ps` shows (5.3). The id of a
-container's Marathon task is in its variable MESOS_TASK_ID. No other variable leaves the host: some contain passwords.
+container's Marathon task is in its variable MESOS_TASK_ID.
 
 Sources: `docker info`, `docker inspect` and `docker ps` of Docker's CLI reference; Marathon, 'Task Environment
 Variables'; Mesos, src/docker/docker.hpp (DOCKER_NAME_PREFIX).
@@ -10,14 +10,16 @@ Variables'; Mesos, src/docker/docker.hpp (DOCKER_NAME_PREFIX).
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, Self
 
 import pandas as pd
 
+from runbook.facts import FactAnswer, Found, HostFacts, Missing, Unknown
+from runbook.facts.docker import DockerInfo, DockerReport, ListedContainer, running_containers
+from runbook.facts.processes import TASK_ID
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.probes import INSPECT_EACH, values
 from runbook.remote.shell import decoded, facts, quote
@@ -40,6 +42,11 @@ REQUIRE_DOCKER = f"command -v docker >/dev/null 2>&1 || {{ echo '{NOT_INSTALLED}
 def failure(output: Output) -> str:
     """Return why a query failed on a host: the error of the connection, or the last line of stderr."""
     return output.error.message if output.error else mask(output.stderr.strip()).rpartition("\n")[2] or "no answer"
+
+
+def problem_of(answer: Missing | Unknown) -> str:
+    """Return why a fact of Docker has no value."""
+    return answer.cause if isinstance(answer, Unknown) else NOT_INSTALLED
 
 
 # the daemon and what it runs
@@ -146,9 +153,6 @@ def json_object(text: str) -> dict[str, Any]:
 
 # docker info
 
-INFO = f"{REQUIRE_DOCKER}timeout 60 docker info 2>&1"
-"""The sh text that prints `docker info`; not with `--format`, which clients before 1.13 lack."""
-
 
 @dataclass(frozen=True)
 class EngineInfo:
@@ -164,20 +168,16 @@ class EngineInfo:
     problem: str = ""
 
     @classmethod
-    def read(cls, output: Output) -> EngineInfo:
-        """Read the output of INFO."""
-        text = output.stdout
-        fields: dict[str, str] = {}
-        for name, value in re.findall(r"^\s*([A-Za-z][\w /.-]*?): *(.*?)\s*$", text, re.MULTILINE):
-            fields.setdefault(name, value)
-        if not fields.get("Server Version"):
-            return cls(problem=failure(replace(output, stderr=output.stderr or text)))
-        warnings = re.findall(r"^WARNING: (.*?)\s*$", text, re.MULTILINE)
+    def of(cls, answer: FactAnswer[DockerReport]) -> EngineInfo:
+        """Describe the answer to `DockerInfo`."""
+        if not isinstance(answer, Found):
+            return cls(problem=problem_of(answer))
+        fields, warnings = answer.value.values, list(answer.value.warnings)
         if fields.get("Storage Driver") == "devicemapper" and "Data loop file" in fields:
             warnings.insert(0, "devicemapper stores in loop files: slow, and they fill up without a warning")
         backing, cgroup_version = fields.get("Backing Filesystem"), fields.get("Cgroup Version")
         return cls(
-            version=fields["Server Version"],
+            version=answer.value.version,
             storage=fields.get("Storage Driver", "unknown") + (f" on {backing}" if backing else ""),
             cgroups=fields.get("Cgroup Driver", "unknown") + (f", v{cgroup_version}" if cgroup_version else ""),
             root=fields.get("Docker Root Dir", "/var/lib/docker"),
@@ -194,45 +194,43 @@ class EngineInfo:
 
 def engine_infos(hosts: Hosts) -> dict[str, EngineInfo]:
     """Return `docker info` of each host. Raises nothing: a host that does not answer has a `problem`."""
-    return {host: EngineInfo.read(output) for host, output in hosts.run(INFO, deadline=90.0).items()}
+    return {host: EngineInfo.of(answer) for host, answer in hosts.ask(DockerInfo()).items()}
 
 
 # docker ps
 
-# The template functions `split` and `slice` are newer than Docker 1.11, so `printf` compares the start of NAME=VALUE.
-PS = (
-    REQUIRE_DOCKER
-    + INSPECT_EACH
-    + """\
-shown=$(timeout 30 docker ps --no-trunc --format \
-  '{{.ID}}\t{{.Names}}\t{{.Image}}\t{{.Command}}\t{{.RunningFor}}\t{{.Status}}\t{{.Ports}}') || exit 1
-printf '%s\n' "$shown" | sed -n 's/^./ps=&/p'
-ids=$(printf '%s\n' "$shown" | cut -f 1)
-inspect_each \
-  '{{.Id}} {{range .Config.Env}}{{if eq (printf "%.14s" .) "MESOS_TASK_ID="}}{{json .}}{{end}}{{end}}' $ids |
-  sed 's/^/task=/'
-exit 0
-"""
-)
+HostContainers = Mapping[ListedContainer, str | None]
+"""The running containers of a host, each with the id of its Marathon task if it has one."""
+
+
+def containers_on(host: HostFacts) -> HostContainers | Missing:
+    """Return the running containers of a host; `Missing` if it has no Docker. Raises FactUnknown."""
+    running = running_containers(host)
+    if running is None:
+        return Missing()
+    return {container: details.environment.get(TASK_ID) for container, details in running.items()}
 
 
 def containers(hosts: Hosts) -> pd.DataFrame:
     """Return `docker ps` of all hosts that answer, with the Marathon task of each container (<NA> if it has none)."""
-    return read_containers(hosts.run(PS))
+    return containers_frame(hosts.examine(containers_on))
 
 
-def read_containers(answers: Mapping[str, Output]) -> pd.DataFrame:
-    """Return the containers in the output of PS on each host."""
-    rows = []
-    for host, output in answers.items():
-        tasks = dict(line.split(" ", 1) for line in values(output.stdout, "task"))
-        for line in values(output.stdout, "ps"):
-            container_id, name, image, command, *shown = line.split("\t")
-            variable = json.loads(tasks.get(container_id) or '""')
-            task = variable.partition("=")[2] or None
-            rows.append((host, name, container_id, image, mask(command), *shown, task))
+def containers_frame(answers: Mapping[str, HostContainers | Missing | Unknown]) -> pd.DataFrame:
+    """Return a row for each container that `containers_on` found on a host."""
+    rows = [
+        (host, row.name, row.id, row.image, mask(row.command), row.created, row.status, row.ports, task or None)
+        for host, answer in answers.items()
+        if isinstance(answer, Mapping)
+        for row, task in answer.items()
+    ]
     columns = ["host", "container", "id", "image", "command", "created", "status", "ports", "task"]
     return pd.DataFrame(rows, columns=columns, dtype="string")
+
+
+def problems(answers: Mapping[str, HostContainers | Missing | Unknown]) -> dict[str, str]:
+    """Return for each host whose containers could not be listed why that is."""
+    return {host: problem_of(answer) for host, answer in answers.items() if not isinstance(answer, Mapping)}
 
 
 # docker logs

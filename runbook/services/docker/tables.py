@@ -13,7 +13,15 @@ from runbook.errors import StepFailed
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.probes import values
 from runbook.remote.shell import facts
-from runbook.services.docker.client import NOT_INSTALLED, PS, REQUIRE_DOCKER, EngineInfo, failure, read_containers
+from runbook.services.docker.client import (
+    NOT_INSTALLED,
+    REQUIRE_DOCKER,
+    EngineInfo,
+    containers_frame,
+    containers_on,
+    failure,
+    problems,
+)
 from runbook.services.docker.steps import UNIT, needed_images, packaged_unit
 from runbook.site import HostParameters, ImageParameters, Site
 from runbook.steps.containers import TASK_PREFIX
@@ -139,8 +147,8 @@ def containers_table(hosts: Hosts, tasks: pd.DataFrame | None) -> Table:
 
     Tasks without a container and hosts that do not answer have rows of their own.
     """
-    answers = hosts.run(PS)
-    frame = read_containers(answers)
+    answers = hosts.examine(containers_on)
+    frame = containers_frame(answers)
     states = None if tasks is None else tasks.set_index("task")["state"].to_dict()
     pairs = zip(frame["container"], frame["task"], strict=True)
     frame.insert(1, "state", [_container_state(name, None if pd.isna(task) else task, states) for name, task in pairs])
@@ -150,8 +158,7 @@ def containers_table(hosts: Hosts, tasks: pd.DataFrame | None) -> Table:
         for task in tasks[~tasks["task"].isin(frame["task"])].to_dict("records"):
             state = f"✗ no container of this task ({task['state']})"
             rows.append({"host": task["host"], "state": state, "task": task["task"]})
-    silent = {host: failure(output) for host, output in answers.items() if not output.ok}
-    rows += [{"host": host, "state": _problem(reason)} for host, reason in silent.items()]
+    rows += [{"host": host, "state": _problem(reason)} for host, reason in problems(answers).items()]
     shown = blank_missing(pd.DataFrame(rows, columns=frame.columns))
     return Table(shown, "docker ps", states=("state",), literal=("command",))
 

@@ -9,6 +9,7 @@ import pandas as pd
 
 from runbook.chapter import section
 from runbook.errors import ApplyFailed, CheckFailed, RunbookError, ServiceError
+from runbook.facts.docker import DockerInfo
 from runbook.findings import Finding, Findings
 from runbook.remote.checks import CheckOutcome, CheckResult
 from runbook.remote.hosts import Hosts, Output
@@ -23,7 +24,7 @@ from runbook.services.docker.client import SETTINGS
 from runbook.services.docker.diagnose import LAST_START, of_daemon
 from runbook.services.docker.steps import one_at_a_time
 from runbook.services.marathon.app_chapter import TITLE, ChapterWithApps
-from runbook.services.registry import checks, diagnose, proxy, steps, trust
+from runbook.services.registry import checks, diagnose, steps, trust
 from runbook.services.registry.certificate import Certificate
 from runbook.services.registry.client import Registry
 from runbook.services.registry.container import inspect, inspect_script
@@ -83,7 +84,7 @@ class RegistryChapter(ChapterWithApps):
     def expected_reads(self, host: HostParameters) -> Reads:
         site = self.site
         if "docker" in host.roles:
-            yield from (trust.probe(site.registry_address or ""), proxy.PROBE)
+            yield from (trust.probe(site.registry_address or ""), DockerInfo())
             yield from steps.trust_steps(site, Trust(), self.mode, self._ca)
         if "registry" in host.roles:
             yield from (steps.image(site), *self._container_steps())

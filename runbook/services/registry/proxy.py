@@ -8,10 +8,10 @@ from __future__ import annotations
 import ipaddress
 from collections.abc import Iterator
 
+from runbook.facts import Found
+from runbook.facts.docker import DockerInfo
 from runbook.findings import Finding, Severity
 from runbook.remote.hosts import Hosts
-from runbook.remote.probes import DOCKER_INFO
-from runbook.remote.shell import facts
 from runbook.services.common.versions import version_numbers
 
 HINT = (
@@ -21,20 +21,16 @@ HINT = (
 NETWORKS = (19, 3)
 """The first version of Docker whose Go (1.11 or later) accepts networks in NO_PROXY."""
 
-# The address of the proxy stays on the host: it may contain a password.
-PROBE = f"""\
-{DOCKER_INFO} |
-  sed -nE 's/^ ?H[Tt][Tt][Pp][Ss]? Proxy: .*/proxy=yes/p; s/^ ?No Proxy: /except=/p; s/^ ?Server Version: /version=/p'
-"""
-
 
 def findings(hosts: Hosts) -> Iterator[Finding]:
     """Yield a warning for each host whose running Docker uses a proxy for the registry. Raises nothing."""
     address = hosts.site.registry_address or ""
-    for host, output in hosts.run(PROBE).items():
-        present = facts(output.stdout)
-        exceptions, version = present.get("except", ""), version_numbers(present.get("version", ""))
-        if "proxy" in present and not bypasses(exceptions, address, networks=version >= NETWORKS):
+    for host, answer in hosts.ask(DockerInfo()).items():
+        if not isinstance(answer, Found):
+            continue
+        report = answer.value
+        exceptions, version = report.values.get("No Proxy", ""), version_numbers(report.version)
+        if report.has_proxy and not bypasses(exceptions, address, networks=version >= NETWORKS):
             evidence = f"NO_PROXY of Docker ({exceptions or 'empty'}) does not cover {address}"
             yield Finding(host, "Docker reaches the registry through a proxy", evidence, HINT, Severity.WARNING)
 

@@ -11,11 +11,13 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
-from docker_payloads import recorded
+from docker_payloads import NO_DOCKER, with_a_task
 from fake_marathon import marathon_site, site_of
 from fake_registry import FakeRegistry
+from given_facts import on_hosts
 from loopback import Loopback, Piece, Request, Silence, answer
 from mesos_payloads import text
+from mesos_site import site as mesos_site
 from zookeeper_payloads import recorded as text_of
 from zookeeper_payloads import site
 
@@ -24,8 +26,11 @@ from runbook.board.health import ClusterReadings, node_states
 from runbook.board.rows import app_rows, container_rows, repository_rows, slave_rows, task_rows
 from runbook.board.sources import Reading
 from runbook.board.state import MarathonEvent, MarathonState, MesosState, RegistryState, decode_state
-from runbook.errors import EndpointUnreachable, UnexpectedAnswer
-from runbook.remote.hosts import Hosts, Output
+from runbook.errors import EndpointUnreachable, HostUnreachable, UnexpectedAnswer
+from runbook.facts import Unknown
+from runbook.facts.docker import RunningContainers
+from runbook.facts.fact import Fetched
+from runbook.remote.hosts import Hosts
 from runbook.services.common.http import Answer
 from runbook.services.marathon.client import InstanceView, Marathon
 from runbook.services.mesos.client import Masters, MesosMaster
@@ -149,13 +154,18 @@ def test_earlier_states_are_not_shown_while_their_source_fails() -> None:
     assert node_states(parameters, ClusterReadings(marathon=failing))["node1", "marathon"] == "unknown"
 
 
-def test_containers_of_each_host() -> None:
-    class Fleet:
-        def run(self, script: str) -> dict[str, Output]:
-            return {"node1": recorded("ps.txt"), "node2": Output("", "not installed", 1)}
-
-    containers = readers.docker_containers(cast(Hosts, Fleet()))
-    assert containers.errors == {"node2": "not installed"}
+def test_containers_of_each_host(monkeypatch: pytest.MonkeyPatch) -> None:
+    answers = {
+        "node1": with_a_task(),
+        "node2": NO_DOCKER,
+        "node3": {RunningContainers: Fetched(124)},
+        "node4": Unknown("no route", HostUnreachable("no route")),
+    }
+    on_hosts(monkeypatch, answers.get)
+    containers = readers.docker_containers(Hosts.of(mesos_site(slaves=4)))
+    hung = "Docker did not answer within 30 s"
+    assert containers.errors == {"node2": "not installed", "node3": hung, "node4": "no route"}
+    assert containers.unreachable == {"node4"}
     rows = container_rows(containers)
     assert rows
     assert {row[1] for row in rows} == {"node1"}

@@ -14,7 +14,7 @@ from runbook.remote.hosts import Hosts, Output
 from runbook.remote.shell import Piece
 from runbook.services.common import logs
 from runbook.services.docker import diagnose
-from runbook.services.docker.client import PROBE, PS
+from runbook.services.docker.client import PROBE
 from runbook.services.mysql import host as mysql_host
 
 # Docker 1.11.1, api/client/inspect.go, inspectElements: `break` at the first that is not there.
@@ -69,8 +69,8 @@ def host(request: pytest.FixtureRequest, tmp_path: Path) -> LocalHost:
 
 @pytest.mark.parametrize(
     "question",
-    [PS, PROBE, diagnose.question(mesos_site()), mysql_host.probe(mysql_site())],
-    ids=["ps", "daemon", "diagnose", "mysql"],
+    [PROBE, diagnose.question(mesos_site()), mysql_host.probe(mysql_site())],
+    ids=["daemon", "diagnose", "mysql"],
 )
 def test_a_container_that_ended_meanwhile_hides_no_other(host: LocalHost, question: str) -> None:
     out = host.run(Piece("ask", question))["ask"].out

@@ -8,8 +8,11 @@ from pathlib import Path
 import pytest
 from fake_marathon import marathon_site
 from fake_marathon import parameters as fake_parameters
+from given_facts import on_hosts
 from opening import opener
 
+from runbook.facts.docker import RunningContainers
+from runbook.facts.fact import Fetched
 from runbook.remote.checks import CheckResult
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import Status, Verdict
@@ -34,6 +37,7 @@ marathon: {http_port: 5}
 def open_chapter(working_directory: Path, monkeypatch: pytest.MonkeyPatch) -> Open:
     """Opens the chapter on the text of a parameter file. No host runs a container, and nothing is polled."""
     monkeypatch.setattr(Hosts, "run", lambda self, *_, **__: {host.name: Output("", "", 0) for host in self})
+    on_hosts(monkeypatch, lambda host: {RunningContainers: Fetched(0, "CONTAINER ID\n")})
     monkeypatch.setattr("runbook.remote.checks.poll", lambda ask, **_: ask())
     return opener(DockerHosts, working_directory)
 

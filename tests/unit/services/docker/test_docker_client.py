@@ -6,11 +6,15 @@ from pathlib import Path
 
 import pandas as pd
 import pytest
-from docker_payloads import answer, recorded
+from docker_payloads import NO_DOCKER, answer, recorded, with_a_task
+from given_facts import Printed, on_hosts, printing
 from local_host import PRESENT
 from mesos_site import site
 
 from runbook.errors import HostUnreachable
+from runbook.facts import Unknown
+from runbook.facts.docker import DockerInfo
+from runbook.facts.fact import Fetched
 from runbook.remote.hosts import Hosts, Output
 from runbook.services.docker import client
 from runbook.services.docker.client import EngineInfo
@@ -30,8 +34,12 @@ WARNING: IPv4 forwarding is disabled
 """
 
 
+def engine(output: Printed) -> EngineInfo:
+    return EngineInfo.of(printing({DockerInfo: output})[DockerInfo()])
+
+
 def test_engine_info_has_version_storage_and_cgroups() -> None:
-    info = EngineInfo.read(recorded("info.txt"))
+    info = engine(Fetched(0, recorded("info.txt").stdout))
     assert info.software == {
         "docker": "20.10.24+dfsg1",
         "docker storage": "overlay2 on extfs",
@@ -42,7 +50,7 @@ def test_engine_info_has_version_storage_and_cgroups() -> None:
 
 
 def test_loop_files_are_a_warning() -> None:
-    info = EngineInfo.read(Output(LOOP, "", 0))
+    info = engine(Fetched(0, LOOP))
     assert info.storage == "devicemapper on xfs"
     assert info.warnings[0].startswith("devicemapper stores in loop files")
     assert len(info.warnings) == 2
@@ -51,28 +59,24 @@ def test_loop_files_are_a_warning() -> None:
 @pytest.mark.parametrize(
     ("output", "problem"),
     [
-        (Output("Cannot connect to the Docker daemon.\n", "", 1), "Cannot connect to the Docker daemon."),
-        (Output("", "not installed", 1), "not installed"),
-        (Output(error=HostUnreachable("node4 is down")), "node4 is down"),
+        (Fetched(1, "", "Cannot connect to the Docker daemon.\n"), "Cannot connect to the Docker daemon."),
+        (NO_DOCKER[DockerInfo], "not installed"),
+        (Unknown("node4 is down", HostUnreachable("node4 is down")), "node4 is down"),
     ],
 )
-def test_engine_that_does_not_answer_has_a_problem(output: Output, problem: str) -> None:
-    assert EngineInfo.read(output) == EngineInfo(problem=problem)
+def test_engine_that_does_not_answer_has_a_problem(output: Printed, problem: str) -> None:
+    assert engine(output) == EngineInfo(problem=problem)
 
 
-def test_containers_have_the_task_of_their_environment() -> None:
-    frame = client.read_containers({"node1": recorded("ps.txt"), "node2": Output("", "not installed", 1)})
+def test_containers_have_the_task_of_their_environment(monkeypatch: pytest.MonkeyPatch) -> None:
+    on_hosts(monkeypatch, lambda host: with_a_task() if host == "node1" else NO_DOCKER)
+    frame = client.containers(Hosts.of(site()))
     assert list(frame["host"]) == ["node1", "node1"]
     assert list(frame["container"].str[:6]) == ["by-han", "mesos-"]
     assert frame["task"].isna().tolist() == [True, False]
     assert frame["task"][1] == "centos-marathon.8d32e198-e86c-11f1-bb89-0242c633644b"
     assert frame["ports"][0] == "0.0.0.0:8600->5000/tcp"
-    assert client.read_containers({}).empty
-
-
-def test_no_other_variable_of_a_container_leaves_the_host() -> None:
-    assert "json .Config.Env" not in client.PS
-    assert client.PS.count(".Config.Env") == 1
+    assert client.containers_frame({}).empty
 
 
 @pytest.mark.parametrize("shell", PRESENT)

@@ -6,12 +6,14 @@ from pathlib import Path
 
 import pandas as pd
 import pytest
-from docker_payloads import answer, archive, images_site, recorded
+from docker_payloads import TASK, answer, archive, images_site, recorded, with_a_task
+from given_facts import on_hosts
 from local_host import PRESENT, encoded
 from mesos_site import site as mesos_site
 from registry_site import PACKAGED, UNIT
 
 from runbook.errors import HostUnreachable
+from runbook.facts import Unknown
 from runbook.remote.hosts import Hosts, Output
 from runbook.services.docker import tables
 from runbook.services.docker.client import EngineInfo
@@ -118,8 +120,6 @@ def test_images_are_unknown_if_docker_does_not_answer(tmp_path: Path, shell: str
 
 # containers
 
-TASK = "centos-marathon.8d32e198-e86c-11f1-bb89-0242c633644b"
-
 
 @pytest.mark.parametrize(
     ("tasks", "states"),
@@ -132,9 +132,8 @@ TASK = "centos-marathon.8d32e198-e86c-11f1-bb89-0242c633644b"
 def test_containers_are_compared_with_marathons_tasks(
     monkeypatch: pytest.MonkeyPatch, tasks: list[str] | None, states: list[str]
 ) -> None:
-    answers = {"node1": recorded("ps.txt"), "node2": Output("", "no", 1)}
-    monkeypatch.setattr(Hosts, "run", lambda self, script: answers)
+    on_hosts(monkeypatch, lambda host: with_a_task() if host == "node1" else Unknown("no"))
     frame = None if tasks is None else pd.DataFrame({"task": tasks, "host": "node1", "state": "running"})
-    table = tables.containers_table(Hosts.of(mesos_site()), frame).frame
+    table = tables.containers_table(Hosts.of(mesos_site()).only("node1", "node2"), frame).frame
     assert list(table["state"]) == states
     assert list(table["id"][:2]) == ["a3cef6d428a5", "3591de1ab93a"]
