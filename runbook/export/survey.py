@@ -2,43 +2,21 @@
 
 from __future__ import annotations
 
-import json
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from runbook.export.model import ImageFacts, TaskSockets
+from runbook.facts import FactUnknown, Found, HostFacts, Unknown
+from runbook.facts.docker import ContainerDetails, InspectedImage, RunningContainers, running_containers
+from runbook.facts.listeners import ListeningSockets
+from runbook.facts.processes import TASK_ID, Processes, ProcessTable
+from runbook.facts.system import ReaderId
 
 if TYPE_CHECKING:
     from runbook.remote.hosts import Hosts
 
-# Of each environment only the id of the task leaves the host. nginx and Redis overwrite theirs, so a process also
-# belongs to the task of its container or its parent. A container that ends meanwhile fails the whole question.
-_SCRIPT = r"""
-[ "$(id -u)" = 0 ] || { echo 'only root can list the sockets of all tasks' >&2; exit 1; }
-sockets=$(ss -lntup) || exit 1
-processes=$(ps -e -o pid,ppid,comm) || exit 1
-printf '%s\n' "$sockets" | sed 's/^/socket /'
-printf '%s\n' "$processes" | sed 's/^/process /'
-grep -Hsaz '^MESOS_TASK_ID=' /proc/[0-9]*/environ | tr '\0' '\n' |
-  sed -n 's|^/proc/\([0-9]*\)/environ:MESOS_TASK_ID=|task \1 |p'
-command -v docker >/dev/null || exit 0
-containers=$(docker ps -q) || exit 1
-for container in $containers; do
-  details=$(docker inspect -f '{{.State.Pid}} {{.Image}}{{println}}{{range .Config.Env}}{{println .}}{{end}}' \
-    "$container") || exit 1
-  task=$(printf '%s\n' "$details" | sed -n 's/^MESOS_TASK_ID=//p')
-  [ -n "$task" ] || continue
-  first=$(printf '%s\n' "$details" | sed -n 1p)
-  printf 'task %s %s\n' "${first% *}" "$task"
-  fields='"WorkingDir":{{json .Config.WorkingDir}},"User":{{json .Config.User}}'
-  fields=$fields',"ExposedPorts":{{json .Config.ExposedPorts}},"Volumes":{{json .Config.Volumes}}'
-  if settings=$(docker inspect -f "$fields" "${first#* }"); then printf 'image %s {%s}\n' "$task" "$settings"; fi
-done
-"""
-_SOCKET = re.compile(r"(?m)^socket (tcp|udp) +\S+ +\d+ +\d+ +(\S+):(\d+) (.*)")
-_OWNER = re.compile(r'\("([^"]*)",(?:pid=)?(\d+),')  # iproute2 3.10 has no `pid=`
 _LOOPBACK = re.compile(r"\[?(?:(?:::ffff:)?127\.|::1\]?$)")
 _EXECUTORS = ("mesos-executor", "mesos-docker-ex", "mesos-default-e", "mesos-health-ch", "mesos-logrotate")
 _FIRST_EPHEMERAL = 32_768
@@ -52,22 +30,6 @@ class SlaveSurvey:
     images: dict[str, ImageFacts] = field(default_factory=dict)
     failures: list[str] = field(default_factory=list)
 
-    def add(self, output: str) -> None:
-        """Add what the script printed on one slave."""
-        tasks = dict(re.findall(r"(?m)^task (\d+) (\S+)$", output))
-        parents = dict(re.findall(r"(?m)^process +(\d+) +(\d+) ", output))
-        for task in tasks.values():
-            self.sockets.setdefault(task, set())
-        for protocol, address, port, owners in _SOCKET.findall(output):
-            if protocol == "udp" and int(port) >= _FIRST_EPHEMERAL:
-                continue  # probably a client: with UDP its socket looks like a server's
-            for program, pid in _OWNER.findall(owners):
-                task = _task_of(pid, tasks, parents)
-                if task and program not in _EXECUTORS:
-                    self.sockets[task].add((address, int(port), protocol))
-        for task, settings in re.findall(r"(?m)^image (\S+) (\{.*\})$", output):
-            self.images[task] = ImageFacts.of(json.loads(settings))
-
     def of_task(self, id: str, assigned: Sequence[int]) -> TaskSockets:
         """Return the ports of a task to which Mesos had `assigned` some. Raises KeyError if it was not found."""
         sockets = self.sockets[id]
@@ -76,20 +38,50 @@ class SlaveSurvey:
         return TaskSockets(tuple(assigned), reachable, local)
 
 
-def _task_of(pid: str, tasks: dict[str, str], parents: dict[str, str]) -> str | None:
-    for _ in parents:  # bounded: reused ids can form a circle
-        if pid in tasks or pid not in parents:
-            break
-        pid = parents[pid]
-    return tasks.get(pid)
+def survey_of(host: HostFacts) -> SlaveSurvey:
+    """Return what one slave shows. Raises FactUnknown: a part of the answer would make open ports look closed."""
+    host.load([ReaderId(), ListeningSockets(), Processes(), RunningContainers()])
+    if host.value(ReaderId()) != 0:
+        raise FactUnknown(ListeningSockets.program, "only root can list the sockets of all tasks")
+    table = host.value(Processes()) or ProcessTable({})
+    containers = _containers_of_tasks(host)
+    tasks = {process.pid: task for process in table.processes.values() if (task := process.environment.get(TASK_ID))}
+    tasks |= {container.pid: task for task, container in containers.items()}
+
+    survey = SlaveSurvey({task: set() for task in tasks.values()}, _images(host, containers))
+    for socket in host.value(ListeningSockets()) or ():
+        if socket.protocol == "udp" and socket.port >= _FIRST_EPHEMERAL:
+            continue  # probably a client: with UDP its socket looks like a server's
+        for pid, program in socket.owners.items():
+            # nginx and Redis overwrite their environment, so a process also belongs to the task of its parent.
+            lineage = (pid, *(process.parent for process in table.lineage(pid)))
+            task = next((tasks[member] for member in lineage if member in tasks), None)
+            if task and program not in _EXECUTORS:
+                survey.sockets[task].add((socket.address, socket.port, socket.protocol))
+    return survey
+
+
+def _containers_of_tasks(host: HostFacts) -> dict[str, ContainerDetails]:
+    """Return the running containers that belong to a task, by its id."""
+    containers = running_containers(host) or {}
+    return {task: details for details in containers.values() if (task := details.environment.get(TASK_ID))}
+
+
+def _images(host: HostFacts, containers: Mapping[str, ContainerDetails]) -> dict[str, ImageFacts]:
+    """Return the images of containers, by the id of the task. One that cannot be inspected is left out."""
+    images = {task: InspectedImage(container.image_id) for task, container in containers.items()}
+    host.load(images.values())
+    answers = {task: host[image] for task, image in images.items()}
+    return {task: ImageFacts.of(answer.value.config) for task, answer in answers.items() if isinstance(answer, Found)}
 
 
 def ask(hosts: Hosts) -> SlaveSurvey:
     """Return what the `hosts` show. A host that fails is named in `failures`; nothing is raised."""
     survey = SlaveSurvey()
-    for name, output in hosts.run(_SCRIPT).items():
-        if output.ok:
-            survey.add(output.stdout)
+    for name, shown in hosts.examine(survey_of).items():
+        if isinstance(shown, Unknown):
+            survey.failures.append(f"the ports of the tasks on {name} are unknown: {shown.cause}")
         else:
-            survey.failures.append(f"the ports of the tasks on {name} are unknown: {output.failure()}")
+            survey.sockets |= shown.sockets
+            survey.images |= shown.images
     return survey

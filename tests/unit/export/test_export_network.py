@@ -5,11 +5,13 @@ from __future__ import annotations
 import json
 from pathlib import Path
 from typing import Any
-from unittest.mock import Mock
 
 import pytest
 import yaml
+from docker_payloads import NO_DOCKER
 from export_samples import PASSWORD, Json, docker
+from given_facts import Printed, files_shown, on_hosts, printing
+from mesos_site import site as mesos_site
 
 from runbook.errors import ParameterError
 from runbook.export import addresses, run
@@ -17,8 +19,13 @@ from runbook.export.decisions import Decisions
 from runbook.export.model import SANDBOX, ImageFacts, TaskSockets
 from runbook.export.plan import plan
 from runbook.export.sources import SourceContent
-from runbook.export.survey import SlaveSurvey, ask
-from runbook.remote.hosts import Output
+from runbook.export.survey import ask, survey_of
+from runbook.facts.docker import RunningContainers
+from runbook.facts.fact import Fetched
+from runbook.facts.listeners import ListeningSockets
+from runbook.facts.processes import Processes
+from runbook.facts.system import ReaderId
+from runbook.remote.hosts import Hosts
 from runbook.services.registry.manifests import SCHEMA1_SIGNED, ImageConfig, Manifest
 from runbook.site.source import ParameterFile
 
@@ -127,24 +134,49 @@ def test_a_port_on_loopback_is_not_offered_and_a_starting_task_proves_nothing() 
     assert "the image exposes 6379" in starting.reasons
 
 
+def slave_with(sockets: str) -> dict[type, Printed]:
+    """Return the answers of a slave without Docker, on which process 10 is the executor of the task a.1."""
+    parents = {59: 1, 10: 1, 11: 10, 12: 11}
+    files = {f"/proc/{pid}/stat": f"{pid} (x) S {parent} 0" for pid, parent in parents.items()}
+    return NO_DOCKER | {
+        ReaderId: Fetched(0, "0\n"),
+        Processes: files_shown(files | {"/proc/10/environ": "A=b\0MESOS_TASK_ID=a.1\0"}),
+        ListeningSockets: Fetched(0, f"Netid State\n{sockets}"),
+    }
+
+
 def test_the_sockets_of_a_task_include_those_of_its_children_but_not_of_its_executor() -> None:
-    survey = SlaveSurvey()
-    survey.add(
-        'socket tcp LISTEN 0 128 *:22 *:* users:(("sshd",59,3))\n'
-        'socket tcp LISTEN 0 128 192.0.2.1:41000 *:* users:(("mesos-executor",10,3))\n'
-        'socket tcp LISTEN 0 128 :::80 :::* users:(("nginx",pid=12,fd=3))\n'
-        'socket tcp LISTEN 0 128 ::1:81 :::* users:(("nginx",11,4))\n'
-        'socket udp UNCONN 0 0 *:50000 *:* users:(("nginx",11,5))\n'
-        "process  59 1 sshd\nprocess  11 10 nginx\nprocess  12 11 nginx\ntask 10 a.1\n"
+    sockets = (
+        'tcp LISTEN 0 128 *:22 *:* users:(("sshd",59,3))\n'
+        'tcp LISTEN 0 128 192.0.2.1:41000 *:* users:(("mesos-executor",10,3))\n'
+        'tcp LISTEN 0 128 :::80 :::* users:(("nginx",pid=12,fd=3))\n'
+        'tcp LISTEN 0 128 ::1:81 :::* users:(("nginx",11,4))\n'
+        'udp UNCONN 0 0 *:50000 *:* users:(("nginx",11,5))\n'
     )
+    survey = survey_of(printing(slave_with(sockets)))
     assert survey.of_task("a.1", [5]) == TaskSockets((5,), frozenset({(80, "tcp")}), frozenset({81}))
 
 
-def test_half_an_answer_of_a_slave_proves_nothing() -> None:
-    hosts = Mock()
-    hosts.run.return_value = {"n1": Output("task 1 a.1\n", "no Docker", 1), "n2": Output("task 1 b.1\n", "", 0)}
-    survey = ask(hosts)
-    assert (list(survey.sockets), survey.failures) == (["b.1"], ["the ports of the tasks on n1 are unknown: no Docker"])
+def test_udp_stays_udp_although_ss_of_centos7_labels_it_tcp() -> None:
+    sockets = 'tcp UNCONN 0 0 *:5140 *:* users:(("nc",11,4))\ntcp UNCONN 0 0 *:50000 *:* users:(("nc",11,5))\n'
+    assert survey_of(printing(slave_with(sockets))).sockets == {"a.1": {("*", 5140, "udp")}}
+
+
+@pytest.mark.parametrize(
+    ("broken", "cause"),
+    [
+        ({RunningContainers: Fetched(1, "", "no daemon")}, "no daemon"),
+        ({ReaderId: Fetched(0, "1000")}, "only root can list the sockets of all tasks"),
+    ],
+)
+def test_half_an_answer_of_a_slave_proves_nothing(
+    monkeypatch: pytest.MonkeyPatch, broken: dict[type, Printed], cause: str
+) -> None:
+    on_hosts(monkeypatch, lambda host: slave_with("") | (broken if host == "node1" else {}))
+    hosts = Hosts.of(mesos_site())
+    survey = ask(hosts.only("node1"))
+    assert (survey.sockets, survey.failures) == ({}, [f"the ports of the tasks on node1 are unknown: {cause}"])
+    assert list(ask(hosts).sockets) == ["a.1"]
 
 
 def test_apps_on_the_network_of_one_host_get_distinct_ports() -> None:
