@@ -29,15 +29,17 @@ from saved_software import write_demanding_package, write_software
 
 import runbook
 from runbook._released import docker as released_docker
-from runbook.board import output, readers
+from runbook.board import output
 from runbook.chapter import Chapter
-from runbook.export import survey as export_survey
+from runbook.facts import Fact
+from runbook.facts.host import FactBatch
+from runbook.facts.system import ReaderId
 from runbook.hashing import sha256
 from runbook.operations.adopt import mistakes as adopt_mistakes
 from runbook.operations.adopt import survey as adopt_survey
 from runbook.operations.backup import configuration as backup_configuration
 from runbook.operations.backup import data_directory as backup_data
-from runbook.operations.backup import scratch_zookeeper, znodes
+from runbook.operations.backup import scratch_zookeeper
 from runbook.operations.backup.software import archives as software_archives
 from runbook.operations.backup.software import inventory as software_inventory
 from runbook.operations.backup.software import packages as software_packages
@@ -50,10 +52,10 @@ from runbook.operations.collect.sources import log_directories
 from runbook.operations.drills import faults
 from runbook.operations.drills.scenario import DRILLS
 from runbook.operations.members import steps as member_steps
-from runbook.operations.members.chapter import SLAVE_RUNS
 from runbook.operations.members.masters import VOTING
 from runbook.operations.move_registry.steps import retired_container
 from runbook.remote import relay, serving
+from runbook.remote.fetching import script_of
 from runbook.remote.heartbeat import BEATING
 from runbook.remote.hosts import Hosts
 from runbook.remote.login import Login
@@ -110,7 +112,7 @@ from runbook.services.overview import host_report, leftovers
 from runbook.services.overview.chapter import Overview
 from runbook.services.registry import chapter as registry_chapter
 from runbook.services.registry import checks as registry_checks
-from runbook.services.registry import garbage, proxy, storage, trust
+from runbook.services.registry import garbage, storage, trust
 from runbook.services.registry import steps as registry_steps
 from runbook.services.registry.certificate import Certificate
 from runbook.services.registry.container import ContainerReport, inspect_script
@@ -418,16 +420,12 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
     return {
         "_released.docker.logs": ask(lambda hosts: released_docker.logs(hosts, host.name, ID)),
         "board.output.tail": ask(lambda hosts: output.tail(hosts, host.name, "hello.1", "stderr")),
-        "board.readers.docker_containers": ask(readers.docker_containers),
-        "export.survey.ask": ask(export_survey.ask),
         "operations.adopt.mistakes.left_behind": ask(lambda hosts: list(adopt_mistakes.left_behind(site, hosts))),
         "operations.adopt.survey._daemons": lambda: adopt_survey.daemon_steps(site)["marathon"].probe(),
         "operations.backup.start_files.start_files": ask(lambda hosts: start_files(hosts, host)),
         "operations.adopt.survey._with_names": lambda: lookup_script("zk1"),
         "operations.adopt.survey.machines": ask(adopt_survey.machines),
         "operations.adopt.survey.survey": lambda: f"(\n{adopt_survey.HOST}\n)\n{adopt_survey.CONTAINERS}",
-        "operations.backup.znodes.MarathonZnodes._blocks": lambda: restore_guard.IS_BLOCKED,
-        "operations.backup.znodes.MarathonZnodes._is_stopped": lambda: znodes.UNIT_STATE,
         "operations.cluster_check.chapter.ClusterCheck._judged": lambda: (
             check_zookeeper.QUESTION + check_hosts.question(site)
         ),
@@ -435,7 +433,6 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
         "operations.backup.software.inventory.ask.ask_one": lambda: software_inventory.question(site, host),
         "operations.backup.software.packages._save_rebuilt": lambda: dict(_of_software())["software: state"],
         "operations.collect.chapter.CollectDiagnostics._gather_host": lambda: collecting(site),
-        "operations.members.chapter.ChangeMembers._remove_slave": lambda: SLAVE_RUNS,
         "operations.members.chapter._answering": lambda: ":",
         "operations.members.ensemble.EnsembleOperation._running_members": lambda: zookeeper.RunningMember.probe(site),
         "operations.drills.faults.InjectedFault.undo": ask(
@@ -458,14 +455,11 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
         "services.common.logs.explain": ask(lambda hosts: logs.explain(hosts, marathon, ())),
         "services.docker.checks.DockerSnapshot.recovered": lambda: docker_workload.FORGET,
         "services.docker.client.daemon_states": ask(docker_client.daemon_states),
-        "services.docker.client.engine_infos": ask(docker_client.engine_infos),
-        "services.docker.client.containers": ask(docker_client.containers),
         "services.docker.client.last_lines": ask(lambda hosts: docker_client.last_lines(hosts, running)),
         "services.docker.diagnose.explain": ask(lambda hosts: docker_diagnose.explain(site, hosts)),
         "services.docker.steps.apply_with_restarts": ask(lambda hosts: docker_steps.apply_with_restarts(hosts, ())),
         "services.docker.tables.units_table": ask(lambda hosts: docker_tables.units_table(site, hosts)),
         "services.docker.tables.images_table": ask(lambda hosts: docker_tables.images_table(site, hosts)),
-        "services.docker.tables.containers_table": ask(lambda hosts: docker_tables.containers_table(hosts, None)),
         "services.marathon.chapter.MarathonChapter.installed": ask_in(MarathonChapter, "installed"),
         "services.marathon.chapter.MarathonChapter._is_inherited": ask_in(MarathonChapter, "installed"),  # the same
         "steps.images._are_inherited": registry_steps.image(site).probe,
@@ -511,7 +505,6 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
         "services.registry.garbage.dry_run": lambda: garbage.dry_run_script(site, True, "/opt/registry"),
         "services.registry.garbage.require_desired_container": ask(garbage.require_desired_container),
         "services.registry.storage.findings": located(ask(lambda hosts: list(storage.findings(hosts)))),
-        "services.registry.proxy.findings": ask(lambda hosts: list(proxy.findings(hosts))),
         "services.registry.trust.of": ask(lambda hosts: trust.of(hosts, address)),
         "services.registry_web.diagnose.collect": lambda: web_diagnose.registry_script(8600),
         "services.registry_web.diagnose._report_web_ui": lambda: web_diagnose.web_ui_script(
@@ -635,6 +628,8 @@ def collected() -> dict[str, str]:
         made["probe of an archive with two tags"] = question(image.probe())
     made["sudo"] = SUDO_TEXT
     made |= _streamed_data(site()) | dict(_of_software())
+    made |= {f"fact {kind.__name__}": kind.script for kind in kinds(Fact)}
+    made["time limit of a fact"] = script_of(FactBatch((ReaderId(),)))
     made["input of a stream"] = with_input("cat > /x && input_complete")
     unique = {text: name for name, text in reversed(made.items())}
     return {name: text for text, name in reversed(unique.items())}
@@ -657,8 +652,8 @@ def modules() -> Mapping[str, ast.Module]:
     }
 
 
-def kinds() -> set[type[Step]]:
-    """Return every class of steps that is not abstract."""
+def kinds(base: type = Step) -> set[Any]:
+    """Return every class of steps, or of another base, that is not abstract."""
     ours = {f"runbook.{name}" for name in modules()} - {"runbook.__init__"}  # `runbook.own` may have a user's steps
     for name in sorted(ours):
         importlib.import_module(name)
@@ -668,7 +663,7 @@ def kinds() -> set[type[Step]]:
             yield subclass
             yield from below(subclass)
 
-    return {kind for kind in below(Step) if not inspect.isabstract(kind) and kind.__module__ in ours}
+    return {kind for kind in below(base) if not inspect.isabstract(kind) and kind.__module__ in ours}
 
 
 HOSTS_RUN = (
