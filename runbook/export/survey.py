@@ -63,8 +63,8 @@ def survey_of(host: HostFacts) -> SlaveSurvey:
 
 def _containers_of_tasks(host: HostFacts) -> dict[str, ContainerDetails]:
     """Return the running containers that belong to a task, by its id."""
-    containers = running_containers(host) or {}
-    return {task: details for details in containers.values() if (task := details.environment.get(TASK_ID))}
+    containers = map(host.value, (running_containers(host) or {}).values())
+    return {task: details for details in containers if details and (task := details.environment.get(TASK_ID))}
 
 
 def _images(host: HostFacts, containers: Mapping[str, ContainerDetails]) -> dict[str, ImageFacts]:

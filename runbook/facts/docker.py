@@ -159,17 +159,17 @@ class InspectedContainer(_DockerFact[ContainerDetails]):
         return answers
 
 
-def running_containers(host: HostFacts) -> dict[ListedContainer, ContainerDetails] | None:
-    """Return the running containers with their details; None without Docker. Raises FactUnknown.
+def running_containers(host: HostFacts) -> dict[ListedContainer, InspectedContainer] | None:
+    """Return the running containers, each with the fact of its details, which is fetched; None without Docker.
 
-    A container that is removed between the list and its inspection is left out.
+    Raises FactUnknown if they cannot be listed.
     """
     listed = host.value(RunningContainers())
     if listed is None:
         return None
-    host.load(InspectedContainer(container.id) for container in listed)
-    inspected = {container: host.value(InspectedContainer(container.id)) for container in listed}
-    return {container: details for container, details in inspected.items() if details is not None}
+    containers = {container: InspectedContainer(container.id) for container in listed}
+    host.load(containers.values())
+    return containers
 
 
 # images

@@ -72,7 +72,9 @@ class _StepRun:
 
     def read(self, frame: Frame, host: HostFacts) -> None:
         """Store the output of the step's probe with the facts of that moment, or the error if the probe failed."""
-        self.state, self.error = ProbedState(frame.out, host), None
+        self.state, self.error = frame.out, None
+        if self.step.needed_facts:
+            self.state = ProbedState(frame.out, host)
         if frame.status:
             output = mask(frame.err.strip()) or f"the probe exited with status {frame.status}"
             self.error = StepFailed(f"could not determine the current state: {output}")

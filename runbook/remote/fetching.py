@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
+from itertools import takewhile
 
 from runbook.errors import HostUnreachable, RunbookError
 from runbook.facts.fact import AnyFact, Fetched, Unknown
@@ -49,10 +50,11 @@ def _around_the_hung_one(
     session: SshSession, batches: Sequence[FactBatch], frames: Sequence[Frame]
 ) -> dict[FactBatch, Fetched | Unknown]:
     """Continue after a script that no signal could end, such as one that reads from a dead NFS server."""
-    *ended, hung = batches[: len(frames)]
-    results: dict[FactBatch, Fetched | Unknown] = dict(zip(ended, map(_fetched, frames[:-1]), strict=True))
+    ended = takewhile(lambda frame: frame.status is not None, frames[:-1])
+    results: dict[FactBatch, Fetched | Unknown] = dict(zip(batches, map(_fetched, ended), strict=False))
+    hung, *later = batches[len(results) :]
     results[hung] = hung.hung
-    if later := batches[len(frames) :]:
+    if later:
         results |= fetch(session, later)
     return results
 

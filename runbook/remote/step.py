@@ -203,7 +203,7 @@ class Step(ABC):
 
 
 class ProbedState(str):
-    """The `state` that the engine gives to a step: the output of its probe, and in `host` the facts of the same moment.
+    """The `state` of a step that has `needed_facts`: the output of its probe, and in `host` the facts of that moment.
 
     A fact that is not among `Step.needed_facts` is fetched when it is asked for, which costs an execution.
     """
@@ -215,9 +215,24 @@ class ProbedState(str):
         state.host = host
         return state
 
+    def __reduce__(self) -> tuple[type[str], tuple[str]]:
+        return str, (str(self),)  # a copy is plain text: facts may contain secrets, and belong to a connection
+
+
+def part_of(state: str, text: str) -> str:
+    """Return `text`, a part of `state`, with the facts that `state` has. For a step that wraps others."""
+    if isinstance(state, ProbedState):
+        return ProbedState(text, state.host)
+    return text
+
 
 class FactStep(Step):
     """A step that has no probe of its own, and plans from facts."""
+
+    @property
+    @abstractmethod
+    def needed_facts(self) -> Sequence[AnyFact]:
+        """The facts from which it plans; at least one."""
 
     def probe(self) -> str:
         return ":\n"

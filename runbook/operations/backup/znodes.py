@@ -241,7 +241,9 @@ class MarathonZnodes(RestorablePart):
         units = self.hosts.having("marathon").ask(Unit("marathon"))
         for name, unit in units.items():
             if isinstance(unit, Unknown):
-                hint = "bring the host back; if it is lost for good, take the role marathon from it in the parameters"
+                hint = "check `systemctl status marathon` there, then restore again"
+                if unit.unreachable:
+                    hint = "bring the host back; if it is lost for good, remove its role marathon in the parameters"
                 return CheckOutcome(False, f"the state on {name} is unknown: {unit.cause}", hint=hint, final=True)
         hint = "run `systemctl stop marathon` on each of its hosts; tasks keep running"
         if running := [name for name, unit in units.items() if isinstance(unit, Found) and not unit.value.is_stopped]:

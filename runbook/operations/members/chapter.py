@@ -49,7 +49,6 @@ from runbook.views.tables import Table
 
 MEMBERS = "change-members"
 """The gate before hosts get or lose roles."""
-"""What `systemctl is-active` prints for a stopped unit; systemd 219 prints `unknown` if it is also disabled."""
 
 
 class ChangeMembers(EnsembleOperation, SlaveOperation):

@@ -200,7 +200,7 @@ def engine_infos(hosts: Hosts) -> dict[str, EngineInfo]:
 # docker ps
 
 HostContainers = Mapping[ListedContainer, str | None]
-"""The running containers of a host, each with the id of its Marathon task if it has one."""
+"""The running containers of a host, each with the id of its Marathon task if that is known."""
 
 
 def containers_on(host: HostFacts) -> HostContainers | Missing:
@@ -208,7 +208,14 @@ def containers_on(host: HostFacts) -> HostContainers | Missing:
     running = running_containers(host)
     if running is None:
         return Missing()
-    return {container: details.environment.get(TASK_ID) for container, details in running.items()}
+    tasks: dict[ListedContainer, str | None] = {}
+    for container, details in running.items():
+        match host[details]:
+            case Found(inspected):
+                tasks[container] = inspected.environment.get(TASK_ID)
+            case Unknown():  # such as with a damaged layer, which must not hide the other containers
+                tasks[container] = None
+    return tasks
 
 
 def containers(hosts: Hosts) -> pd.DataFrame:

@@ -6,10 +6,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
 from runbook.errors import StepFailed
+from runbook.facts.fact import AnyFact
 from runbook.remote.checks import Precondition
 from runbook.remote.queries import Queries
 from runbook.remote.shell import facts
-from runbook.remote.step import ANYTHING, Change, Step, state_path
+from runbook.remote.step import ANYTHING, Change, Step, part_of, state_path
 from runbook.services.common.daemon import ConfiguredDaemon
 from runbook.services.versions.routes import UPGRADE
 from runbook.steps import CommandService, Service
@@ -66,11 +67,15 @@ class JudgedStep(Step):
     def queries(self) -> Queries:
         return self.step.queries
 
+    @property
+    def needed_facts(self) -> Sequence[AnyFact]:
+        return (*self.step.needed_facts, *self.judge.needed_facts)
+
     def probe(self) -> str:
         return f"(\n{self.step.probe()}\n) || exit 1\necho\necho '{SEPARATOR}'\n{self.judge.probe()}"
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        own, _, daemon = state.partition(f"\n{SEPARATOR}\n")
+        own, _, daemon = (part_of(state, text) for text in state.partition(f"\n{SEPARATOR}\n"))
         change, self._judged = self.step.plan(own, pending), None
         if change is None or change.kept or (change.actions and _HARMLESS.issuperset(change.actions)):
             return change
@@ -98,7 +103,7 @@ class JudgedStep(Step):
         if ANYTHING in pending or pending.isdisjoint(self.activates):
             return None
         try:
-            self.step.plan(state.partition(SEPARATOR)[0], pending)
+            self.step.plan(part_of(state, state.partition(SEPARATOR)[0]), pending)
         except StepFailed:  # the pending change may remove the cause, such as a missing unit; if not, `plan` reports it
             return None
         return self.plan(state, pending)

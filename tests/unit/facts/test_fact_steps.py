@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
+import copy
 from collections.abc import Sequence
 from dataclasses import dataclass
 
 import pytest
 from fleet import Fleet
+from given_facts import printing
 
 from runbook.errors import ApplyFailed
 from runbook.facts import HostFacts
 from runbook.facts.files import FileText
 from runbook.remote.modes import Mode, Status
-from runbook.remote.step import Change, FactStep
+from runbook.remote.step import Change, FactStep, ProbedState
+from runbook.services.guarding.step import JudgedStep
 
 
 @dataclass(frozen=True)
@@ -57,3 +60,14 @@ def test_each_change_is_confirmed_before_the_next_one_undoes_it(fleet: Fleet) ->
 def test_a_change_without_effect_fails(fleet: Fleet) -> None:
     with pytest.raises(ApplyFailed, match="does not show the desired state"):
         statuses(fleet, Note("a", command="true"))
+
+
+def test_a_step_under_the_guards_of_a_daemon_keeps_its_facts(fleet: Fleet) -> None:
+    with fleet.hosts(Mode.APPLY) as hosts:
+        (result,) = hosts.only("node1").apply([JudgedStep(Note("a"), judge=Note("b"))])
+    assert result.status is Status.CHANGED
+
+
+def test_a_copy_of_the_state_is_plain_text() -> None:
+    copied = copy.deepcopy(ProbedState("a=1", printing({})))
+    assert (type(copied), copied) == (str, "a=1")

@@ -13,7 +13,7 @@ from mesos_site import site
 
 from runbook.errors import HostUnreachable
 from runbook.facts import Unknown
-from runbook.facts.docker import DockerInfo
+from runbook.facts.docker import DockerInfo, InspectedContainer
 from runbook.facts.fact import Fetched
 from runbook.remote.hosts import Hosts, Output
 from runbook.services.docker import client
@@ -77,6 +77,12 @@ def test_containers_have_the_task_of_their_environment(monkeypatch: pytest.Monke
     assert frame["task"][1] == "centos-marathon.8d32e198-e86c-11f1-bb89-0242c633644b"
     assert frame["ports"][0] == "0.0.0.0:8600->5000/tcp"
     assert client.containers_frame({}).empty
+
+
+def test_a_container_that_cannot_be_inspected_is_listed(monkeypatch: pytest.MonkeyPatch) -> None:
+    on_hosts(monkeypatch, lambda host: with_a_task() | {InspectedContainer: Fetched(1, "[]", "devmapper: no device")})
+    frame = client.containers(Hosts.of(site()).only("node1"))
+    assert frame["task"].isna().tolist() == [True, True]
 
 
 @pytest.mark.parametrize("shell", PRESENT)
