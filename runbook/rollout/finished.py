@@ -50,7 +50,8 @@ class Finished:
         history = self.history
         counts = ", ".join(f"{count} {name.replace('_', ' ')}" for name, count in history.counts.items())
         printed = [row for result in self.results for row in result.get("rows", ())]
-        gates = gate_lines(self.directory, history, printed) if history.mode is Mode.PLAN else ()
+        can_be_applied = history.mode is Mode.PLAN and not history.outcome.is_failure
+        gates = gate_lines(self.directory, history, printed) if can_be_applied else ()
         failures = [
             f"{chapter_ending(chapter.number, chapter.title, chapter.outcome)}: {reason}"
             for chapter, reason in self._failures()

@@ -36,7 +36,7 @@ __all__ = ["ACCOUNTS", "DUMP", "RESTORE_DATABASE", "DatabasePart", "DatabasePlan
 
 _MARGIN = 1.25
 """The factor between the estimated size of tables and the disk space that is asked for."""
-_UNHELD = "no client is found to hold the tables to restore"
+_UNHELD = "the tables to restore can be locked"
 
 
 class DatabasePart(RestorablePart):
@@ -129,7 +129,9 @@ class DatabasePart(RestorablePart):
         released, self._released = self._released, set()
         plan = self._compared(backup, released)
         if plan.written:
-            _note(f"written to since they were as in the backup: {first([item.path for item in plan.written], 10)}")
+            _note(
+                f"clients have written to these tables since the restore: {first([item.path for item in plan.written], 10)}"
+            )
         return plan.differences
 
     def _compared(self, backup: Backup, released: Collection[SqlItem]) -> DatabasePlan:
@@ -297,7 +299,7 @@ def _orphans(console: SqlConsole, parent: SqlItem, key: ReferringKey) -> str:
         return ""
     return (
         f"{key.child.path} has {plural(count, 'row')} without a parent in {parent.path}, by {key.columns}: "
-        "delete them, or add their parents, before MySQL restarts, when 5.7 hands out their ids again"
+        "delete them, or add their parents. After a restart, MySQL 5.7 would give those ids to new rows"
     )
 
 

@@ -129,6 +129,8 @@ class Undo:
         whole = (part for part in parts if part.name not in saved.manifest.failures)
         superseded = {part.name for part in whole if part.accumulates_copies}
         kept = [name for name in self._attempt.saved if not self._copied[name] <= superseded]
+        if outdated := [name for name in self._attempt.saved if name not in kept]:
+            note(f"do not undo with {', '.join(outdated)}: {saved.id} is a later copy, and takes its place")
         self._copied[saved.id] = set(saved.manifest.parts)
         self._attempt = replace(self._attempt, saved=(*kept, saved.id))
         if self._attempt.parts:

@@ -172,7 +172,7 @@ def test_no_commit_is_lost_and_none_gets_past_a_key_or_a_trigger(bank: Bank) -> 
     assert bank.values("SELECT name FROM customers") == {"Ann"}
     assert "of root from 127.0.0.1" in bank.noted("may write")
     assert "of root from 127.0.0.1" in bank.noted("wait for the switch")
-    assert bank.noted("written to since").endswith(": bank.orders")
+    assert bank.noted("clients have written to these tables").endswith(": bank.orders")
     assert summaries(bank.bench.part().plan(bank.backup)).keys() == {"table bank.orders"}
 
     in_table = bank.values("SELECT id FROM orders")
@@ -224,6 +224,8 @@ def test_equal_table_goes_back_with_its_siblings_if_it_changes_during_the_load(
         ["bank.customers"],
         ["bank.customers", "bank.ledger"],
     ]
+    outdated, *_ = re.findall(r"restore the backup (\S+)", bank.noted("to undo this"))
+    assert bank.noted(f"do not undo with {outdated}")
     bank.undo()
     assert bank.values("SELECT name FROM customers") == {"oops", "Bob"}
     assert bank.values("SELECT amount FROM ledger") == {100, 50}
