@@ -129,9 +129,8 @@ class DatabasePart(RestorablePart):
         released, self._released = self._released, set()
         plan = self._compared(backup, released)
         if plan.written:
-            _note(
-                f"clients have written to these tables since the restore: {first([item.path for item in plan.written], 10)}"
-            )
+            tables = first([item.path for item in plan.written], 10)
+            _note(f"clients have written to these tables since the restore: {tables}")
         return plan.differences
 
     def _compared(self, backup: Backup, released: Collection[SqlItem]) -> DatabasePlan:

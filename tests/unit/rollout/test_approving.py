@@ -100,7 +100,7 @@ def test_approve_covers_the_named_gate_alone(cluster: Cluster) -> None:
 def test_a_failed_plan_offers_no_apply(cluster: Cluster) -> None:
     cluster.write(*CELLS, "1 / 0")
     plan = cluster.run("--mode", "plan")
-    assert (plan.result.exit_code, "--mode apply --plan" in plan.result.stdout) == (1, False)
+    assert (plan.result.exit_code, "--mode apply --plan" in plan.result.stdout) == (4, False)
 
 
 def test_a_reviewed_plan_approves_exactly_what_it_showed(cluster: Cluster) -> None:
