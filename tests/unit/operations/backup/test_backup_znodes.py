@@ -325,7 +325,7 @@ def test_chapter_4_starts_no_instance_on_half_a_state(
         raise ConnectionLoss
 
     shown: list[CheckOutcome] = []
-    chapter: Any = SimpleNamespace(site=part.site, check=lambda claim, probe, deadline: shown.append(probe()))
+    chapter: Any = SimpleNamespace(site=part.site, check=lambda claim, probe, deadline, **_: shown.append(probe()))
     service = steps.service(part.site, part.site.hosts[0])
     _, is_whole = service.preconditions("node1", Change("start", actions=("start",)))
     backup, write = saved(part, tmp_path / "whole"), ZnodeTree.write
