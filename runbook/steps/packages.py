@@ -77,10 +77,10 @@ class Package(StateStep, DaemonStep):
 
     def probe(self) -> str:
         text = _installed(self.name)
+        if self.version is None:
+            text += yum.newest_probe(self.name, self.software, is_missing='[ -z "$v" ]')
         if self.software and self.saved:
             text += presence_probe(self.software, [self.saved, *self._dependencies])
-        if self.version is None:
-            text += yum.newest_probe(self.name, self.software)
         return text
 
     @property

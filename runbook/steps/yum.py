@@ -79,18 +79,20 @@ failed() {
 """Defines the sh function `failed NAME SPEC`, which reports what yum has done since, and fails."""
 
 
-def newest_probe(package: str, software: Software | None = None) -> str:
+def newest_probe(package: str, software: Software | None = None, *, is_missing: str = "") -> str:
     """Return the sh text that prints what the repositories, or `software` in their place, offer of a package.
 
-    It changes nothing but yum's cache, and asks yum only if the package is not installed.
+    It changes nothing but yum's cache, and asks yum only if the package is not installed. `is_missing` is an sh
+    condition for that, from a probe that has asked rpm already.
     """
     if software:
         saved = software.package(package)
         offered = f"{package}.saved {saved.version}" if saved else software.lacks(package, None)[0]
         return f"echo {quote(f'offered={offered}')}\n"
     name = quote(package)
+    condition = is_missing or f"! rpm -q {name} >/dev/null 2>&1"
     return (
-        f"if ! rpm -q {name} >/dev/null 2>&1; then{_REFRESH}"
+        f"if {condition}; then{_REFRESH}"
         f"echo \"offered=$({_QUERY} list available {name} 2>&1 | tr '\\n' ' ')\"\n"
         "skipped skipped_repository=\nfi\n"
     )
