@@ -77,8 +77,7 @@ def mask_arguments(text: str) -> str:
 
 # data
 
-# The mask counts as a name, because a known value may be "password".
-_SECRET_NAME = re.compile(rf"{_WORD}|\*\*\*|(?<![a-z])(?:auth|authorization)$", re.IGNORECASE)
+_SECRET_NAME = re.compile(rf"{_WORD}|\*\*\*|^(?:auth|authorization)$", re.IGNORECASE)  # a known value may be "password"
 _SECRET_OPTION = re.compile(rf"(?:-[\w.-]*?(?:{_WORD})|--[\w.-]*\*\*\*)[\w.*-]*", re.IGNORECASE)
 _ENVIRONMENT_NAME = re.compile(r"(?:env|environment|[\w.-]*environment_variables)", re.IGNORECASE)
 _LABELS = ("key", "name")

@@ -188,8 +188,9 @@ def masked_app(app: AppDefinition) -> AppDefinition:
 def _masked_variable(name: str, value: Any) -> Any:
     if not isinstance(value, str):
         return value
-    as_field = secrets.mask_data({name: value}).popitem()[1]  # some names mark a secret only here, such as AUTH
-    masked_line = secrets.mask(f"{name}={as_field}")
+    if name.lower().rpartition("_")[2] in ("auth", "authorization"):  # too common for a rule about all texts
+        return secrets.MASK
+    masked_line = secrets.mask(f"{name}={value}")
     return masked_line.removeprefix(f"{name}=") if masked_line.startswith(f"{name}=") else secrets.MASK
 
 
