@@ -267,7 +267,9 @@ def test_fields_that_an_update_cannot_remove_are_refused() -> None:
         for answered in (in_11, in_15):
             with pytest.raises(AppInvalid, match=f"an update cannot remove {field}") as refused:
                 update_of(desired, differences(desired, answered(current)))
-            assert refused.value.hint.endswith("delete the app, then create it")
+            assert refused.value.hint.endswith(
+                "then create it: that ends its tasks and destroys its persistent volumes"
+            )
 
 
 @pytest.mark.parametrize(

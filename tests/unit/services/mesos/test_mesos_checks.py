@@ -11,6 +11,7 @@ from mesos_payloads import election, payload
 from mesos_site import site
 
 from runbook.errors import EndpointUnreachable, NoLeader, RunbookError
+from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.mesos.checks import MasterEnsemble, Registrations
 from runbook.services.mesos.election import Election, MasterView
 
@@ -104,7 +105,7 @@ def test_an_extra_master_is_not_started() -> None:
     outcome = replace(usual, election=replace(usual.election, replicas=replicas)).can_spare("node3")
     assert not outcome.holds
     assert "4 masters would run (3 at most)" in outcome.text
-    assert outcome.hint == "stop the other masters at 198.51.100.200:8150"
+    assert outcome.hint == f"stop the other masters at 198.51.100.200:8150: {KEEP_QUORUM}"
 
 
 @pytest.mark.parametrize("down", [{}, {"node3": DOWN}], ids=["all run", "one is down"])
