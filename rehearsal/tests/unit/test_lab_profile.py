@@ -7,11 +7,13 @@ instead of /opt/centos7, with doubles of the programs behind them where their ou
 from __future__ import annotations
 
 import re
+import shlex
 import subprocess
 from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+from recordings import PAYLOADS
 
 from rehearsal.cluster import up
 from rehearsal.errors import LabError
@@ -89,6 +91,7 @@ def add_program(home: Path) -> AddProgram:
         ("find / -files0-from -", 1, "find: unknown predicate `-files0-from'\n"),
         ("tar --sort=name -c x", 2, "tar: unrecognized option '--sort=name'\n"),
         ("flock --no-fork x true", 64, "flock: unrecognized option '--no-fork'\n"),
+        ("flock -w 0 9", 64, "flock: timeout cannot be zero\n"),
         ("ps -o pid,times -p 1", 1, 'error: unknown user-defined format specifier "times"\n'),
         ("docker image ls", 1, "docker: 'image' is not a docker command.\nSee 'docker --help'.\n"),
         ("docker info -f x", 125, "flag provided but not defined: -f\nSee 'docker info --help'.\n"),
@@ -169,6 +172,89 @@ def test_is_active_exits_with_3_if_any_unit_is_not_active(run: Run, add_program:
     assert run("systemctl", "is-active", "-q", "a") == (0, "", "")
 
 
+def recorded(recording: str, command: str) -> tuple[int, str]:
+    """Return the status and the output, with that of stderr, of the last run of a command in a recording."""
+    text = (PAYLOADS / "centos7" / f"{recording}.txt").read_text()
+    output, status = re.findall(rf"(?ms)^\$ {re.escape(command)}\n(.*?)^\[(?:exit )?(\d+)\]$", text)[-1]
+    return int(status), output
+
+
+def printing(text: str) -> str:
+    return f"printf %s {shlex.quote(text)}"
+
+
+def test_ss_labels_udp_as_the_recorded_one(run: Run, add_program: AddProgram) -> None:
+    debian = """\
+Netid State Recv-Q Send-Q Local Address:Port Peer Address:Port Process
+udp UNCONN 0 0 0.0.0.0:514 0.0.0.0:* users:(("python2.7",pid=614,fd=7))
+tcp LISTEN 0 5 127.0.0.1:5050 0.0.0.0:* users:(("python2.7",pid=614,fd=4))
+tcp LISTEN 0 5 0.0.0.0:2181 0.0.0.0:* users:(("python2.7",pid=614,fd=3))
+tcp LISTEN 0 5 [::ffff:127.0.0.1]:3888 *:* users:(("python2.7",pid=614,fd=6))
+tcp LISTEN 0 5 *:8080 *:* users:(("python2.7",pid=614,fd=5))
+"""
+    add_program("ss", printing(debian))
+
+    assert run("ss", "-lntup")[1].split() == recorded("ss-3.10", "ss -lntup")[1].split()
+
+
+@pytest.mark.parametrize(
+    ("command", "debian"),
+    [
+        ("journalctl -q --no-pager -u nosuch", ""),
+        ("journalctl -q -o cat --no-pager -t nosuch", ""),
+        ("journalctl -S today -n 1", ""),
+        ("journalctl -o short-unix -n 1", ""),
+        ("systemctl show --value -p MainPID demo", ""),
+        ("systemctl revert demo", ""),
+        ("systemctl show -p LoadState,UnitFileState legacy", "LoadState=loaded\nUnitFileState=generated\n"),
+        (
+            "systemctl show -p TasksMax,NRestarts,RandomizedDelayUSec,AmbientCapabilities,PassEnvironment demo",
+            "NRestarts=0\nTasksMax=4915\nAmbientCapabilities=\nPassEnvironment=\n",
+        ),
+    ],
+)
+def test_a_shim_answers_as_the_recorded_systemd(run: Run, add_program: AddProgram, command: str, debian: str) -> None:
+    add_program(command.split()[0], printing(debian))
+
+    status, output, errors = run(*command.split())
+
+    assert (status, output + errors) == recorded("systemd-219-19", command)
+
+
+@pytest.mark.parametrize(
+    ("debian", "line"),
+    [
+        ('Environment="OPTS=--a=1 --b=2" B=x', r"Environment=OPTS=--a=1\x20--b=2 B=x"),
+        ("Environment=", "Environment="),
+        ("UnitFileState=masked", "UnitFileState="),
+        ("UnitFileState=enabled-runtime", "UnitFileState=enabled-runtime"),
+    ],
+)
+def test_systemctl_shows_values_as_recorded(run: Run, add_program: AddProgram, debian: str, line: str) -> None:
+    add_program("systemctl", printing(debian))
+
+    assert line in (PAYLOADS / "centos7" / "systemd-219-19.txt").read_text().splitlines()
+    assert run("systemctl", "show", "demo") == (0, f"{line}\n", "")
+
+
+def test_systemctl_removes_the_quoting_for_a_shell_from_variables(run: Run, add_program: AddProgram) -> None:
+    add_program("systemctl", printing(r'Environment="A=\"\$x\" *" y=y "B=a\\b\nc"'))
+
+    assert run("systemctl", "show", "demo")[1] == r'Environment=A="$x"\x20* y=y B=a\x5cb\x0ac' + "\n"
+
+
+def test_journalctl_fails_only_if_a_search_has_no_match(run: Run, add_program: AddProgram) -> None:
+    add_program("journalctl", printing("a\\n\n\nb\n"))
+    assert run("journalctl", "-q", "-o", "cat") == (0, "a\\n\n\nb\n", "")
+
+    add_program("journalctl", "")
+    for options in ("-n 0", "--flush", "--until @1"):
+        assert run("journalctl", "-q", *options.split()) == (0, "", "")
+
+    add_program("journalctl", "echo denied >&2; exit 2")
+    assert run("journalctl", "-q", "-o", "cat") == (2, "", "denied\n")
+
+
 DOCKER = """
 command=$1; shift
 case $command in
@@ -200,7 +286,7 @@ def test_docker_inspect_stops_at_the_first_missing_container(run: Run, add_progr
     inspect = ["docker", "inspect", "--type", "container", "-f", "{{.Name}}"]
     assert run(*inspect, "a", "b") == (0, "/a\n/b\n", "")
     assert run(*inspect, "a", "gone", "b") == (1, "/a\n", "Error: No such container: gone\n")
-    assert run(*inspect, "gone", "b") == (1, "", "Error: No such container: gone\n")
+    assert run(*inspect, "gone", "b") == (1, "\n", "Error: No such container: gone\n")
     assert run("docker", "inspect", "gone") == (1, "[]\n", "Error: No such image or container: gone\n")
 
 
@@ -216,6 +302,39 @@ def test_docker_prints_as_1_11_does(run: Run, add_program: AddProgram) -> None:
     )
     assert run("docker", "load", "-i", "x")[1] == ""
     assert run("docker", "info")[1] == "Containers: 1\n Running: 1\nCgroup Driver: cgroupfs\n"
+
+
+def test_the_heading_of_a_docker_table_has_columns_whatever_the_template_has(run: Run, add_program: AddProgram) -> None:
+    command = ["docker", "ps", "--format", 'table {{.ID}}|{{.RunningFor}}|{{.Label "a.b-c"}}']
+    heading = "CONTAINER ID        CREATED             B C\n"
+
+    add_program("docker", "")
+    assert run(*command) == (0, heading, "")
+
+    add_program("docker", 'for last; do :; done; echo "$last"')
+    template = '{{.ID}}|{{index (split .RunningFor " ago") 0}}|{{.Label "a.b-c"}}\n'
+    assert run(*command) == (0, heading + template, "")
+
+    add_program("docker", "echo down >&2; exit 1")
+    assert run(*command) == (1, "", "down\n")
+
+
+def test_docker_aligns_a_table_of_images(run: Run, add_program: AddProgram) -> None:
+    rows = printing("t\t1\t1\t<none>\tregistry.example/a/b\t1\nt\t2\t2\t<none>\tc\t2\n")
+    add_program("docker", f"case $* in (*'t\\t{{{{.ID'*) {rows} ;; esac")
+
+    assert run("docker", "images", "--format", r"table {{.Repository}}\t{{.ID}}")[1].splitlines() == [
+        "REPOSITORY             IMAGE ID",
+        "registry.example/a/b   1",
+        "c                      2",
+    ]
+
+
+@pytest.mark.parametrize("command", ["images", "images -q a", "images --format table", "-H x ps -a"])
+def test_docker_lists_without_a_template_reach_the_client(run: Run, add_program: AddProgram, command: str) -> None:
+    add_program("docker", 'echo "$*"')
+
+    assert run("docker", *command.split()) == (0, f"{command}\n", "")
 
 
 def test_each_shim_runs_in_dash_and_names_its_source() -> None:
