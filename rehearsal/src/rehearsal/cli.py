@@ -41,8 +41,9 @@ def lab() -> None:
 @click.option(
     "--packages",
     type=click.Path(exists=True, file_okay=False, path_type=Path),
-    help="Directory of real programs that replace the lab's own: RPMs, zookeeper-*.tar.gz, java.tar.gz, bash, and the "
-    "images mysql.tar.gz, registry.tar.gz and registry_web.tar.gz.  [default: RUNBOOK_LAB_PACKAGES]",
+    help="Directory of real programs that replace the lab's own: RPMs, zookeeper-*.tar.gz, java.tar.gz, bash, "
+    "system-*.tar.gz, and the images mysql.tar.gz, registry.tar.gz and registry_web.tar.gz.  "
+    "[default: RUNBOOK_LAB_PACKAGES]",
 )
 @click.option(
     "--profile",

@@ -135,7 +135,7 @@ def up(
     `releases`: those of Mesos and Marathon in the repository, `document` or `later` [RUNBOOK_LAB_RELEASES]
 
     An argument that is not given is read from the environment variable in brackets. Existing nodes with another
-    profile, shell, ZooKeeper or Java are recreated. Raises LabError.
+    profile, shell, ZooKeeper, Java or system program are recreated. Raises LabError.
     """
     if not 1 <= count <= LIMIT:
         raise LabError(f"a lab has 1 to {LIMIT} nodes, not {count}")

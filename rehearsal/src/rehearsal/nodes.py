@@ -17,7 +17,7 @@ from docker.types import Mount
 from rehearsal import keys, network, rpms
 from rehearsal.archive import Entry, digest, pack
 from rehearsal.directory import LIMIT, LabDirectory
-from rehearsal.engine import Engine, last_lines
+from rehearsal.engine import Engine, execute, last_lines
 from rehearsal.errors import LabError
 from rehearsal.profile import Profile
 from rehearsal.waiting import until
@@ -136,8 +136,7 @@ def start(container: Container, node: Node, directory: LabDirectory) -> None:
     """Start a node if it is not running, restart it if SSH does not answer, and wait until it has booted."""
     container.reload()
     if container.status == "created":
-        profile = Profile.of(container.labels)
-        files = {**profile.programs.files(), **profile.files(), **_own_files(node, directory)}
+        files = {**Profile.of(container.labels).all_files(), **_own_files(node, directory)}
         container.put_archive("/", pack(files))
     if container.status == "paused":
         container.unpause()
@@ -184,7 +183,19 @@ def _await_boot(container: Container, node: Node) -> None:
     if outcome != "answers":
         cause = last_lines(container.logs(tail=20).decode(errors="replace"))
         raise LabError(f"{node.name} has {outcome} while booting: {cause}", f"see `docker logs {node.container}`")
-    container.exec_run(["timeout", str(BOOT_TIMEOUT), "systemctl", "is-system-running", "--wait"])
+    await_units(container, node)
+
+
+def await_units(container: Container, node: Node) -> None:
+    """Wait until systemd has started the units of the boot. Raises LabError."""
+    ask = ["timeout", str(BOOT_TIMEOUT), "systemctl", "is-system-running"]
+    if "--wait" not in execute(container, [*ask, "--wait"]).stderr:
+        return
+    try:  # a supplied systemd before 240 refuses the option
+        until(lambda: execute(container, ask).stdout.strip() not in ("initializing", "starting"), seconds=BOOT_TIMEOUT)
+    except TimeoutError:
+        hint = f"see `runbook lab shell {node.name} systemctl list-jobs`"
+        raise LabError(f"{node.name} has not finished booting after {BOOT_TIMEOUT} s", hint) from None
 
 
 def answers(node: Node) -> bool:

@@ -36,7 +36,7 @@ COREUTILS = "opt/centos7/lib/coreutils.sh"
 class Profile:
     """A profile, and optionally the path of a local bash binary to install as /bin/sh on the nodes.
 
-    `programs`: the user's ZooKeeper, Java and bash. They are not among `files`, because they are large.
+    `programs`: the user's ZooKeeper, Java, bash and system programs. They are large, so only `all_files` has them.
     """
 
     name: str = DEFAULT
@@ -70,4 +70,17 @@ class Profile:
             files["usr/bin/sh"] = Entry(None, 0o777, link="bash")
         if self.shell:
             files["usr/bin/sh"] = Entry(read_program(self.shell), 0o755)
+        return files
+
+    def all_files(self) -> dict[str, Entry]:
+        """Return `files` and the user's programs, by path. Raises LabError.
+
+        The shim of a supplied system program becomes a link to it, so that it also comes before Debian's in the PATH.
+        """
+        system = self.programs.system_files()
+        files = self.programs.files() | self.files() | system
+        for path in system:
+            directory, _, name = path.rpartition("/")
+            if directory in ("usr/bin", "usr/sbin") and f"{SHIMS}/{name}" in files:
+                files[f"{SHIMS}/{name}"] = Entry(None, 0o777, link=f"/{path}")
         return files

@@ -6,6 +6,7 @@
 | `zookeeper-*.tar.gz` | Debian's ZooKeeper, by a release archive of Apache |
 | `java.tar.gz` | Debian's Java, by a runtime with one top directory |
 | `bash` | /bin/bash and /bin/sh |
+| `system-NAME.tar.gz` | the node's files at the same paths, and the shims of the programs among them |
 | `mysql.tar.gz`, `registry.tar.gz`, `registry_web.tar.gz` | the lab's image, by the output of `docker save`, gzipped |
 """
 
@@ -17,7 +18,7 @@ import tarfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 
 from rehearsal.archive import Entry, digest
 from rehearsal.errors import LabError
@@ -26,7 +27,11 @@ IMAGES = ("mysql", "registry", "registry_web")
 ZOOKEEPER_HOME = "usr/hdp/2.4.0.0-169/zookeeper"
 JAVA_HOME = "opt/java"
 
-_PATTERNS = ("*.rpm", "zookeeper-*.tar.gz", "java.tar.gz", "bash", *(f"{name}.tar.gz" for name in IMAGES))
+_SYSTEM = "system-*.tar.gz"
+_PATTERNS = ("*.rpm", "zookeeper-*.tar.gz", "java.tar.gz", "bash", _SYSTEM, *(f"{name}.tar.gz" for name in IMAGES))
+
+_LINKS_TO_USR = ("bin", "sbin", "lib", "lib64")
+"""On a node, as on CentOS 7, these are links into /usr. A directory from an archive would replace the link."""
 
 
 @dataclass(frozen=True)
@@ -49,6 +54,7 @@ class Programs:
         if len(self._find("zookeeper-*.tar.gz")) > 1:
             raise LabError(f"{self.directory} has more than one archive of ZooKeeper", "keep only one")
         self.files()
+        self.system_files()
         for path in self.images.values():
             image_tag(path)
 
@@ -69,13 +75,18 @@ class Programs:
         return next(iter(self._find("bash")), None)
 
     @property
+    def system(self) -> dict[str, Path]:
+        """The archives to unpack over a node's root, by the NAME in `system-NAME.tar.gz`, in the order of unpacking."""
+        return {path.name.removeprefix("system-").removesuffix(".tar.gz"): path for path in self._find(_SYSTEM)}
+
+    @property
     def images(self) -> dict[str, Path]:
         """The image archives, by their key under `images` in the parameters."""
         return {name: path for name in IMAGES for path in self._find(f"{name}.tar.gz")}
 
     def fingerprint(self) -> str:
-        """Return a digest of the programs that `files` puts on a node; empty if there are none."""
-        paths = [path for path in (self.zookeeper, self.java, self.bash) if path]
+        """Return a digest of the programs that `files` and `system_files` put on a node; empty if there are none."""
+        paths = [path for path in (self.zookeeper, self.java, self.bash, *self.system.values()) if path]
         return digest(path.read_bytes() for path in paths) if paths else ""
 
     def files(self) -> dict[str, Entry]:
@@ -89,6 +100,13 @@ class Programs:
         if self.bash:
             files["usr/bin/bash"] = Entry(read_program(self.bash), 0o755)
             files["usr/bin/sh"] = Entry(None, 0o777, link="bash")
+        return files
+
+    def system_files(self) -> dict[str, Entry]:
+        """Return the content of the `system` archives, by path on a node. A later archive wins. Raises LabError."""
+        files: dict[str, Entry] = {}
+        for path in self.system.values():
+            files |= _over_root(path)
         return files
 
     def _find(self, pattern: str) -> list[Path]:
@@ -138,14 +156,38 @@ def _unpacked(path: Path, target: str, needed: str) -> dict[str, Entry]:
     with _opened(path) as archive:
         for member in archive:
             name = f"{target}/{member.name.removeprefix('./').partition('/')[2]}".rstrip("/")
-            if member.issym():
-                files[name] = Entry(None, 0o777, link=member.linkname)
-            else:
-                content = archive.extractfile(member)
-                files[name] = Entry(content.read() if content else None, member.mode)
+            files[name] = _entry(archive, member)
     if f"{target}/{needed}" not in files:
         raise LabError(f"{path} has no {needed} below its top directory", "give the archive of a binary release")
     return files
+
+
+def _over_root(path: Path) -> dict[str, Entry]:
+    """Return the content of an archive whose paths start at a node's root. It must have something below /usr."""
+    hint = f"write it with `tar -czf {path.name} -C ROOT .`, where ROOT has usr/bin"
+    files = {}
+    with _opened(path) as archive:
+        for member in archive:
+            parts = PurePosixPath(member.name.lstrip("/")).parts
+            if ".." in parts or member.isdev():
+                raise LabError(f"{path} has {member.name}, which is a device or outside the root", hint)
+            name = "/".join(parts)
+            if name in ("", *_LINKS_TO_USR):
+                continue
+            if parts[0] in _LINKS_TO_USR:
+                name = f"usr/{name}"
+            files[name] = _entry(archive, member)
+    if not any(name.startswith("usr/") for name in files):
+        raise LabError(f"{path} has nothing below usr/, bin/ or sbin/, so it replaces no program", hint)
+    return files
+
+
+def _entry(archive: tarfile.TarFile, member: tarfile.TarInfo) -> Entry:
+    """Return a member as an entry that belongs to root. A hard link becomes a copy."""
+    if member.issym():
+        return Entry(None, 0o777, link=member.linkname)
+    content = archive.extractfile(member)
+    return Entry(content.read() if content else None, member.mode)
 
 
 @contextmanager

@@ -52,6 +52,7 @@ def describe(
         image("registry web UI", "registry_web", DOUBLE, "the lab's"),
         file("Java", given.java, "Debian's"),
         file("shell", shell or given.bash, "Debian's"),
+        *(file(name, path, "") for name, path in given.system.items()),
     )
 
 

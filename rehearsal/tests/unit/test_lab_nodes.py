@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from unittest.mock import Mock
+
 import pytest
 
 import rehearsal as labs
 from rehearsal.errors import LabError
-from rehearsal.nodes import CAPABILITIES, capabilities, require_memory
+from rehearsal.nodes import CAPABILITIES, Node, await_units, capabilities, require_memory
 
 MEMINFO = "MemTotal:       24684352 kB\nMemAvailable:   1376256 kB\nHugePages_Total:       0\n"
 
@@ -37,3 +39,20 @@ def test_too_little_memory_is_reported_before_a_node_is_started() -> None:
 def test_a_lab_has_one_to_twenty_nodes(count: int) -> None:
     with pytest.raises(LabError, match=f"1 to 20 nodes, not {count}"):
         labs.up(count)
+
+
+@pytest.mark.parametrize(
+    "answers",
+    [
+        [(b"running\n", None)],
+        [(None, b"systemctl: unrecognized option '--wait'\n"), (b"starting\n", None), (b"degraded\n", None)],
+    ],
+    ids=["Debian", "219"],
+)
+def test_the_boot_is_awaited_with_any_systemd(answers: list[tuple[bytes | None, bytes | None]]) -> None:
+    container = Mock()
+    container.exec_run.side_effect = [Mock(output=output, exit_code=1) for output in answers]
+
+    await_units(container, Node("node1", "192.0.2.11", "container"))
+
+    assert container.exec_run.call_count == len(answers)
