@@ -40,6 +40,13 @@ def test_sources_are_files_of_the_directory_and_archives_of_doubles(directory: P
         assert tar.getnames() == ["mesos/master.py"]
 
 
+def test_a_package_for_an_old_rpm_is_built_anew_with_gzip(directory: Path) -> None:
+    recipe = PackageRecipe.read(directory / "mesos.spec")
+
+    assert recipe.with_gzip().spec.decode() == f"%define _binary_payload w1.gzdio\n{SPEC}"
+    assert recipe.with_gzip().key("image") != recipe.key("image")
+
+
 def test_a_missing_source_is_named(directory: Path) -> None:
     (directory / "mesos.service").unlink()
 

@@ -19,7 +19,7 @@ import re
 import shutil
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
 from docker.models.containers import Container
@@ -85,6 +85,10 @@ class PackageRecipe:
         names = tuple(debs.read_text(encoding="utf-8").split()) if debs.exists() else ()
         return cls(spec.stem, spec.read_bytes(), sources, names)
 
+    def with_gzip(self) -> PackageRecipe:
+        """Return the recipe of the same package for an rpm before 4.14, which lacks the faster zstd."""
+        return replace(self, spec=b"%define _binary_payload w1.gzdio\n" + self.spec)
+
     def key(self, image: str) -> str:
         """Return a name that identifies the packages built from this recipe in the node image `image`."""
         inputs = [image.encode(), self.spec, *(name.encode() for name in self.debs)]
@@ -116,8 +120,11 @@ def ensure(
     `image` is the tag of the node image. RPMs in the directory `replacements` are added, and replace the lab's packages
     of the same names. Raises LabError.
     """
-    current = {recipe.key(image): recipe for recipe in recipes(releases)}
-    given = Programs(replacements).rpms
+    programs, own = Programs(replacements), recipes(releases)
+    if programs.system:  # rpm may be among them
+        own = tuple(recipe.with_gzip() for recipe in own)
+    current = {recipe.key(image): recipe for recipe in own}
+    given = programs.rpms
     name = digest([key.encode() for key in (*current, *NOT_IN_REPOSITORY)] + [path.read_bytes() for path in given])
     target = directory.packages / "sets" / name
     if not (target / "index.json").exists():
